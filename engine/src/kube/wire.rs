@@ -64,17 +64,35 @@ impl<'a> Reader<'a> {
             FIXED64 => Stored::Fixed64(u64::from_le_bytes(self.fixed()?)),
             FIXED32 => Stored::Fixed32(u32::from_le_bytes(self.fixed()?)),
             BYTES => {
-                let length = usize::try_from(self.integer()?).unwrap_or(usize::MAX);
-                let Some((inner, rest)) = self.rest.split_at_checked(length) else {
-                    return Err(start.damaged("a field longer than its message"));
-                };
-                let end = self.end - rest.len();
-                self.rest = rest;
-                Stored::Bytes(Reader { rest: inner, end })
+                let inner = self.integer().map(|length| self.take(length))?;
+                Stored::Bytes(
+                    inner.ok_or_else(|| start.damaged("a field longer than its message"))?,
+                )
             }
             _ => return Err(start.damaged("a wire type that Kubernetes does not use")),
         };
         Ok(Some(Field { number, stored }))
+    }
+
+    /// Like [`Reader::next`], but only for integers and bytes, and without a reason: returns `None` for anything else.
+    /// Inlined, this keeps the field in registers.
+    #[inline(always)]
+    pub(super) fn next_usual(&mut self) -> Option<Field<'a>> {
+        let key = self.short_integer().filter(|key| *key >> 3 != 0)?;
+        let value = self.short_integer().or_else(|| self.long_integer().ok())?;
+        let stored = match key & 7 {
+            INTEGER => Stored::Integer(value),
+            BYTES => Stored::Bytes(self.take(value)?),
+            _ => return None,
+        };
+        Some(Field { number: (key >> 3) as u32, stored })
+    }
+
+    /// Splits off the next `length` bytes.
+    #[inline(always)]
+    fn take(&mut self, length: u64) -> Option<Self> {
+        let rest = self.rest.split_off(..usize::try_from(length).ok()?)?;
+        Some(Self { rest, end: self.end - self.rest.len() })
     }
 
     fn fixed<const N: usize>(&mut self) -> Result<[u8; N], Error> {
@@ -88,14 +106,21 @@ impl<'a> Reader<'a> {
     /// Reads a varint: groups of seven bits, the lowest first.
     #[inline]
     pub(super) fn integer(&mut self) -> Result<u64, Error> {
-        // Most numbers have one byte.
-        match self.rest {
-            [byte, rest @ ..] if *byte < 0x80 => {
-                self.rest = rest;
-                Ok(u64::from(*byte))
+        self.short_integer().map_or_else(|| self.long_integer(), Ok)
+    }
+
+    /// Reads a varint of one or two bytes, as most are.
+    #[inline(always)]
+    fn short_integer(&mut self) -> Option<u64> {
+        let (value, rest) = match self.rest {
+            [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+            [low, high @ ..0x80, rest @ ..] => {
+                (u64::from(low & 0x7f) | u64::from(*high) << 7, rest)
             }
-            _ => self.long_integer(),
-        }
+            _ => return None,
+        };
+        self.rest = rest;
+        Some(value)
     }
 
     fn long_integer(&mut self) -> Result<u64, Error> {

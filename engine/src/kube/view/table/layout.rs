@@ -117,13 +117,19 @@ fn width(cell: &[u8]) -> usize {
 
 /// Counts the characters of a text, which are the bytes that do not continue one.
 fn characters(text: &[u8]) -> usize {
+    if text.is_ascii() {
+        return text.len();
+    }
     text.iter().filter(|byte| **byte & 0xc0 != 0x80).count()
 }
 
 /// Splits a text into lines, like [`str::lines`].
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let lines = text.strip_suffix(b"\n").map(|text| text.split(|byte| *byte == b'\n'));
-    lines.into_iter().flatten().map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+    let mut start = 0;
+    memchr::memchr_iter(b'\n', text).map(move |end| {
+        let line = text.get(std::mem::replace(&mut start, end + 1)..end).unwrap_or_default();
+        line.strip_suffix(b"\r").unwrap_or(line)
+    })
 }
 
 /// Splits a text between lines into parts that can be formatted in parallel.

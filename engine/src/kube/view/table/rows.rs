@@ -146,7 +146,7 @@ impl Rows {
         own: impl IntoIterator<Item = Cow<'c, str>>,
         labels: impl Fn() -> String,
     ) -> String {
-        let mut row = String::with_capacity(256);
+        let mut row = String::with_capacity(112);
         let mut push = |cell: &str| {
             push_clean(&mut row, cell);
             row.push('\t');

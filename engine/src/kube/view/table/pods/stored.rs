@@ -27,12 +27,14 @@ struct Field<'a> {
 
 /// Calls `take` with the number of each field in a message. Returns `None` if the message is damaged, its fields are not
 /// sorted, or `take` returns `None`.
+#[inline]
 fn each<'a>(
     mut message: Reader<'a>,
     mut take: impl FnMut(u32, Field<'a>) -> Option<()>,
 ) -> Option<()> {
     let mut before = 0;
-    while let Some(field) = message.next().ok()? {
+    while !message.bytes().is_empty() {
+        let field = message.next_usual()?;
         if field.number < before {
             return None;
         }
@@ -54,7 +56,16 @@ impl<'a> Field<'a> {
     }
 
     fn text(self) -> Option<&'a str> {
-        std::str::from_utf8(self.message()?.bytes()).ok()
+        // Most texts of a status are one of these, and comparing is faster than validating.
+        Some(match self.message()?.bytes() {
+            b"" => "",
+            b"True" => "True",
+            b"Ready" => "Ready",
+            b"Initialized" => "Initialized",
+            b"PodScheduled" => "PodScheduled",
+            b"ContainersReady" => "ContainersReady",
+            other => std::str::from_utf8(other).ok()?,
+        })
     }
 
     fn integer(self) -> Option<i64> {
@@ -95,7 +106,8 @@ fn message(stored: Stored<'_>) -> Option<Reader<'_>> {
 impl<'a> Pod<'a> {
     /// Reads a stored value. Returns `None` if it is not a pod in protobuf, or has anything unusual.
     pub(in super::super) fn stored(value: &'a [u8]) -> Option<Self> {
-        let mut pod = Self::default();
+        // Most pods have five conditions.
+        let mut pod = Self { conditions: Vec::with_capacity(8), ..Self::default() };
         let mut is_pod = false;
         value.strip_prefix(MAGIC)?;
         each(Reader::new(value, MAGIC.len()), |number, field| match number {
