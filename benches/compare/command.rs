@@ -49,9 +49,13 @@ pub fn run(command: &[OsString], progress: &dyn Progress) -> Result<(f64, u64)> 
         ended.map(|_| seconds)
     });
     let ended = child.wait().with_context(|| format!("wait for {}", shown()))?;
-    if !ended.success() {
+    let said = beginning(errors);
+    // `kube export` does all its work without the key of encrypted Secrets, but warns about each and exits with 1.
+    let is_kube = args.first().is_some_and(|word| word == "kube");
+    let has_only_warned = is_kube && ended.code() == Some(1) && said.starts_with("warning:");
+    if !ended.success() && !has_only_warned {
         progress.go_on()?;
-        return Err(anyhow!("{} ended with {ended}: {}", shown(), beginning(errors).trim()));
+        return Err(anyhow!("{} ended with {ended}: {}", shown(), said.trim()));
     }
     Ok((seconds?, peak.into_inner()))
 }
