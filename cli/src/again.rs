@@ -8,13 +8,30 @@ use std::{
 
 use etcdsnap_engine::{Cause, Error, Hint, datadir, shell};
 
+/// An error that brings its own command.
+#[derive(Debug)]
+pub struct Next {
+    /// What failed.
+    pub message: String,
+    /// What to try instead.
+    pub command: String,
+}
+
+impl std::fmt::Display for Next {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Next {}
+
 /// Returns a corrected command line if the path was one level too high or too low, or if the intact part of a damaged
-/// WAL can be used. Returns `None` for all other errors.
+/// WAL can be used, and the command of a [`Next`]. Returns `None` for all other errors.
 pub fn command(error: &anyhow::Error) -> Option<String> {
     let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
     match engine.and_then(Error::next) {
         Some(Hint::GoOnTo(to)) => up_to(env::args_os().skip(1), to),
-        _ => elsewhere(error),
+        _ => elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone())),
     }
 }
 

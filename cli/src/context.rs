@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use etcdsnap_engine::{
+    archive::Unpacking,
     diagnose,
     finding::Finding,
     jobs::{Answered, StateRead},
@@ -21,14 +22,16 @@ pub struct Context {
     pub global: Global,
     /// Progress output and cancellation.
     pub ui: Ui,
-    /// Whether an answer lacks entries because a WAL is damaged. The exit code is then 1.
-    lacking: AtomicBool,
+    /// Keys for encrypted inputs, and object stores.
+    pub unpacking: Unpacking,
+    /// Whether an answer comes from a damaged WAL or archive. The exit code is then 1.
+    damaged: AtomicBool,
 }
 
 impl Context {
     /// Creates the context for one run of the program.
-    pub fn new(global: Global, ui: Ui) -> Self {
-        Self { global, ui, lacking: AtomicBool::new(false) }
+    pub fn new(global: Global, ui: Ui, unpacking: Unpacking) -> Self {
+        Self { global, ui, unpacking, damaged: AtomicBool::new(false) }
     }
 
     /// Reports which WAL entries the state contains, and whether a running server may change it.
@@ -39,8 +42,8 @@ impl Context {
         output::replayed(state).iter().for_each(|line| self.warn(line));
         let uncertain = output::uncertain(state);
         uncertain.iter().for_each(|line| say(&output::for_terminal(line.as_bytes())));
-        if state.lacking.is_some() {
-            self.lacking.store(true, Ordering::Relaxed);
+        if say_findings(&state.archive_damage) == Exit::Damage || state.lacking.is_some() {
+            self.damaged.store(true, Ordering::Relaxed);
         }
     }
 
@@ -55,14 +58,14 @@ impl Context {
         self.ui.note(line);
     }
 
-    /// Returns the exit code of a command that would otherwise end with `exit`: [`Exit::Damage`] if its answer lacks
-    /// entries of a damaged WAL.
+    /// Returns the exit code of a command that would otherwise end with `exit`: [`Exit::Damage`] if its answer comes
+    /// from a damaged WAL or archive.
     pub fn exit(&self, exit: Exit) -> Exit {
-        if self.lacking.load(Ordering::Relaxed) { exit.max(Exit::Damage) } else { exit }
+        if self.damaged.load(Ordering::Relaxed) { exit.max(Exit::Damage) } else { exit }
     }
 }
 
-/// Prints findings about records that cannot be decoded.
+/// Prints findings of damage, such as records that cannot be decoded.
 pub fn say_findings(findings: &[Finding]) -> Exit {
     findings.iter().for_each(|finding| say(&output::finding(finding)));
     if findings.is_empty() { Exit::Sound } else { Exit::Damage }

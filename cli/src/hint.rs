@@ -32,8 +32,10 @@ pub fn said(hint: Hint) -> String {
         Hint::StopServer => diagnose::RUNNING.to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "give both --bump-revision and --mark-compacted, or neither".to_owned(),
-        Hint::OtherDataDir => "--data-dir chooses another directory".to_owned(),
+        Hint::OtherDataDir => "choose another directory: --data-dir for restore, --output for salvage".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
+        Hint::Identity => "give its key with --identity FILE".to_owned(),
+        Hint::Stores => "`cargo install --path cli --features stores` adds it".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
     }
 }

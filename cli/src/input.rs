@@ -1,9 +1,10 @@
 //! Converts the arguments about inputs to the engine's options.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use etcdsnap_engine::{
+    archive::Unpacking,
     jobs::{self, at::At as Found},
     member::Options,
     source::{Access, FaultGuard},
@@ -11,9 +12,10 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    args::{At, Reading},
+    args::{At, Global, Reading},
     context::Context,
     output::interval,
+    secret,
 };
 
 /// Returns how to read the files of an input.
@@ -26,18 +28,21 @@ pub fn access(context: &Context) -> Result<Access> {
     })
 }
 
-/// Returns the options for each of `paths`.
-pub fn options_of_all(context: &Context, paths: &[PathBuf], reading: &Reading) -> Result<Options> {
-    paths.iter().try_for_each(|path| options(context, path, reading).map(|_| ()))?;
-    Ok(reading.options(access(context)?))
+/// Reads the identities, and provides the passphrase and the object stores.
+pub fn unpacking(global: &Global) -> Result<Unpacking> {
+    let mut unpacking = Unpacking::default();
+    global.identity.iter().try_for_each(|file| unpacking.identities.add_file(file))?;
+    unpacking.identities.ask_passphrase(secret::passphrase);
+    #[cfg(feature = "stores")]
+    unpacking.stores.replace(std::sync::Arc::new(crate::stores::Buckets::default()));
+    Ok(unpacking)
 }
 
-/// Returns the options for `path`.
-pub fn options(context: &Context, path: &Path, reading: &Reading) -> Result<Options> {
-    if path == Path::new("-") {
-        return Err(anyhow!("cannot read a database from standard input: save it to a file first"));
-    }
-    Ok(reading.options(access(context)?))
+/// Returns the options for an input.
+pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
+    let mut options = reading.options(access(context)?);
+    options.unpacking = context.unpacking.clone();
+    Ok(options)
 }
 
 /// Returns the revision that a command uses: `revision`, or the latest one at the time `at`, which it prints.
@@ -48,7 +53,7 @@ pub fn revision(
     (revision, at): (i64, At),
 ) -> Result<i64> {
     let Some(time) = at.at else { return Ok(revision) };
-    let found = jobs::at::at(path, &options(context, path, reading)?, time, &context.ui)?.answer;
+    let found = jobs::at::at(path, &options(context, reading)?, time, &context.ui)?.answer;
     describe(&found, time).iter().for_each(|line| context.warn(line));
     Ok(found.revision)
 }
@@ -65,7 +70,12 @@ fn describe(found: &Found, time: Time) -> Vec<String> {
     let uncertain = match certain {
         Some(certain) if certain == revision => None,
         Some(certain) => Some((certain + 1, format!("; revision {certain} was not"))),
-        None => Some((*revision, String::new())),
+        None => {
+            lines.push(format!(
+                "uncertain: revision {revision} and all earlier ones may have been written later"
+            ));
+            None
+        }
     };
     if let Some((first, but)) = uncertain {
         let which = match *revision - first {

@@ -10,10 +10,17 @@ mod context;
 mod exit;
 mod hint;
 mod input;
+#[cfg(feature = "live")]
+mod live;
 mod output;
+mod secret;
 #[cfg(feature = "serve")]
 mod serve;
+#[cfg(feature = "stores")]
+mod stores;
 mod task;
+#[cfg(feature = "grpc")]
+mod tls;
 mod ui;
 
 use std::process::ExitCode;

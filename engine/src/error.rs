@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    api,
+    api, archive,
     bolt::{self, ReadError},
     datadir, diagnose, member, mend, mvcc,
     progress::Interrupted,
@@ -76,6 +76,10 @@ pub enum Hint {
     OtherDataDir,
     /// Say what becomes of keys attached to leases that no longer exist.
     OrphanLeases,
+    /// Give the identity that decrypts the file.
+    Identity,
+    /// Use a build with object stores.
+    Stores,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -111,6 +115,8 @@ pub enum Cause {
     },
     #[error(transparent)]
     Source(#[from] source::Error),
+    #[error(transparent)]
+    Archive(#[from] archive::Error),
     #[error(transparent)]
     Bolt(#[from] bolt::Error),
     #[error(transparent)]
@@ -213,7 +219,12 @@ impl Error {
 
     /// Returns what the user can do next.
     pub fn next(&self) -> Option<Hint> {
-        self.0.hint.or_else(|| self.has_moved().then_some(Hint::StopServer))
+        let of_cause = match &self.0.cause {
+            Cause::Archive(archive::Error::NoIdentity) => Some(Hint::Identity),
+            Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
+            _ => self.has_moved().then_some(Hint::StopServer),
+        };
+        self.0.hint.or(of_cause)
     }
 
     /// Returns whether the error has only a cause: no path, context or hint.
@@ -282,6 +293,7 @@ impl Cause {
         match self {
             Cause::Interrupted(Interrupted) => ErrorKind::Interrupted,
             Cause::NotDatabase { .. } | Cause::NotLog(_) => ErrorKind::NotEtcd,
+            Cause::Archive(error) => of_archive(error),
             Cause::Bolt(error) => of_bolt(error),
             Cause::Schema(schema::Error::Bolt(error)) => of_bolt(error),
             Cause::Schema(schema::Error::Record { .. }) => ErrorKind::Damage,
@@ -312,6 +324,14 @@ impl Cause {
     }
 }
 
+fn of_archive(error: &archive::Error) -> ErrorKind {
+    match error {
+        archive::Error::Interrupted(_) => ErrorKind::Interrupted,
+        error if error.is_damage() => ErrorKind::Damage,
+        _ => ErrorKind::Cannot,
+    }
+}
+
 fn of_bolt(error: &bolt::Error) -> ErrorKind {
     match error {
         bolt::Error::NotBolt { .. } | bolt::Error::TooSmall { .. } => ErrorKind::NotEtcd,
@@ -333,6 +353,7 @@ fn of_open(error: &member::Error) -> ErrorKind {
     match error {
         member::Error::Interrupted(_) => ErrorKind::Interrupted,
         member::Error::NotEtcd { .. } => ErrorKind::NotEtcd,
+        member::Error::Archive { source, .. } => of_archive(source),
         member::Error::Digest { .. } => ErrorKind::Damage,
         member::Error::Bolt(error) => of_bolt(error),
         _ => ErrorKind::Cannot,

@@ -87,11 +87,15 @@
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod api;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod archive;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod bolt;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod bulk;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod clock;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod container;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod content;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
@@ -129,6 +133,8 @@ pub mod rewrite;
 pub mod salvage;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod schema;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod shelf;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod shell;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]

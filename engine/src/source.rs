@@ -25,8 +25,10 @@ use memmap2::{Advice, Mmap, MmapOptions};
 use rustix::fs::{Mode, OFlags};
 
 mod error;
+mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
+pub(crate) use pieces::Pieces;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
 ///
@@ -87,6 +89,17 @@ impl Source {
                 mapped => mapped,
             },
             Access::Read => Self::read(path),
+        }
+    }
+
+    /// Maps or reads a file that is already open. `label` names it in errors and is never used as a path.
+    ///
+    /// # Errors
+    /// Those of [`Source::map`] or [`Source::read`].
+    pub fn open_file(file: &File, label: impl AsRef<Path>, access: Access) -> Result<Self, Error> {
+        match access {
+            Access::Map(guard) => Self::map_file(file, label, guard),
+            Access::Read => Self::read_file(file, label),
         }
     }
 
@@ -271,10 +284,7 @@ impl Source {
         {
             return Err(Error::Fault { path: opened.path.clone(), offset });
         }
-        match opened.change()? {
-            Some(change) => Err(Error::Changed { path: opened.path.clone(), change }),
-            None => Ok(()),
-        }
+        opened.check()
     }
 }
 
@@ -364,6 +374,13 @@ impl Opened {
             return Err(Error::Changed { path: self.path.clone(), change });
         }
         Ok(bytes)
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        match self.change()? {
+            Some(change) => Err(Error::Changed { path: self.path.clone(), change }),
+            None => Ok(()),
+        }
     }
 
     fn change(&self) -> Result<Option<Change>, Error> {
@@ -558,7 +575,6 @@ mod guard {
             // guarantee. If the file is truncated, the handler that `FaultGuard` proves replaces the missing pages. If
             // it is written to, bytes may change between two reads: readers must validate the values they copied (see
             // the docs of this module), and all references are to plain bytes.
-            // check the values they took, and nobody is handed a reference to anything but plain bytes.
             let map = unsafe { MmapOptions::new().len(len).map(file) }
                 .map_err(|source| Error::Map { path: path(), len_bytes, source })?;
             let slot = watch(map.as_ptr() as usize, len)

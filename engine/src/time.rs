@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 const DAY: i64 = 86_400;
 const NANOS: i64 = 1_000_000_000;
@@ -40,6 +40,24 @@ impl Time {
     /// Returns the nanoseconds since 1970, or `None` before 1677 and after 2262.
     pub fn nanos(self) -> Option<i64> {
         self.seconds.checked_mul(NANOS)?.checked_add(self.nanos.into())
+    }
+
+    /// Returns the whole seconds since 1970.
+    pub fn seconds(self) -> i64 {
+        self.seconds
+    }
+
+    /// Returns the number of the month, counted from January of the year 0.
+    pub(crate) fn month(self) -> i64 {
+        let (year, month, _) = date(self.seconds.div_euclid(DAY));
+        year * 12 + month - 1
+    }
+
+    /// Returns the same day and time some `months` earlier. As in Go, the 31st of a shorter month is in the next one.
+    pub(crate) fn minus_months(self, months: u32) -> Self {
+        let (month, today) = (self.month() - i64::from(months), self.seconds.div_euclid(DAY));
+        let then = days(month.div_euclid(12), month.rem_euclid(12) + 1, date(today).2);
+        Self { seconds: self.seconds.saturating_sub((today - then.unwrap_or(today)) * DAY), ..self }
     }
 
     /// Parses an RFC 3339 time. Returns `None` if it is invalid.
@@ -146,6 +164,13 @@ impl fmt::Display for Time {
 impl Serialize for Time {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{self:.3}"))
+    }
+}
+
+impl<'de> Deserialize<'de> for Time {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse(&text).ok_or_else(|| de::Error::custom("expected a time in RFC 3339"))
     }
 }
 

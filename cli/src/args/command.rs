@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    Bench, Carve, Compact, Connection, Diff, Doctor, Explain, File, Get, Global, HashKv, History,
-    Input, Keys, Log, Page, Redact, RepairMembership, Report, Restore, Salvage, Save, Top, Verify,
-    Wal, kube::Kube,
+    Bench, Carve, Compact, Connection, Convert, Diff, Doctor, Explain, File, Get, Global, HashKv,
+    History, Input, Keys, List, Log, Page, Prune, Redact, RepairMembership, Report, Restore,
+    Salvage, Save, Top, Verify, Wal, kube::Kube,
 };
 
 const RESTORE_HELP: &str = "--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history: the remaining keys are \
@@ -20,10 +20,19 @@ Example:
   etcdsnap restore backup.db --data-dir /restored --rev 81234 --dry-run
   etcdsnap restore backup.db --data-dir /restored --drop-prefix /registry/events/ --compact";
 
-const SAVE_HELP: &str = "To take a snapshot of a running server, use `etcdctl snapshot save`.
+const SAVE_HELP: &str = "For a running member, save takes etcdctl's flags and ETCDCTL_* variables: --endpoints, --cacert, --cert, --key, --user, --password, \
+--insecure-skip-tls-verify, --insecure-transport, --discovery-srv, --dial-timeout, --command-timeout. `age -d` and `zstd -d` turn every output back into a plain snapshot.
 
 Example:
-  etcdsnap save /var/lib/etcd backup.db";
+  etcdsnap save /var/lib/etcd backup.db
+  etcdsnap save --endpoints https://127.0.0.1:2379 --cacert ca.crt --cert client.crt \\
+    --key client.key backup.db.zst";
+
+const PRUNE_HELP: &str = "The rules are those of `restic forget`, in UTC, and apply to each cluster on its own. N can be `unlimited`. Prune only removes \
+compressed snapshots whose manifest it can read, and never the newest sound one. A damaged backup does not count for a rule.
+
+Example:
+  etcdsnap prune /backups --keep-last 3 --keep-daily 7 --keep-weekly 4 --dry-run";
 
 const REDACT_HELP: &str = "Redact removes values, password hashes, names and addresses of members, everything on free pages and in unused space that is \
 not a record, and everything that it does not recognise. It keeps pages, sizes, revisions, leases, ids, versions, names of buckets, users and roles, and the keys unless \
@@ -35,7 +44,7 @@ Example:
 
 #[cfg(feature = "serve")]
 const SERVE_HELP: &str = "Every client of etcd can read the store: etcdctl, an API server with kubectl, dashboards. Nothing is restored and the file never changes; \
-writes are refused. With --scratch, writes are accepted but only kept in memory; --save writes the result as a snapshot when the server ends. Leases do not expire. Without --auth, clients need no password. With --rev or --at, the store ends at that revision, but lists of members, users, leases and alarms are \
+writes are refused. With --scratch, writes are accepted but only kept in memory; --save writes the result as a snapshot when the server ends. Leases only expire with --expire-leases. Without --auth, clients need no password. With --rev or --at, reads see that revision, and watches go on through the later ones; lists of members, users, leases and alarms are \
 the latest ones. Ctrl-C ends the server.
 
 Example:
@@ -66,7 +75,7 @@ pub struct Arguments {
     /// Flags of every command.
     #[command(flatten)]
     pub global: Global,
-    /// etcdctl's connection flags, which have no effect because no command connects to a server.
+    /// etcdctl's connection flags, which only `save` uses.
     #[command(flatten)]
     pub connection: Connection,
     /// The subcommand.
@@ -77,9 +86,9 @@ pub struct Arguments {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Save a snapshot from the data dir or db file of a stopped or crashed member.
+    /// Save a snapshot from the files of a stopped or crashed member, or from a running member.
     #[command(
-        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>",
+        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
@@ -97,6 +106,15 @@ pub enum Command {
         after_help = "The copy of a snapshot is a snapshot. The copy of a db or a data dir is a db.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
     )]
     Compact(Compact),
+    /// Compress, encrypt or unpack a snapshot. Unpacking gives back exactly the same bytes.
+    #[command(after_help = "Example:\n  etcdsnap convert backup.db backup.db.zst")]
+    Convert(Convert),
+    /// List the backups in a directory: time, cluster, revision, keys, size, when verified.
+    #[command(after_help = "Example:\n  etcdsnap list /backups --state /backups/verified.json")]
+    List(List),
+    /// Remove the backups in a directory that no rule keeps.
+    #[command(after_help = PRUNE_HELP)]
+    Prune(Prune),
     /// Compute etcd's HashKV at the latest or an older revision.
     #[command(after_help = "Example:\n  etcdsnap hashkv backup.db --rev 1200")]
     Hashkv(HashKv),
@@ -233,9 +251,9 @@ pub enum Command {
 /// Commands with etcdutl's spelling.
 #[derive(Debug, Subcommand)]
 pub enum Snapshot {
-    /// Save a snapshot from the data dir or db file of a stopped or crashed member.
+    /// Save a snapshot from the files of a stopped or crashed member, or from a running member.
     #[command(
-        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>",
+        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),

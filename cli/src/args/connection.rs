@@ -1,11 +1,8 @@
-//! etcdctl's connection flags. Scripts often pass them to every command of etcdctl, even to those that do not connect
-//! to a server, so this program accepts them too.
-
-use std::ffi::OsString;
+//! etcdctl's connection flags. `save` uses them. Scripts often pass them to every command of etcdctl, even to those that
+//! do not connect to a server, so `status` and `restore` accept them too.
 
 use anyhow::{Result, anyhow};
-use clap::{Arg, ArgAction, ArgMatches, FromArgMatches, value_parser};
-use etcdsnap_engine::shell;
+use clap::{Arg, ArgAction, ArgMatches, FromArgMatches};
 
 use super::{Command, Snapshot};
 
@@ -30,14 +27,12 @@ const VALUED: [&str; 15] = [
 /// Flags without a value.
 const SWITCHES: [&str; 4] =
     ["--insecure-discovery", "--insecure-skip-tls-verify", "--insecure-transport", "--debug"];
-/// Replaces a secret in messages.
-const MASKED: &str = "PASSWORD";
 
 /// The given connection flags. They are accepted before and after every command, and hidden from the help.
 #[derive(Debug, Default)]
 pub struct Connection {
-    /// The flags as they were given, with masked secrets.
-    given: Vec<OsString>,
+    /// Each flag with its value, which may be secret.
+    pub given: Vec<(&'static str, String)>,
 }
 
 impl clap::Args for Connection {
@@ -48,8 +43,7 @@ impl clap::Args for Connection {
                 .long(id.trim_start_matches('-'))
                 .global(true)
                 .hide(true)
-                .action(ArgAction::Set)
-                .value_parser(value_parser!(OsString))
+                .action(ArgAction::Append)
         };
         let switch =
             |id| flag(id).num_args(0..=1).require_equals(true).default_missing_value("true");
@@ -67,20 +61,12 @@ impl clap::Args for Connection {
 
 impl FromArgMatches for Connection {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut given: Vec<OsString> = Vec::new();
-        for id in VALUED {
-            if let Some(value) = matches.get_one::<OsString>(id) {
-                given.extend([id.into(), masked(id, value)]);
-            }
-        }
-        for id in SWITCHES {
-            let value = matches.get_one::<OsString>(id).map(|value| value.to_string_lossy());
-            given.extend(value.map(|value| match &*value {
-                "true" => id.into(),
-                other => format!("{id}={other}").into(),
-            }));
-        }
-        Ok(Self { given })
+        let given = VALUED.into_iter().chain(SWITCHES).filter_map(|id| {
+            let mut values: Vec<String> = matches.get_many(id)?.cloned().collect();
+            // As in etcdctl, endpoints add up, and any other flag has its last value.
+            Some((id, if id == "--endpoints" { values.join(",") } else { values.pop()? }))
+        });
+        Ok(Self { given: given.collect() })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -90,40 +76,30 @@ impl FromArgMatches for Connection {
 }
 
 impl Connection {
+    /// Whether a flag or a variable says that a server is meant.
+    pub fn is_given(&self) -> bool {
+        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        !self.given.is_empty() || is_set("ETCDCTL_ENDPOINTS") || is_set("ETCDCTL_DISCOVERY_SRV")
+    }
+
     /// Decides how `command` treats these flags. Returns a note that no server is contacted if etcdctl's command does
     /// not contact one either.
     ///
     /// # Errors
-    /// If the command needs a server.
+    /// If the command reads files, and the user may believe that it asks a server.
     pub fn decide(&self, command: &Command) -> Result<Option<String>> {
-        let Some(first) = self.given.first().map(|first| first.to_string_lossy()) else {
-            return Ok(None);
-        };
+        let Some((first, _)) = self.given.first() else { return Ok(None) };
         match command {
-            Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => {
-                let words = ["etcdctl".into()].into_iter().chain(self.given.iter().cloned());
-                let out = shell::operand(save.out()).into_owned();
-                let rest = ["snapshot".into(), "save".into(), out];
-                Err(anyhow!(
-                    "this program only reads files; to take a snapshot of a running server, use `{}`",
-                    shell::line(words.chain(rest))
-                ))
-            }
+            Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {
+                None => Ok(None),
+                Some(path) => Err(anyhow!("give either {first} or {}, not both", path.display())),
+            },
             Command::Status(_)
             | Command::Restore(_)
             | Command::Snapshot(Snapshot::Status(_) | Snapshot::Restore(_)) => Ok(Some(format!(
-                "note: {first} has no effect, because this program does not connect to servers"
+                "note: {first} has no effect, because this command does not connect to servers"
             ))),
-            _ => Err(anyhow!("{first}: this program does not connect to servers")),
+            _ => Err(anyhow!("{first}: this command does not connect to servers")),
         }
-    }
-}
-
-/// Returns the value of the flag `id`, masked if it is secret.
-fn masked(id: &str, value: &OsString) -> OsString {
-    match (id, value.to_string_lossy().split_once(':')) {
-        ("--password" | "--auth-jwt-token", _) => MASKED.into(),
-        ("--user", Some((name, _))) => format!("{name}:{MASKED}").into(),
-        _ => value.clone(),
     }
 }

@@ -1,5 +1,7 @@
 //! Flags of every command.
 
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 
 /// Flags of every command.
@@ -20,6 +22,9 @@ pub struct Global {
     /// Read files instead of mapping them into memory.
     #[arg(long, global = true)]
     pub no_mmap: bool,
+    /// An age identity that decrypts the input. Can be repeated.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub identity: Vec<PathBuf>,
 }
 
 /// Output formats, with etcdutl's names.

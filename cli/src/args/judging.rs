@@ -1,6 +1,6 @@
 //! Arguments of the commands that diagnose an input, and of `explain`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use etcdsnap_engine::finding::Code;
@@ -8,7 +8,7 @@ use etcdsnap_engine::finding::Code;
 use super::{Inputs, code::CodeParser};
 
 /// Arguments of `verify`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Verify {
     /// What to verify.
     #[command(flatten)]
@@ -17,6 +17,20 @@ pub struct Verify {
     /// compared.
     #[arg(long, conflicts_with_all = ["no_wal", "from_wal"])]
     pub against_wal: bool,
+    /// Check only this share of the chunks of each compressed snapshot, such as 5%.
+    #[arg(long, value_name = "PERCENT", value_parser = share)]
+    pub subset: Option<f64>,
+    /// Check chunks of compressed snapshots only for this long, such as 10m.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub max_duration: Option<Duration>,
+    /// Record in this file what was verified, and continue where the last run stopped.
+    #[arg(long, value_name = "FILE")]
+    pub state: Option<PathBuf>,
+}
+
+fn share(text: &str) -> Result<f64, &'static str> {
+    let share = text.strip_suffix('%').and_then(|number| Some(number.parse::<f64>().ok()? / 100.0));
+    share.filter(|share| *share > 0.0 && *share <= 1.0).ok_or("expected a share such as 5%")
 }
 
 /// Arguments of `doctor`.

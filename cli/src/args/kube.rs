@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, Format, Reading, ReadingWhole, serve::Writes};
+use super::{At, Format, Reading, ReadingWhole};
 
 /// Questions about the Kubernetes objects in a file.
 #[derive(Debug, Subcommand)]
@@ -79,12 +79,12 @@ pub struct Up {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// The program kube-apiserver.
+    /// The program kube-apiserver. [default: the one on PATH]
     #[arg(long, value_name = "FILE")]
-    pub apiserver: PathBuf,
-    /// Whether clients may write.
+    pub apiserver: Option<PathBuf>,
+    /// What clients may do, and where it is recorded.
     #[command(flatten)]
-    pub writes: Writes,
+    pub clients: super::serve::Clients,
     /// More flags for kube-apiserver.
     #[arg(last = true, value_name = "FLAGS")]
     pub more: Vec<String>,
@@ -159,6 +159,9 @@ pub struct Get {
     /// Show labels in a column of the table.
     #[arg(long)]
     pub show_labels: bool,
+    /// Keep metadata.managedFields, which are left out by default, as by kubectl.
+    #[arg(long, conflicts_with = "clean")]
+    pub show_managed_fields: bool,
     /// Do not print the column headers.
     #[arg(long)]
     pub no_headers: bool,
@@ -244,12 +247,12 @@ pub struct Diff {
     /// Which state of data dirs.
     #[command(flatten)]
     pub reading: ReadingWhole,
-    /// Revision of the first input. [default: the latest]
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
-    pub from: Option<i64>,
-    /// Revision of the second input, or second revision of the only one. [default: the latest]
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
-    pub to: Option<i64>,
+    /// Revision of the first input, or a time as for --at, such as -2h. [default: the latest]
+    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    pub from: Option<(i64, At)>,
+    /// The same for the second input, or the second revision of the only one. [default: the latest]
+    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    pub to: Option<(i64, At)>,
     /// The API server's encryption configuration, to decrypt objects.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
@@ -308,6 +311,9 @@ pub struct Export {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
+    /// Keep metadata.managedFields, which are left out by default, as by kubectl.
+    #[arg(long, conflicts_with = "clean")]
+    pub show_managed_fields: bool,
     /// Read the objects and show what would be written, without writing it.
     #[arg(long)]
     pub dry_run: bool,
@@ -382,4 +388,13 @@ pub struct Scope {
     /// The subresource, such as `log` of a pod.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     pub subresource: String,
+}
+
+/// Parses a revision or a time.
+fn moment(text: &str) -> Result<(i64, At), String> {
+    match text.parse() {
+        Ok(revision @ 1..) => Ok((revision, At { at: None })),
+        Ok(_) => Err("revisions begin at 1".to_owned()),
+        Err(_) => Ok((0, At { at: Some(super::time::time(text)?) })),
+    }
 }

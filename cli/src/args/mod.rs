@@ -16,6 +16,7 @@ mod owner;
 mod reading;
 #[cfg(feature = "serve")]
 mod serve;
+mod shelf;
 mod snapshots;
 mod time;
 
@@ -30,6 +31,7 @@ pub use judging::{Doctor, Explain, Report, Verify};
 pub use members::{OrphanLeases, RepairMembership, Restore, Salvage};
 pub use reading::{File, Input, Inputs, Reading, ReadingWhole, Until, Which};
 #[cfg(feature = "serve")]
-pub use serve::Serve;
-pub use snapshots::{Compact, Redact, Save};
+pub use serve::{Clients, Serve};
+pub use shelf::{List, Prune};
+pub use snapshots::{Compact, Convert, Packing, Redact, Save};
 pub use time::At;

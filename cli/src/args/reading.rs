@@ -16,9 +16,9 @@ pub struct Input {
 }
 
 /// Several inputs.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Inputs {
-    /// Data dirs, member dirs, db files or snapshots.
+    /// Data dirs, member dirs, db files, snapshots, or directories of backups.
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<PathBuf>,
     /// Selects the state of data dirs to read.

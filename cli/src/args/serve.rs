@@ -1,20 +1,30 @@
 //! Arguments of `serve`.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    io,
+    net::{SocketAddr, ToSocketAddrs as _},
+    path::PathBuf,
+};
 
 use clap::Args;
 
 use super::{At, Input};
 
-/// Whether clients may write.
+/// What clients may do, and where it is recorded.
 #[derive(Debug, Args)]
-pub struct Writes {
+pub struct Clients {
     /// Let clients write. What they write is kept in memory and is gone at the end; the files never change.
     #[arg(long)]
     pub scratch: bool,
     /// At the end, save what clients have made of the store as a snapshot.
     #[arg(long, value_name = "OUT", requires = "scratch")]
     pub save: Option<PathBuf>,
+    /// Let leases expire, which deletes their keys in memory. Their time begins when the server starts.
+    #[arg(long, requires = "scratch")]
+    pub expire_leases: bool,
+    /// Append a line of JSON to this file for each request: time, peer, user, method, keys, revision.
+    #[arg(long, value_name = "FILE")]
+    pub access_log: Option<PathBuf>,
 }
 
 /// Arguments of `serve`.
@@ -24,7 +34,7 @@ pub struct Serve {
     #[command(flatten)]
     pub input: Input,
     /// Address and port to listen at. Port 0 is any free port.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:2379")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:2379", value_parser = address)]
     pub listen: SocketAddr,
     /// Serve the store as it was at this revision.
     #[arg(long, value_name = "N", default_value = "0", hide_default_value = true)]
@@ -32,9 +42,9 @@ pub struct Serve {
     /// Serve the store as it was at a time.
     #[command(flatten)]
     pub at: At,
-    /// Whether clients may write.
+    /// What clients may do, and where it is recorded.
     #[command(flatten)]
-    pub writes: Writes,
+    pub clients: Clients,
     /// Answer only what the users and roles of the store permit. Clients sign in as with etcd.
     #[arg(long)]
     pub auth: bool,
@@ -53,7 +63,9 @@ pub struct Serve {
     /// Allow an address that other machines can reach, without TLS.
     #[arg(long)]
     pub insecure: bool,
-    /// Append a line of JSON to this file for each request: time, peer, user, method, keys, revision.
-    #[arg(long, value_name = "FILE")]
-    pub access_log: Option<PathBuf>,
+}
+
+/// Resolves `HOST:PORT`. Of several addresses, it prefers IPv4.
+fn address(text: &str) -> io::Result<SocketAddr> {
+    text.to_socket_addrs()?.min().ok_or_else(|| io::Error::other("the host has no address"))
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use super::Reading;
 
 /// Arguments of `save`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Save {
     /// The data dir, member dir or db file of a stopped or crashed member, or a snapshot.
     #[arg(value_name = "PATH")]
@@ -21,6 +21,15 @@ pub struct Save {
     /// Omit free pages and the deleted data in them. Keys and history stay the same.
     #[arg(long)]
     pub compact: bool,
+    /// Compression and encryption.
+    #[command(flatten)]
+    pub packing: Packing,
+    /// Of several --endpoints, ask the healthiest member.
+    #[arg(long, conflicts_with_all = ["second", "data_dir"])]
+    pub any: bool,
+    /// Write the result to this file for Prometheus' textfile collector, also after a failure.
+    #[arg(long, value_name = "FILE")]
+    pub metrics: Option<PathBuf>,
     /// Re-read the whole output from disk and compare it. Without this, only the meta pages and the end are re-read, unless an
     /// existing file is replaced.
     #[arg(long)]
@@ -34,22 +43,20 @@ pub struct Save {
 }
 
 impl Save {
-    /// Returns the path to save.
+    /// Returns the path to save, or `None` if only the output is given.
     ///
     /// # Errors
-    /// If neither or both of PATH and `--data-dir` are given.
-    pub fn source(&self) -> anyhow::Result<&Path> {
+    /// If both PATH and `--data-dir` are given.
+    pub fn source(&self) -> anyhow::Result<Option<&Path>> {
         match (&self.data_dir, &self.second) {
-            (Some(data_dir), None) => Ok(data_dir),
-            (None, Some(_)) => Ok(&self.first),
+            (Some(data_dir), None) => Ok(Some(data_dir)),
+            (None, Some(_)) => Ok(Some(&self.first)),
             (Some(data_dir), Some(_)) => Err(anyhow::anyhow!(
                 "give either --data-dir {} or {}, not both",
                 data_dir.display(),
                 self.first.display()
             )),
-            (None, None) => Err(anyhow::anyhow!(
-                "give an input and an output: `etcdsnap save PATH OUT`; for a running server, use `etcdctl snapshot save OUT`"
-            )),
+            (None, None) => Ok(None),
         }
     }
 
@@ -57,6 +64,38 @@ impl Save {
     pub fn out(&self) -> &Path {
         self.second.as_deref().unwrap_or(&self.first)
     }
+}
+
+/// Compression and encryption of a snapshot.
+#[derive(Debug, Default, Args)]
+pub struct Packing {
+    /// Compress with zstd, at a level from 1 to 22. A name that ends in .zst implies this. [default level: 1]
+    #[arg(long, value_name = "LEVEL", require_equals = true, value_parser = clap::value_parser!(i32).range(1..=22))]
+    pub compress: Option<Option<i32>>,
+    /// Compress, and encrypt with age for this public key or file of public keys. Can be repeated.
+    #[arg(long, value_name = "RECIPIENT")]
+    pub encrypt: Vec<String>,
+    /// Compress, and encrypt with a passphrase from the terminal or from ETCDSNAP_PASSPHRASE.
+    #[arg(long, conflicts_with = "encrypt")]
+    pub passphrase: bool,
+    /// The creation time in the manifest, in seconds since 1970. With it, equal input gives equal output.
+    #[arg(long, env = "SOURCE_DATE_EPOCH", hide = true)]
+    pub created: Option<u32>,
+}
+
+/// Arguments of `convert`.
+#[derive(Debug, Args)]
+pub struct Convert {
+    /// A snapshot: plain, compressed (zstd, gzip, zip) or encrypted; `-` is standard input.
+    pub path: PathBuf,
+    /// File to write; `-` is standard output.
+    pub out: PathBuf,
+    /// Compression and encryption.
+    #[command(flatten)]
+    pub packing: Packing,
+    /// Verify the input and show what would be written, without writing it.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Arguments of `compact`.

@@ -14,7 +14,7 @@ pub struct At {
 }
 
 /// Parses an RFC 3339 time, or how long ago it was, such as `-90m`.
-fn time(text: &str) -> Result<Time, String> {
+pub(super) fn time(text: &str) -> Result<Time, String> {
     let ago = text.strip_prefix('-').and_then(|ago| humantime::parse_duration(ago).ok());
     let ago = ago.map(|ago| Time::from(SystemTime::now()).minus(ago).whole());
     ago.or_else(|| Time::parse(text)).ok_or_else(|| {

@@ -13,7 +13,7 @@ use crate::{
 
 /// Lists the active alarms.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let answered = context.told(alarms(&args.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let alarms = &answered.answer.alarms;

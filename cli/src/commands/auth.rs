@@ -13,7 +13,7 @@ use crate::{
 
 /// Shows authentication settings, users and roles, without passwords.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let answered = context.told(auth(&args.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let auth = &answered.answer;

@@ -61,7 +61,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         rounds: args.rounds.into(),
         jobs: args.job.clone(),
         work: work.path().to_owned(),
-        reading: options(context, args.path.as_deref().unwrap_or(work.path()), &reading)?,
+        reading: options(context, &reading)?,
     };
     let answer = compare(&subject, &options, &context.ui, &|event| tell(context, &event))?;
     answer.ended.iter().for_each(say_error);

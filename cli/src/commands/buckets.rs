@@ -21,7 +21,7 @@ const HEADERS: [&str; 10] = [
 
 /// Lists the buckets.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &Reading::default())?;
+    let reading = input::options(context, &Reading::default())?;
     let answer = context.told(buckets(&args.path, &reading, &context.ui)?).answer;
     say_damage(context, &answer.file);
     let all = answer.buckets.iter();

@@ -16,7 +16,7 @@ use crate::{
 /// Prints one record per line, in file order.
 pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.path, &Reading::default())?;
+    options.reading = input::options(context, &Reading::default())?;
     options.prefix = args.prefix.as_bytes().to_vec();
     options.limit = args.limit;
     options.no_values = args.no_values || context.global.format != Format::Json;

@@ -28,7 +28,7 @@ use crate::{
 pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let (values, format) = (args.values, context.global.format);
     let mut options = of_key::Options::default();
-    options.reading = input::options(context, &args.input.path, &args.input.reading)?;
+    options.reading = input::options(context, &args.input.reading)?;
     options.key = args.key.as_bytes().to_vec();
     let (path, reading) = (&args.input.path, &args.input.reading);
     options.revision = input::revision(context, path, reading, (args.rev, args.at))?;
@@ -60,7 +60,7 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     }
     let (values, mut format) = (args.values, context.global.format);
     let mut options = of_all::Options::default();
-    options.reading = input::options(context, &args.path, &args.reading.reading())?;
+    options.reading = input::options(context, &args.reading.reading())?;
     options.span = Span { from: args.from, to: args.to };
     options.prefix = args.prefix.as_bytes().to_vec();
     options.no_values = without_values(format, values);

@@ -13,7 +13,7 @@ use crate::{
 
 /// Checks the page tree and prints all findings.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &Reading::default())?;
+    let reading = input::options(context, &Reading::default())?;
     let pages = context.told(check(&args.path, &reading, &context.ui)?).answer;
     let text = match context.global.format {
         Format::Json => output::json(&pages)?,

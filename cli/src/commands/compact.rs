@@ -17,7 +17,7 @@ use crate::{
 /// Writes the copy.
 pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.path, &args.reading)?;
+    options.reading = input::options(context, &args.reading)?;
     options.revision = args.compaction;
     options.read_back = args.read_back;
     options.dry_run = args.dry_run;

@@ -31,22 +31,14 @@ pub fn run(context: &Context) -> Result<Answer> {
     let input = || Input { path: data_dir.clone(), reading: now() };
     let inputs = |path: &Path| Verify {
         inputs: Inputs { paths: vec![path.to_path_buf()], reading: now() },
-        against_wal: false,
+        ..Verify::default()
     };
     let doctor_args = Doctor { paths: vec![data_dir.clone()], wal_dir: Vec::new() };
     step(&mut text, &format!("etcdsnap doctor {data}"), &doctor::run(context, &doctor_args)?);
     step(&mut text, &format!("etcdsnap info {data}"), &info::run(context, &input())?);
     step(&mut text, &format!("etcdsnap verify {data}"), &verify::run(context, &inputs(&data_dir))?);
-    let save = Save {
-        first: data_dir.clone(),
-        second: Some(snapshot.clone()),
-        data_dir: None,
-        compact: false,
-        read_back: false,
-        dry_run: false,
-        reading: now(),
-    };
-    step(&mut text, &format!("etcdsnap save {data} {backup}"), &save::run(context, &save)?);
+    let save = Save { first: data_dir.clone(), second: Some(snapshot.clone()), ..Save::default() };
+    step(&mut text, &format!("etcdsnap save {data} {backup}"), &save::run(context, &save, None)?);
     let verified = verify::run(context, &inputs(&snapshot))?;
     step(&mut text, &format!("etcdsnap verify {backup}"), &verified);
     step(

@@ -27,9 +27,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         return Err(anyhow!("give a second input, or two revisions with --from and --to"));
     }
     let mut options = Options::default();
-    for path in [Some(&args.before), args.after.as_ref()].into_iter().flatten() {
-        options.reading = input::options(context, path, &args.reading.reading())?;
-    }
+    options.reading = input::options(context, &args.reading.reading())?;
     (options.from, options.to, options.values) = (args.from, args.to, args.values);
     options.prefix = args.prefix.as_bytes().to_vec();
     let format = context.global.format;

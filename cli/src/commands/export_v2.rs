@@ -17,7 +17,7 @@ use crate::{
 
 /// Prints all keys and directories. The output is always JSON: one object, with one key per line.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let render =
         |key: V2Entry| Piece::text(format!("\n{}", output::json(&key).unwrap_or_default()));
     let begin = |head: &_| LongText::list(head, "keys");

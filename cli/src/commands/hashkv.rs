@@ -15,7 +15,7 @@ use crate::{
 pub fn run(context: &Context, args: &HashKv) -> Result<Answer> {
     let path = &args.input.path;
     let mut options = hashkv::Options::default();
-    options.reading = input::options(context, path, &args.input.reading)?;
+    options.reading = input::options(context, &args.input.reading)?;
     options.revision = input::revision(context, path, &args.input.reading, (args.rev, args.at))?;
     let answered = context.told(hashkv::hashkv(path, &options, &context.ui)?);
     let hash = &answered.answer;

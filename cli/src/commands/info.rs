@@ -11,12 +11,12 @@ use crate::{
     args::{Format, Input},
     exit::{Answer, Exit, say},
     input,
-    output::{self, Table, escape},
+    output::{self, Table, escape, or_dash},
 };
 
 /// Prints the description, and any damage that was found.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let info = context.told(info(&args.path, &reading, &context.ui)?).answer;
     info.findings.iter().for_each(|finding| say(&output::finding(finding)));
     let exit = if info.is_sound() { Exit::Sound } else { Exit::Damage };
@@ -41,10 +41,6 @@ fn started_by(servers: &[Server]) -> String {
     }
 }
 
-fn or(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-}
-
 fn wal_entries(info: &Info) -> String {
     match (info.wal_first_index, info.wal_last_index, info.wal_commit) {
         (Some(first), Some(last), Some(commit)) => format!("{first} to {last}, commit {commit}"),
@@ -58,7 +54,7 @@ fn started(info: &Info) -> String {
     const MOST: usize = 4;
     let one = |start: &Start| {
         let by = if start.exact { "" } else { "by " };
-        format!("{by}{} ({})", start.time, or(start.member_id))
+        format!("{by}{} ({})", start.time, or_dash(start.member_id))
     };
     let earlier = info.starts.len().saturating_sub(MOST);
     let last: Vec<String> = info.starts.iter().skip(earlier).map(one).collect();
@@ -86,18 +82,18 @@ fn render(format: Format, info: &Info) -> Result<String> {
         ("Page size", info.page_size.to_string()),
         ("Txid", info.txid.to_string()),
         ("Trailer", info.trailer.to_owned()),
-        ("Consistent index", or(info.consistent_index)),
-        ("Term", or(info.term)),
-        ("Storage version", or(info.storage_version.as_ref())),
-        ("Cluster version", or(info.cluster_version.as_ref())),
-        ("Downgrade to", or(info.downgrade.as_ref())),
+        ("Consistent index", or_dash(info.consistent_index)),
+        ("Term", or_dash(info.term)),
+        ("Storage version", or_dash(info.storage_version.as_ref())),
+        ("Cluster version", or_dash(info.cluster_version.as_ref())),
+        ("Downgrade to", or_dash(info.downgrade.as_ref())),
         ("Started by", started_by(&info.servers)),
         ("WAL entries", wal_entries(info)),
         ("Entries replayed", info.entries_replayed.to_string()),
         ("Not known to be committed", info.entries_uncommitted.to_string()),
         ("Servers started", started(info)),
-        ("Cluster id", or(info.cluster_id.as_ref())),
-        ("Member id", or(info.member_id.as_ref())),
+        ("Cluster id", or_dash(info.cluster_id.as_ref())),
+        ("Member id", or_dash(info.member_id.as_ref())),
         ("Members", info.members.to_string()),
         ("Leases", info.leases.to_string()),
         ("Alarms", info.alarms.to_string()),

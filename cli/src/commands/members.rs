@@ -16,7 +16,7 @@ use crate::{
 
 /// Prints members, removed members and raft's conf state.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let answered = context.told(members(&args.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let listed = &answered.answer.members;

@@ -33,6 +33,7 @@ mod salvage;
 mod save;
 #[cfg(feature = "serve")]
 mod serve;
+mod shelf;
 mod status;
 mod target;
 mod top;

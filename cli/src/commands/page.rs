@@ -20,7 +20,7 @@ use crate::{
 /// Prints the page.
 pub fn run(context: &Context, args: &args::Page) -> Result<Answer> {
     let path = &args.file.path;
-    let reading = input::options(context, path, &Reading::default())?;
+    let reading = input::options(context, &Reading::default())?;
     let page = context.told(page(path, PageId(args.id), &reading, &context.ui)?).answer;
     if page.file.by_headers {
         say_damage(context, &page.file);

@@ -17,7 +17,7 @@ const HEADERS: [&str; 6] = ["ID", "TYPE", "BUCKET", "ITEMS", "OVERFLOW", "HEADER
 
 /// Prints the list.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &Reading::default())?;
+    let reading = input::options(context, &Reading::default())?;
     let format = context.global.format;
     let render = |page: Page| match format {
         Format::Json => Piece::json(&page),

@@ -21,7 +21,7 @@ const SHOWN: usize = 5;
 /// Writes the copy.
 pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     let mut options = Options::default();
-    options.access = input::access(context)?;
+    (options.access, options.unpacking) = (input::access(context)?, context.unpacking.clone());
     options.keys = keys(args)?;
     options.dry_run = args.dry_run;
     let redacted = redact(&args.path, &args.out, &options, &context.ui)?;

@@ -14,7 +14,7 @@ use crate::{
 /// Writes the repaired data dir, unless there is nothing to repair.
 pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.path, &args.reading)?;
+    options.reading = input::options(context, &args.reading)?;
     options.dry_run = args.dry_run;
     let repaired = repair_membership(&args.path, &args.out, &options, &context.ui)?;
     let changes = repaired.changes.iter().map(|change| (change.member().to_string(), change));

@@ -31,7 +31,7 @@ use super::{
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit, engine_sentence, say},
-    input::options_of_all,
+    input,
     output::{self, Table, for_terminal},
     task,
 };
@@ -49,7 +49,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
         paths.iter().map(PathBuf::as_path).chain(reading.wal_dir.as_deref()).collect();
     let target = target(context, &sources, &args.out)?;
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
-    let options = options_of_all(context, paths, reading)?;
+    let options = input::options(context, reading)?;
     let report = html::read(paths, &options, now()?, &context.ui, &Spoken)?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);

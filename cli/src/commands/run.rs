@@ -5,32 +5,40 @@ use anyhow::Result;
 use super::{
     alarms, auth, bench, buckets, carve, changes, check, compact, demo, diff, doctor, explain,
     export_v2, hashkv, info, keys, kube, leases, members, page, pages, redact, repair_membership,
-    report, restore, salvage, save, status, top, verify, wal,
+    report, restore, salvage, save, shelf, status, top, verify, wal,
 };
 use crate::{
-    args::{Arguments, Command, Format, Snapshot},
+    args::{Arguments, Command, Connection, Format, Snapshot},
     context::Context,
     exit::Answer,
-    output,
+    input, output,
     ui::Ui,
 };
 
-/// Runs the command. The exit code is 1 if the answer lacks entries because a WAL is damaged.
+/// Runs the command. The exit code is 1 if the answer comes from a damaged WAL or archive.
 pub fn run(arguments: Arguments) -> Result<Answer> {
     let ui = Ui::new(arguments.global.progress, arguments.global.quiet);
     ui.catch_signals()?;
     let note = arguments.connection.decide(&arguments.command)?;
-    let context = Context::new(arguments.global, ui);
+    let unpacking = input::unpacking(&arguments.global)?;
+    let context = Context::new(arguments.global, ui, unpacking);
     note.iter().for_each(|note| context.warn(note));
-    let mut answer = answer(&context, arguments.command)?;
+    let mut answer = answer(&context, arguments.command, &arguments.connection)?;
     context.ui.complete();
     answer.exit = context.exit(answer.exit);
     Ok(answer)
 }
 
-fn answer(context: &Context, command: Command) -> Result<Answer> {
+fn answer(context: &Context, command: Command, connection: &Connection) -> Result<Answer> {
     match command {
-        Command::Save(args) | Command::Snapshot(Snapshot::Save(args)) => save::run(context, &args),
+        // Without an endpoint, only etcdctl's spelling asks a server: `save backup.db` may have lost its second path.
+        Command::Save(args) => {
+            save::run(context, &args, connection.is_given().then_some(connection))
+        }
+        Command::Snapshot(Snapshot::Save(args)) => save::run(context, &args, Some(connection)),
+        Command::Convert(args) => save::convert(context, &args),
+        Command::List(args) => shelf::list(context, &args),
+        Command::Prune(args) => shelf::prune(context, &args),
         Command::Status(args) | Command::Snapshot(Snapshot::Status(args)) => {
             status::run(context, &args)
         }

@@ -11,7 +11,7 @@ use etcdsnap_engine::{
 
 use super::{Context, written::DRY_RUN};
 use crate::{
-    args::{self, Format, Reading},
+    args::{self, Format},
     exit::{Answer, Exit},
     input,
     output::{self, Table, escape, for_terminal},
@@ -23,7 +23,7 @@ const SHOWN: usize = 20;
 /// Saves the readable data, and prints what is lost.
 pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     let mut options = Options::default();
-    options.access = input::options(context, &args.path, &Reading::default())?.access;
+    (options.access, options.unpacking) = (input::access(context)?, context.unpacking.clone());
     (options.no_wal, options.wal_dir) = (args.no_wal, args.source_wal_dir.clone());
     (options.commit, options.include_freed) = (args.which.commit.into(), args.include_freed);
     options.dry_run = args.dry_run;

@@ -1,28 +1,86 @@
-//! `save`: saves the state of a member as an etcd snapshot.
+//! `save` and `convert`: write a snapshot.
 
-use anyhow::Result;
-use etcdsnap_engine::jobs::save::{Options, Saved, save};
+use anyhow::{Result, bail};
+use etcdsnap_engine::{
+    archive::Recipients,
+    jobs::{
+        convert,
+        metrics::Metrics,
+        save::{Options, Saved, save},
+        writing::{Packing, sources},
+    },
+    time::Time,
+};
 
 use super::{
     Context,
     written::{DRY_RUN, applied, left_out},
 };
 use crate::{
-    args::{self, Format},
+    args::{self, Connection, Format, Reading},
     exit::Answer,
     input,
     output::{self, Table, escape},
+    secret,
 };
 
-/// Writes the snapshot. If it goes to standard output, nothing else is printed there.
-pub fn run(context: &Context, args: &args::Save) -> Result<Answer> {
+/// Writes the snapshot and the metrics. Without an input, asks the server of `connection`.
+pub fn run(
+    context: &Context,
+    args: &args::Save,
+    connection: Option<&Connection>,
+) -> Result<Answer> {
     let (path, out) = (args.source()?, args.out());
     let mut options = Options::default();
-    options.reading = input::options(context, path, &args.reading)?;
-    options.compact = args.compact;
-    options.read_back = args.read_back;
-    options.dry_run = args.dry_run;
-    let saved = save(path, out, &options, &context.ui)?;
+    options.reading = input::options(context, &args.reading)?;
+    (options.compact, options.read_back, options.dry_run) =
+        (args.compact, args.read_back, args.dry_run);
+    let sources = path.map(|path| sources(path, &options.reading)).unwrap_or_default();
+    let metrics = args.metrics.as_ref().filter(|_| !args.dry_run);
+    let metrics =
+        metrics.map(|file| Metrics::begin(file, &sources, out, &context.ui)).transpose()?;
+    let mut kept = None;
+    let answer = packing(&args.packing).and_then(|packing| {
+        options.packing = packing;
+        match (path, connection) {
+            (Some(path), _) => {
+                let saved = kept.insert(save(path, out, &options, &context.ui)?);
+                answer(context, saved, output::json(saved)?, &applied(&saved.state, saved.committed))
+            }
+            #[cfg(feature = "live")]
+            (None, Some(connection)) => crate::live::save(context, args, connection, &options, |saved, json, source| {
+                answer(context, kept.insert(saved), json, source)
+            }),
+            _ => bail!("give an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"),
+        }
+    });
+    let measured = metrics.map_or(Ok(()), |metrics| metrics.finish(kept.as_ref()));
+    answer.and_then(|answer| Ok(measured.map(|()| answer)?))
+}
+
+/// Writes the same snapshot in another form.
+pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
+    let mut options = convert::Options::default();
+    options.reading = input::options(context, &Reading::default())?;
+    (options.packing, options.dry_run) = (packing(&args.packing)?, args.dry_run);
+    let saved = convert::convert(&args.path, &args.out, &options, &context.ui)?;
+    answer(context, &saved, output::json(&saved)?, "")
+}
+
+fn packing(args: &args::Packing) -> Result<Packing> {
+    let mut packing = Packing::default();
+    packing.level = args.compress.map(Option::unwrap_or_default);
+    packing.created = args.created.map(|seconds| Time::from_seconds(seconds.into()));
+    packing.recipients = match args.encrypt.as_slice() {
+        _ if args.passphrase => Some(Recipients::passphrase(secret::new_passphrase()?)),
+        [] => None,
+        words => Some(Recipients::parse(words)?),
+    };
+    Ok(packing)
+}
+
+/// Formats the answer, with a line about its `source`. If the snapshot went to standard output, nothing else goes there.
+fn answer(context: &Context, saved: &Saved, json: String, source: &str) -> Result<Answer> {
     context.say_source(&saved.findings, &saved.state);
     let is_alone = saved.output.to_standard_output;
     if is_alone || context.global.format != Format::Simple {
@@ -35,7 +93,7 @@ pub fn run(context: &Context, args: &args::Save) -> Result<Answer> {
     let path = escape(&saved.output.path.display().to_string());
     let sha256 = saved.digest.map(|digest| digest.to_string()).unwrap_or_default();
     Ok(Answer::sound(match context.global.format {
-        Format::Simple => simple(&saved, &path),
+        Format::Simple => simple(saved, &path, source),
         Format::Table => {
             let mut table = Table::new(&["PATH", "SIZE", "SHA256"]);
             table.row(vec![path, output::bytes(saved.bytes), sha256]);
@@ -45,12 +103,12 @@ pub fn run(context: &Context, args: &args::Save) -> Result<Answer> {
             let size = saved.bytes.to_string();
             output::fields(&[("Path", path), ("Size", size), ("SHA256", sha256)])
         }
-        Format::Json => output::json(&saved)?,
+        Format::Json => json,
     }))
 }
 
 /// Formats the answer for people. The first line equals etcdctl's.
-fn simple(saved: &Saved, path: &str) -> String {
+fn simple(saved: &Saved, path: &str, source: &str) -> String {
     let Saved { output, bytes, revision, keys, .. } = saved;
     let mut text = if output.dry_run {
         output::planned(&saved.planned)
@@ -59,10 +117,14 @@ fn simple(saved: &Saved, path: &str) -> String {
     };
     let size = output::bytes(*bytes);
     text += &format!("revision: {revision}\nkeys: {keys}\nsize: {size} ({bytes} bytes)\n");
+    if let Some(packed) = saved.packed {
+        let (kind, plain) = (packed.kind.as_str(), output::bytes(packed.snapshot_bytes));
+        text += &format!("{kind}: zstd level {}, from {plain}\n", packed.level);
+    }
     if let Some(digest) = &saved.digest {
         text += &format!("sha256: {digest}\n");
     }
-    text += &applied(&saved.state, saved.committed);
+    text += source;
     text += &left_out(&saved.v2);
     text + if output.dry_run { DRY_RUN } else { "" }
 }

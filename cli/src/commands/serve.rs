@@ -1,16 +1,19 @@
 //! `serve`: answers etcd's clients from a file.
 
-use std::{io::Write as _, path::Path};
+use std::{io::Write as _, net::SocketAddr, path::Path, time::Duration};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
-    jobs::serve::{Options, Saved, save, serve},
-    progress::Silent,
+    jobs::{
+        serve::{Options, Saved, save, serve},
+        writing::{apart, require_own, sources},
+    },
+    progress::{Progress as _, Silent},
 };
 
 use super::Context;
 use crate::{
-    args::{Format, Serve},
+    args::{Clients, Format, Serve},
     exit::Answer,
     input,
     output::{self, escape},
@@ -36,19 +39,13 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
             args.listen
         ));
     }
-    let log = args.access_log.as_deref().map(|path| {
-        AccessLog::open(path).with_context(|| format!("{}: open the access log", path.display()))
-    });
-    let log = log.transpose()?;
     let mut options = Options::default();
-    options.reading = input::options(context, path, &args.input.reading)?;
+    options.reading = input::options(context, &args.input.reading)?;
     options.revision = input::revision(context, path, &args.input.reading, (args.rev, args.at))?;
     options.auth = args.auth;
-    (options.scratch, options.save) = (args.writes.scratch, args.writes.save.clone());
-    let served = context.told(serve(path, &options, &context.ui)?).answer;
-    context.ui.complete();
-    let (revision, scheme) = (served.revision(), if tls.is_some() { "https" } else { "http" });
-    let mut running = Running::start(served, Settings { listen: args.listen, tls, log })?;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let (running, revision) =
+        start(context, path, &mut options, &args.clients, (args.listen, tls))?;
     let (shown, url) = (path.display().to_string(), format!("{scheme}://{}", running.address));
     let line = match context.global.format {
         Format::Json => {
@@ -60,8 +57,39 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     // Clients are served even if nobody reads this line.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
     drop(out);
-    running.wait();
+    while !context.ui.interrupted() {
+        std::thread::sleep(Duration::from_millis(20));
+    }
     finish(context, path, &options, running)
+}
+
+/// Opens the store and starts the server. Also returns the revision of the store.
+pub fn start(
+    context: &Context,
+    path: &Path,
+    options: &mut Options,
+    clients: &Clients,
+    (listen, tls): (SocketAddr, Option<Tls<'_>>),
+) -> Result<(Running, i64)> {
+    context.ui.catch_hangup()?;
+    let log = clients.access_log.as_deref().map(|log| {
+        apart(&sources(path, &options.reading), log)?;
+        require_own(log, AccessLog::BEGINNING)?;
+        let opened = AccessLog::open(log)
+            .with_context(|| format!("{}: open the access log", log.display()))?;
+        ensure!(
+            clients.save.iter().all(|out| apart(&[log], out).is_ok()),
+            "--save would replace the access log"
+        );
+        Ok(opened)
+    });
+    let settings =
+        Settings { listen, tls, log: log.transpose()?, expires_leases: clients.expire_leases };
+    (options.scratch, options.save) = (clients.scratch, clients.save.clone());
+    let served = context.told(serve(path, options, &context.ui)?).answer;
+    context.ui.complete();
+    let revision = served.revision();
+    Ok((Running::start(served, settings)?, revision))
 }
 
 /// Stops the server, and saves what clients have made of the store if that was asked for.

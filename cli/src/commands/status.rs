@@ -19,7 +19,7 @@ use crate::{
 
 /// Checks the page tree and prints the statistics. Like etcdutl, fails if the tree is damaged.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.path, &args.reading)?;
+    let reading = input::options(context, &args.reading)?;
     let answered = context.told(status(&args.path, &reading, &context.ui)?);
     let Answered { answer: Checked { findings, status, .. }, committed, state } = answered;
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage).count();
@@ -47,7 +47,7 @@ fn render(format: Format, answered: &Answered<Status>) -> Result<String> {
     let status = &answered.answer;
     let (hash, size) = (format!("{:x}", status.hash), output::bytes(status.total_size));
     let (revision, keys) = (status.revision.to_string(), status.total_key.to_string());
-    let version = status.version.clone();
+    let version = output::escape(&status.version);
     Ok(match format {
         Format::Simple => format!("{hash}, {revision}, {keys}, {size}, {version}\n"),
         Format::Table => {

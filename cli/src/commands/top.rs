@@ -23,7 +23,7 @@ use crate::{
 /// Measures and prints the space usage.
 pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.input.path, &args.input.reading)?;
+    options.reading = input::options(context, &args.input.reading)?;
     options.grouping = Grouping {
         prefix: args.prefix.as_bytes().to_vec(),
         separator: args.separator.as_bytes().to_vec(),

@@ -5,7 +5,8 @@ use etcdsnap_engine::{
     finding::{Severity, causes, counted},
     jobs::{
         Answered,
-        verify::{Options, Verified, verify},
+        verify::Verified,
+        verify_many::{Options, verify_many},
     },
 };
 
@@ -20,14 +21,13 @@ use crate::{
 /// Verifies each input in turn. The worst result determines the exit code.
 pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
     let format = context.global.format;
-    let mut answer = Answer::sound(String::new());
-    for path in &args.inputs.paths {
-        let verified = input::options(context, path, &args.inputs.reading).and_then(|reading| {
-            let mut options = Options::default();
-            (options.reading, options.against_log) = (reading, args.against_wal);
-            Ok(verify(path, &options, &context.ui)?)
-        });
-        let (text, exit) = match verified {
+    let mut options = Options::default();
+    options.each.reading = input::options(context, &args.inputs.reading)?;
+    (options.each.against_log, options.state) = (args.against_wal, args.state.clone());
+    (options.subset, options.max_duration) = (args.subset, args.max_duration);
+    let (mut texts, mut worst) = (Vec::new(), Exit::Sound);
+    let ended = verify_many(&args.inputs.paths, &options, &context.ui, |path, verified| {
+        let (text, exit) = match verified.map_err(anyhow::Error::from) {
             Ok(verified) => {
                 let verified = context.told(verified);
                 if verified.state.db_alone {
@@ -37,7 +37,7 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
                     ));
                 }
                 let exit = if verified.answer.sound { Exit::Sound } else { Exit::Damage };
-                (render(format, &verified)?, exit)
+                (render(format, &verified), exit)
             }
             // A file that cannot be read gets a line in the output too, and does not stop the others from being
             // verified.
@@ -45,16 +45,21 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
                 say_error(&error);
                 let unreadable = Verified::unreadable(path, sentence(&error));
                 let text = match format {
-                    Format::Json => output::json(&Answered::unread(path, unreadable))?,
-                    _ => String::new(),
+                    Format::Json => output::json(&Answered::unread(path, unreadable)),
+                    _ => Ok(String::new()),
                 };
                 (text, fail_code(&error))
             }
         };
-        answer.text.extend(text.bytes());
-        answer.exit = answer.exit.max(exit);
+        texts.push(text);
+        worst = worst.max(exit);
+    });
+    // Print the results so far even if the run was interrupted.
+    if let Err(error) = ended {
+        say_error(&error.into());
+        worst = Exit::CouldNot;
     }
-    Ok(answer)
+    Ok(Answer::new(texts.into_iter().collect::<Result<String>>()?, worst))
 }
 
 /// Formats the report of one input.

@@ -9,9 +9,7 @@ use etcdsnap_engine::{
 
 use super::Context;
 use crate::output;
-
-/// The last line of a dry run.
-pub const DRY_RUN: &str = "nothing was written: this was a dry run\n";
+pub use crate::output::DRY_RUN;
 
 impl Context {
     /// Prints notes about the input: `findings` that do not prevent a server from using it, and whether its WAL was

@@ -11,7 +11,7 @@ mod wrap;
 
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{coded, explanation, finding, findings, unnamed};
-pub use planned::planned;
+pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool};
 pub use state::{replayed, uncertain};
 pub use table::Table;
@@ -40,4 +40,9 @@ pub fn shown_key(bytes: &[u8], hex: bool) -> String {
     } else {
         for_terminal(bytes)
     }
+}
+
+/// Formats a value, or a dash if it is not known.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

@@ -26,3 +26,6 @@ pub fn planned(planned: &Planned) -> String {
 fn shown(path: &Path) -> String {
     escape(&path.display().to_string())
 }
+
+/// The last line of a dry run.
+pub const DRY_RUN: &str = "nothing was written: this was a dry run\n";

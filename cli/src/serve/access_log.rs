@@ -38,6 +38,8 @@ pub struct Line<'l> {
     pub user: Option<&'l str>,
     /// The service and the method.
     pub method: &'l str,
+    /// The revision that the request reads: the one that it names, or else the latest one that is served.
+    pub revision: i64,
     /// Why the user may not send the request. It is not answered then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<&'l str>,
@@ -74,6 +76,16 @@ pub trait Logged {
         Vec::new()
     }
 
+    /// The revision that the request names.
+    fn revision(&self) -> Option<i64> {
+        self.ranges().first().map(|first| first.revision).filter(|revision| *revision > 0)
+    }
+
+    /// The name and the password, if the request signs a user in.
+    fn credentials(&self) -> Option<(&str, &str)> {
+        None
+    }
+
     /// Whether the request is worth a line.
     fn is_logged(&self) -> bool {
         true
@@ -86,6 +98,9 @@ pub trait Logged {
 }
 
 impl AccessLog {
+    /// How every line begins.
+    pub const BEGINNING: &str = "{\"time\":";
+
     /// Opens the log at `path`, or creates it.
     pub fn open(path: &Path) -> io::Result<Self> {
         OpenOptions::new().append(true).create(true).open(path).map(Self)
@@ -155,6 +170,18 @@ impl Logged for DeleteRangeRequest {
     }
 }
 
+impl Logged for AuthenticateRequest {
+    fn credentials(&self) -> Option<(&str, &str)> {
+        Some((&self.name, &self.password))
+    }
+}
+
+impl Logged for HashKvRequest {
+    fn revision(&self) -> Option<i64> {
+        (self.revision > 0).then_some(self.revision)
+    }
+}
+
 impl Logged for Nothing {}
 impl Logged for CompactionRequest {}
 impl Logged for LeaseGrantRequest {}
@@ -162,6 +189,4 @@ impl Logged for LeaseRevokeRequest {}
 impl Logged for LeaseKeepAliveRequest {}
 impl Logged for AlarmRequest {}
 impl Logged for AuthGetRequest {}
-impl Logged for AuthenticateRequest {}
-impl Logged for HashKvRequest {}
 impl Logged for LeaseTimeToLiveRequest {}

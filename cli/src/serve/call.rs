@@ -9,7 +9,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use etcdsnap_engine::api::{Error, Served, access::Check};
+use etcdsnap_engine::{
+    api::{Error, Served, access::Check},
+    pb::rpcpb::Nothing,
+};
 use tokio::sync::watch::{Receiver, Sender};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -22,7 +25,9 @@ use tonic_prost::ProstCodec;
 
 use super::{
     access_log::{AccessLog, Line, Logged},
-    auth, cluster, health, kv, lease, maintenance,
+    auth,
+    backlog::{Backlog, until_sent},
+    cluster, health, kv, lease, maintenance,
     status::status,
     tokens::Tokens,
     watch,
@@ -35,6 +40,7 @@ pub struct Api {
     pub log: Option<Arc<AccessLog>>,
     /// The users who have signed in.
     pub tokens: Arc<Tokens>,
+    pub backlog: Arc<Backlog>,
     /// Becomes true when the server ends.
     pub ending: Receiver<bool>,
     /// The latest revision, for those who wait for writes.
@@ -62,7 +68,7 @@ impl Service<http::Request<Body>> for Api {
         let call = Call { client, request };
         Box::pin(async move {
             let (service, method) = path.rsplit_once('/').unwrap_or_default();
-            Ok(match service {
+            Ok(until_sent(match service {
                 "etcdserverpb.KV" => kv::answer(method, call).await,
                 "etcdserverpb.Watch" => watch::answer(method, call).await,
                 "etcdserverpb.Lease" => lease::answer(method, call).await,
@@ -71,7 +77,7 @@ impl Service<http::Request<Body>> for Api {
                 "etcdserverpb.Auth" => auth::answer(method, call).await,
                 "grpc.health.v1.Health" => health::answer(method, call).await,
                 _ => call.unknown(),
-            })
+            }))
         })
     }
 }
@@ -101,22 +107,55 @@ impl Client {
     /// Checks whether the client may send `request`, and writes a line to the access log. Every request passes here before
     /// it is answered. If the line cannot be written, the request is refused: nobody sees anything that is not in the log.
     fn admit<Q: Logged>(&self, check: Check<Q>, request: &Q) -> Result<(), Status> {
-        let Api { served, log, tokens, .. } = &self.api;
-        let user = self.token.as_deref().and_then(|token| tokens.user(token));
-        let permitted = served.permits(user.as_deref(), check, request);
+        let served = &self.api.served;
+        let (user, permitted) = match request.credentials() {
+            Some((name, password)) => (Some(name.into()), served.authenticate(name, password)),
+            None => {
+                let user = self.user();
+                let permitted = served.permits(user.as_deref(), check, request);
+                (user, permitted)
+            }
+        };
         let permitted = permitted.map_err(|error| match error {
             // Clients also send their old token when they ask for a new one, so a wrong token only matters here.
             Error::UserEmpty if self.token.is_some() => status(&Error::Token),
             error => status(&error),
         });
-        if let Some(log) = log.as_ref().filter(|_| request.is_logged()) {
-            let refused = permitted.as_ref().err().map(Status::message);
-            let (peer, user) = (self.peer, user.as_deref());
-            let line = Line { peer, user, method: &self.path, refused, ranges: request.ranges() };
-            log.write(line)
-                .map_err(|error| Status::unavailable(format!("write the access log: {error}")))?;
-        }
+        self.log(user.as_deref(), request, permitted.as_ref().err())?;
         permitted
+    }
+
+    fn user(&self) -> Option<Arc<str>> {
+        self.api.tokens.user(self.token.as_deref()?)
+    }
+
+    fn log(
+        &self,
+        user: Option<&str>,
+        request: &impl Logged,
+        refused: Option<&Status>,
+    ) -> Result<(), Status> {
+        let Some(log) = self.api.log.as_ref().filter(|_| request.is_logged()) else {
+            return Ok(());
+        };
+        let line = Line {
+            peer: self.peer,
+            user,
+            method: &self.path,
+            revision: request.revision().unwrap_or_else(|| self.api.served.revision()),
+            refused: refused.map(Status::message),
+            ranges: request.ranges(),
+        };
+        log.write(line)
+            .map_err(|error| Status::unavailable(format!("write the access log: {error}")))
+    }
+
+    /// Refuses a call without reading its request.
+    fn refuse(&self, status: Status) -> Reply {
+        self.log(self.user().as_deref(), &Nothing {}, Some(&status))
+            .err()
+            .unwrap_or(status)
+            .into_http()
     }
 }
 
@@ -167,13 +206,18 @@ impl Call {
         Grpc::new(ProstCodec::default()).unary(method, self.request).await
     }
 
-    /// Answers a request that `check` permits with a stream.
-    pub async fn stream<Q, A>(self, check: Check<Q>, answer: fn(Api, Q) -> Answers<A>) -> Reply
+    /// Answers a request that `check` permits with a stream, which holds about `buffered` bytes if the client does not read.
+    pub async fn stream<Q, A>(
+        self,
+        check: Check<Q>,
+        buffered: usize,
+        answer: fn(Api, Q) -> Answers<A>,
+    ) -> Reply
     where
         Q: prost::Message + Default + Logged + 'static,
         A: prost::Message + Default + 'static,
     {
-        let method = Stream { client: self.client, check, answer };
+        let method = Stream { client: self.client, check, buffered, answer };
         Grpc::new(ProstCodec::default()).server_streaming(method, self.request).await
     }
 
@@ -195,12 +239,12 @@ impl Call {
     pub fn refuse(self) -> Reply {
         let method = self.client.path.rsplit('/').next().unwrap_or_default();
         let text = format!("etcdsnap serves a file, which it never changes: {method} is refused");
-        Status::permission_denied(text).into_http()
+        self.client.refuse(Status::permission_denied(text))
     }
 
     /// Refuses a method that is not served.
     pub fn unknown(self) -> Reply {
-        Status::unimplemented(format!("unknown method {}", self.client.path)).into_http()
+        self.client.refuse(Status::unimplemented(format!("unknown method {}", self.client.path)))
     }
 }
 
@@ -247,7 +291,7 @@ impl Api {
     }
 
     /// Wakes those who wait for writes, if there were any.
-    fn tell(&self) {
+    pub fn tell(&self) {
         let revision = self.served.revision();
         self.revision.send_if_modified(|known| {
             let is_new = revision > *known;
@@ -281,7 +325,9 @@ struct Read<Q, A> {
     answer: Arc<Work<Q, A>>,
 }
 
-impl<Q: Logged + Send + Sync + 'static, A: Send + 'static> UnaryService<Q> for Read<Q, A> {
+impl<Q: Logged + Send + Sync + 'static, A: prost::Message + 'static> UnaryService<Q>
+    for Read<Q, A>
+{
     type Response = A;
     type Future = Answering<A>;
 
@@ -289,14 +335,15 @@ impl<Q: Logged + Send + Sync + 'static, A: Send + 'static> UnaryService<Q> for R
         let (client, check, answer) = (self.client.clone(), self.check, Arc::clone(&self.answer));
         let (api, request) = (client.api.clone(), request.into_inner());
         Box::pin(async move {
-            let is_quick = request.is_quick();
+            let (peer, is_quick) = (client.peer, request.is_quick());
+            let _turn = api.backlog.turn(peer, is_quick).await?;
             let work = move || {
                 client.admit(check, &request)?;
                 answer(&client.api, &request)
             };
             let answer = if is_quick { work() } else { blocking(work).await? };
             api.tell();
-            answer.map(Response::new)
+            answer.map(|answer| api.backlog.count(peer, answer.encoded_len(), answer))
         })
     }
 }
@@ -305,6 +352,7 @@ impl<Q: Logged + Send + Sync + 'static, A: Send + 'static> UnaryService<Q> for R
 struct Stream<Q, A> {
     client: Client,
     check: Check<Q>,
+    buffered: usize,
     answer: fn(Api, Q) -> Answers<A>,
 }
 
@@ -320,10 +368,12 @@ where
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let (client, check, answer) = (self.client.clone(), self.check, self.answer);
         let (api, request) = (client.api.clone(), request.into_inner());
+        let (peer, buffered) = (client.peer, self.buffered);
         Box::pin(async move {
+            let _turn = api.backlog.turn(peer, false).await?;
             let request =
                 blocking(move || client.admit(check, &request).map(|()| request)).await??;
-            Ok(Response::new(answer(api, request)))
+            Ok(api.backlog.count(peer, buffered, answer(api.clone(), request)))
         })
     }
 }

@@ -15,7 +15,7 @@ const SERVING: HealthResponse = HealthResponse { status: 1 };
 pub async fn answer(method: &str, call: Call) -> Reply {
     match method {
         "Check" => call.read(access::anyone, |_, _: &Nothing| Ok(SERVING)).await,
-        "Watch" => call.stream(access::anyone, watch).await,
+        "Watch" => call.stream(access::anyone, 0, watch).await,
         _ => call.unknown(),
     }
 }

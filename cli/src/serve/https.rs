@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, pki_types::ServerName,
 };
 
-use super::tls::{certificates, provider};
+use crate::tls::{certificates, provider};
 
 /// How long the server may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);

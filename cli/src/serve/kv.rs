@@ -11,11 +11,14 @@ use super::{
     status::status,
 };
 
+/// About how many bytes of a streamed range wait for a slow client: two parts.
+const BUFFERED: usize = 3 << 20;
+
 /// Answers a call of `method`.
 pub async fn answer(method: &str, call: Call) -> Reply {
     match method {
         "Range" => call.read(access::range, Served::range).await,
-        "RangeStream" => call.stream(access::range, range_stream).await,
+        "RangeStream" => call.stream(access::range, BUFFERED, range_stream).await,
         "Txn" => call.read(access::txn, Served::txn).await,
         "Put" => call.write(access::put, Served::put).await,
         "DeleteRange" => call.write(access::delete, Served::delete).await,

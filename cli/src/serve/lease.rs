@@ -1,5 +1,7 @@
 //! Service Lease.
 
+use std::time::Duration;
+
 use etcdsnap_engine::{
     api::{Served, access},
     pb::rpcpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, Nothing},
@@ -8,7 +10,7 @@ use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;
 
 use super::{
-    call::{Answers, Call, Conversation, Reply, blocking},
+    call::{Answers, Api, Call, Conversation, Reply, blocking},
     status::{status, stopped},
 };
 
@@ -57,5 +59,16 @@ async fn renew(
         if sender.send(answer.map_err(|error| status(&error))).await.is_err() {
             return Ok(());
         }
+    }
+}
+
+/// Revokes expired leases as often as etcd does, and tells the watches.
+pub async fn expire(api: Api) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let served = api.served.clone();
+        // If the file has changed, every request of a client says so.
+        let _ = blocking(move || served.expire_leases()).await;
+        api.tell();
     }
 }

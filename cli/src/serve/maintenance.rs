@@ -27,7 +27,7 @@ pub async fn answer(method: &str, call: Call) -> Reply {
         "Alarm" => call.read(access::alarms, Served::alarms).await,
         "Hash" => call.read(access::root, |served, _: &Nothing| served.hash()).await,
         "HashKV" => call.read(access::root, Served::hash_kv).await,
-        "Snapshot" => call.stream(access::root, snapshot).await,
+        "Snapshot" => call.stream(access::root, PARTS * PART_BYTES, snapshot).await,
         "Defragment" | "MoveLeader" | "Downgrade" => call.refuse(),
         _ => call.unknown(),
     }

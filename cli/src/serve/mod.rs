@@ -8,6 +8,7 @@
 mod access_log;
 mod auth;
 mod authority;
+mod backlog;
 mod call;
 mod cluster;
 mod connections;

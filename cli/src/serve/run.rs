@@ -4,19 +4,15 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::api::Served;
-use tokio::{
-    net::TcpListener,
-    runtime::Runtime,
-    signal::unix::{Signal, SignalKind, signal},
-    sync::watch,
-    task::JoinHandle,
-};
+use tokio::{net::TcpListener, runtime::Runtime, sync::watch, task::JoinHandle};
 use tonic::transport::{Error, Server};
 
-use super::{AccessLog, Tls, call::Api, connections::accept};
+use super::{AccessLog, Tls, call::Api, connections::accept, lease};
 
 /// How often a silent client is asked whether it is still there.
 const PING: Duration = Duration::from_secs(60);
+/// How many calls a connection may have open. Clients wait with further ones.
+const STREAMS: u32 = 1_000;
 /// Time for clients to receive their last responses after a signal.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -29,6 +25,8 @@ pub struct Settings<'s> {
     pub tls: Option<Tls<'s>>,
     /// Where requests are listed.
     pub log: Option<AccessLog>,
+    /// Whether leases expire.
+    pub expires_leases: bool,
 }
 
 /// A running server.
@@ -38,7 +36,6 @@ pub struct Running {
     served: Arc<Served>,
     runtime: Runtime,
     server: JoinHandle<Result<(), Error>>,
-    signals: [Signal; 2],
     end: watch::Sender<bool>,
 }
 
@@ -54,34 +51,28 @@ impl Running {
             served: Arc::clone(&served),
             log: settings.log.map(Arc::new),
             tokens: Arc::default(),
+            backlog: Arc::default(),
             ending,
             revision: Arc::new(revision),
         };
+        if settings.expires_leases {
+            served.start_leases()?;
+            runtime.spawn(lease::expire(api.clone()));
+        }
         let stop = api.end();
-        let (address, server, signals) = runtime.block_on(async {
-            let signals = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
+        let (address, server) = runtime.block_on(async {
             let listener = TcpListener::bind(settings.listen).await;
             let listener = listener.with_context(|| format!("listen at {}", settings.listen))?;
             let address = listener.local_addr()?;
             let connections = accept(listener, tls);
             let server = Server::builder()
+                .max_concurrent_streams(STREAMS)
                 .http2_keepalive_interval(Some(PING))
                 .http2_keepalive_timeout(Some(PING));
             let server = server.serve_with_incoming_shutdown(api, connections, stop);
-            anyhow::Ok((address, tokio::spawn(server), signals))
+            anyhow::Ok((address, tokio::spawn(server)))
         })?;
-        Ok(Self { address, served, runtime, server, signals, end })
-    }
-
-    /// Waits for SIGINT or SIGTERM.
-    pub fn wait(&mut self) {
-        let [interrupt, terminate] = &mut self.signals;
-        self.runtime.block_on(async {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        });
+        Ok(Self { address, served, runtime, server, end })
     }
 
     /// Stops the server, and returns what it served. Clients have two seconds to receive their last responses.

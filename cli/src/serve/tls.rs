@@ -7,11 +7,12 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         RootCertStore, ServerConfig,
-        crypto::{CryptoProvider, ring},
-        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+        pki_types::{PrivateKeyDer, pem::PemObject as _},
         server::WebPkiClientVerifier,
     },
 };
+
+use crate::tls::{certificates, provider};
 
 /// The files of a server with TLS.
 #[derive(Clone, Copy, Debug)]
@@ -49,21 +50,4 @@ impl Tls<'_> {
         config.alpn_protocols.push(b"h2".to_vec());
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
-}
-
-/// The ciphers.
-#[expect(
-    deprecated,
-    reason = "it has no post-quantum algorithms, but the other one needs a C compiler"
-)]
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
-/// Reads the certificates in a file. There must be at least one.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let read = || CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, _>>();
-    let found = read().with_context(|| path.display().to_string())?;
-    anyhow::ensure!(!found.is_empty(), "{}: no certificates", path.display());
-    Ok(found)
 }

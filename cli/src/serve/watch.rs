@@ -130,10 +130,10 @@ impl Stream {
 
     /// The next watch after `last` that has not received everything.
     fn behind(&self, last: i64) -> Option<i64> {
-        let revision = self.revision();
+        let served = &self.client.api().served;
         let after = self.watches.range(last.saturating_add(1)..);
         let mut in_turn = after.chain(self.watches.range(..=last));
-        in_turn.find(|(_, watch)| watch.next <= revision).map(|(id, _)| *id)
+        in_turn.find(|(_, watch)| watch.next <= served.last_for(&watch.watched)).map(|(id, _)| *id)
     }
 
     fn take(&mut self, request: WatchRequest, permitted: Result<(), Status>) {
@@ -257,7 +257,7 @@ impl Stream {
         }
         let fragment = watch.fragment;
         let response = WatchResponse {
-            header: self.header(self.revision()),
+            header: self.header(self.revision().max(batch.next - 1)),
             watch_id: id,
             events: batch.events,
             ..WatchResponse::default()

@@ -23,10 +23,13 @@ pub fn trials(suite: &mut Suite) {
         restore_killed(&*loaded(Line::V36)?, dir)
     });
     suite.add("killed::save_leaves_nothing_under_the_targets_name", needs(), |dir| {
-        save_killed(&*loaded(Line::V36)?, dir, None)
+        save_killed(&*loaded(Line::V36)?, dir, None, &[])
     });
     suite.add("killed::save_over_a_file_leaves_the_old_or_the_new_one", needs(), |dir| {
-        save_killed(&*loaded(Line::V36)?, dir, Some(b"the snapshot of yesterday"))
+        save_killed(&*loaded(Line::V36)?, dir, Some(b"the snapshot of yesterday"), &[])
+    });
+    suite.add("killed::a_compressed_save_leaves_the_old_or_the_new_file", needs(), |dir| {
+        save_killed(&*loaded(Line::V36)?, dir, Some(b"yesterday"), &["--compress", "--created=1"])
     });
 }
 
@@ -78,10 +81,10 @@ fn restore_killed(set: &Dataset, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn save_killed(set: &Dataset, dir: &Path, old: Option<&[u8]>) -> Result<()> {
+fn save_killed(set: &Dataset, dir: &Path, old: Option<&[u8]>, more: &[&str]) -> Result<()> {
     let mut rng = Rng::with_seed(seed() ^ 0x5a7e);
     let out: PathBuf = dir.join("out.db");
-    let args = ours::save_args(&set.data_dir, &out, &[ours::NO_WAL]);
+    let args = ours::save_args(&set.data_dir, &out, &[&[ours::NO_WAL], more].concat());
     let start = Instant::now();
     ours::succeed(&args)?;
     let whole = start.elapsed();

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
 
 use crate::peers::{Line, kube};
 use crate::run::run;
@@ -54,7 +55,7 @@ impl Cluster {
             .args(["--service-account-key-file=service-account.key"])
             .args(["--service-account-signing-key-file=service-account.key"])
             .args(["--service-cluster-ip-range=10.96.0.0/16", "--endpoint-reconciler-type=none"])
-            .args(["--authorization-mode=AlwaysAllow", "--token-auth-file=tokens"])
+            .args(["--authorization-mode=RBAC", "--token-auth-file=tokens"])
             .args(["--encryption-provider-config=encryption.json"])
             .args(["--audit-policy-file=audit-policy.yaml", "--audit-log-path=audit.log"])
             .stdin(Stdio::null())
@@ -95,6 +96,24 @@ impl Cluster {
             .args(args))?;
         ensure!(ran.code == Some(0), "{ran}");
         Ok(ran.stdout_text())
+    }
+
+    /// Returns the objects of all resources as kubectl shows them.
+    pub fn objects(&self) -> Result<Value> {
+        let resources = self.kubectl(&["api-resources", "--verbs=list", "-o", "name"])?;
+        // The first is not stored, and the second is another view of `events`.
+        let stored = resources
+            .lines()
+            .filter(|one| !["componentstatuses", "events.events.k8s.io"].contains(one));
+        let all = stored.collect::<Vec<_>>().join(",");
+        Ok(serde_json::from_str(&self.kubectl(&[
+            "get",
+            &all,
+            "-A",
+            "-o",
+            "json",
+            "--show-managed-fields",
+        ])?)?)
     }
 
     /// Stops both servers and keeps the data.

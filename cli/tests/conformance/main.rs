@@ -23,6 +23,7 @@ mod admin;
 mod advice;
 mod all_members;
 mod authority;
+mod backups;
 mod boot;
 #[path = "../../../engine/tests/it/broken.rs"]
 #[expect(clippy::unwrap_used, reason = "it breaks files known to be sound")]
@@ -36,6 +37,10 @@ mod crash;
 mod crashed;
 mod damage;
 mod dataset;
+#[path = "../../../engine/tests/it/defaults.rs"]
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod defaults;
+mod desk;
 mod estate;
 mod facts;
 mod files;
@@ -52,6 +57,7 @@ mod inside;
 mod judge;
 mod killed;
 mod kube_changes;
+mod kube_objects;
 mod kube_text;
 #[path = "../../../engine/tests/it/kubectl.rs"]
 mod kubectl;
@@ -59,6 +65,8 @@ mod kubernetes;
 mod ledger;
 mod lent;
 mod limited;
+mod live;
+mod live_flags;
 mod load;
 mod locked;
 mod logged;
@@ -77,6 +85,7 @@ mod planned;
 mod point_in_time;
 mod power_cut;
 mod promoted;
+mod proxy;
 mod rebuilt;
 mod records;
 mod redacted;
@@ -89,8 +98,10 @@ mod scratch;
 mod serve;
 mod server;
 mod serving;
+mod shelf;
 mod starts;
 mod steward;
+mod stores;
 mod story;
 mod suite;
 mod threads;
@@ -102,6 +113,7 @@ mod undeleted;
 mod v2data;
 mod versions;
 mod walk;
+mod wire;
 mod writer;
 mod written;
 
@@ -157,6 +169,13 @@ fn main() {
     scratch::trials(&mut suite);
     serve::trials(&mut suite);
     access::trials(&mut suite);
+    wire::trials(&mut suite);
+    kube_objects::trials(&mut suite);
+    backups::trials(&mut suite);
+    shelf::trials(&mut suite);
+    live::trials(&mut suite);
+    live_flags::trials(&mut suite);
+    stores::trials(&mut suite);
     if !arguments.list {
         eprintln!("conformance: ETCDSNAP_SEED={}", dataset::seed());
     }

@@ -123,17 +123,8 @@ fn find_line(line: Line) -> Result<Programs, String> {
             },
         );
     }
-    if line == Line::V34 {
-        let on_path = |name: &str| {
-            std::env::var_os("PATH")
-                .iter()
-                .flat_map(std::env::split_paths)
-                .map(|dir| dir.join(name))
-                .find(|path| path.is_file())
-        };
-        if let (Some(etcd), Some(etcdctl)) = (on_path("etcd"), on_path("etcdctl")) {
-            return checked(line, Programs { etcd, etcdutl: etcdctl.clone(), etcdctl });
-        }
+    if let (Line::V34, Some(etcd), Some(etcdctl)) = (line, on_path("etcd"), on_path("etcdctl")) {
+        return checked(line, Programs { etcd, etcdutl: etcdctl.clone(), etcdctl });
     }
     Err(format!("{line} is not in {} (testdata/peers/build makes it)", dir.display()))
 }
@@ -163,6 +154,16 @@ fn find_tool(name: &str) -> Result<PathBuf, String> {
     }
 }
 
+fn on_path(name: &str) -> Option<PathBuf> {
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|path| path.is_file())
+}
+
+/// Returns a program from the peers or from `PATH`.
+pub fn tool(name: &str) -> Result<PathBuf> {
+    find_tool(name).or_else(|missing| on_path(name).ok_or_else(|| anyhow::anyhow!("{missing}")))
+}
+
 fn find_kube() -> Result<Kube, String> {
     let dir = peers_dir().join("kube-1.36");
     let [apiserver, kubectl, ask] = ["kube-apiserver", "kubectl", "ask"].map(|name| dir.join(name));
@@ -182,6 +183,10 @@ pub struct Needs {
     pub bbolt: bool,
     pub kube_audit: bool,
     pub kube: bool,
+    /// Other programs, which [`tool`] finds.
+    pub tools: &'static [&'static str],
+    /// Whether the test needs the feature `stores`.
+    pub stores: bool,
     pub fixtures: bool,
 }
 
@@ -202,6 +207,10 @@ impl Needs {
         Needs { kube: true, ..self }
     }
 
+    pub fn and_tools(self, tools: &'static [&'static str]) -> Self {
+        Needs { tools, ..self }
+    }
+
     pub fn and_fixtures(self) -> Self {
         Needs { fixtures: true, ..self }
     }
@@ -217,7 +226,10 @@ impl Needs {
         let bbolt = found().bbolt.as_ref().err().filter(|_| self.bbolt).cloned();
         let audit = found().kube_audit.as_ref().err().filter(|_| self.kube_audit).cloned();
         let all = lines.map(|error| error.to_string()).chain(bbolt).chain(audit);
-        let all: Vec<String> = all.collect();
+        let tools = self.tools.iter().filter_map(|name| Some(tool(name).err()?.to_string()));
+        let lacks_stores = self.stores && !cfg!(feature = "stores");
+        let stores = lacks_stores.then(|| "the feature etcdsnap/stores is off".to_owned());
+        let all: Vec<String> = all.chain(tools).chain(stores).collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
 }

@@ -20,7 +20,7 @@ use crate::peers::{self, HashKv, Line, Needs, kube, programs};
 use crate::restore_flags::RestoreFlags;
 use crate::run::run;
 use crate::server::{Member, Spec, free_url};
-use crate::serving::{Serving, ask};
+use crate::serving::{Serving, ask, overhear};
 use crate::suite::{Suite, is_long};
 
 pub fn trials(suite: &mut Suite) {
@@ -31,6 +31,11 @@ pub fn trials(suite: &mut Suite) {
             move |dir| answers(&*loaded(line)?, dir),
         );
     }
+    suite.add(
+        "scratch::a_lease_expires_and_a_kill_leaves_no_trace",
+        Needs::lines(&[Line::V36]),
+        expires,
+    );
     suite.add(
         "scratch::an_api_server_repairs_a_store",
         Needs::lines(&[Line::V36]).and_fixtures().and_kube(),
@@ -104,5 +109,28 @@ fn repairs(dir: &Path) -> Result<()> {
     ensure!(shown("namespaces")?.contains("namespace/rescue"), "the namespace is missing");
     ensure!(shown("clusterroles")?.lines().count() > 50, "the ClusterRoles are missing");
     fs::remove_file(repaired)?;
+    Ok(())
+}
+
+/// A watch sees the deletion. After SIGKILL, the files are as before, and there is no output.
+fn expires(dir: &Path) -> Result<()> {
+    let (data, saved) = (dir.join("data"), dir.join("saved.db"));
+    copy_tree(&loaded(Line::V36)?.data_dir, &data)?;
+    let before = traces(&data)?;
+    let inside = data.join("member/snap/db").display().to_string();
+    ensure!(Serving::start(&data, &["--access-log", &inside]).is_err(), "it logs into its input");
+    let serving = Serving::start(
+        &data,
+        &["--scratch", "--expire-leases", "--save", &saved.display().to_string()],
+    )?;
+    let granted = ask(Line::V36, &serving.url, &["lease", "grant", "5"])?.stdout_text();
+    let lease = granted.split(' ').nth(1).context("no lease")?;
+    let put = ask(Line::V36, &serving.url, &["put", "brief", "v", "--lease", lease, "-w", "json"])?;
+    let revision = serde_json::from_slice::<Value>(&put.stdout)?["header"]["revision"].to_string();
+    let watch = ["watch", "brief", "--rev", &revision];
+    let seen = overhear(Line::V36, &serving.url, &watch, Some("DELETE"), &dir.join("watch"))?;
+    ensure!(seen.contains("DELETE"), "{seen}");
+    drop(serving);
+    ensure!(traces(&data)? == before && !saved.exists(), "the kill left traces");
     Ok(())
 }

@@ -6,6 +6,7 @@
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -50,9 +51,11 @@ pub fn trials(suite: &mut Suite) {
     suite.add("serve::every_write_is_refused", Needs::lines(&Line::ALL), |dir| {
         writes(&*loaded(Line::V36)?, dir)
     });
-    suite.add("serve::an_earlier_revision_is_the_last_one", Needs::lines(&Line::ALL), |dir| {
-        earlier(&*loaded(Line::V36)?, dir)
-    });
+    suite.add(
+        "serve::reads_stay_at_an_earlier_revision_and_watches_go_on",
+        Needs::lines(&Line::ALL),
+        |dir| earlier(&*loaded(Line::V36)?, dir),
+    );
     suite.add("serve::tls_lets_only_known_clients_in", Needs::lines(&Line::ALL), |dir| {
         encrypted(&*loaded(Line::V36)?, dir)
     });
@@ -117,6 +120,8 @@ fn kube_up(dir: &Path) -> Result<()> {
     let (apiserver, keys) = (&kube()?.apiserver, fixture.root.join("encryption.json"));
     let mut args = ours::words(&["kube", "up"], &data, &["--apiserver"]);
     args.extend([apiserver.as_os_str(), "--encryption-config".as_ref(), keys.as_os_str()]);
+    let log = dir.join("access");
+    args.extend(["--access-log".as_ref(), log.as_os_str()]);
     let (running, line) = Serving::run(&args, &data)?;
     let config = line.trim().strip_prefix("export KUBECONFIG=");
     let config = config.with_context(|| format!("{line:?} instead of a kubeconfig"))?;
@@ -127,7 +132,13 @@ fn kube_up(dir: &Path) -> Result<()> {
     ensure!(shown.code == Some(0) && shown.stdout_text().lines().count() > 3, "{shown}");
     let refused = kubectl(&["delete", "namespace", "shop"])?;
     ensure!(refused.code != Some(0), "{refused}");
+    let mode = Path::new(config).with_file_name(".").metadata()?.permissions().mode();
+    ensure!(mode & 0o077 == 0, "other users can enter the directory of the kubeconfig: {mode:o}");
     running.stop(Signal::INT)?;
+    ensure!(
+        fs::read_to_string(log)?.contains("/registry/secrets/"),
+        "the access log lacks the Secrets"
+    );
     ensure!(!Path::new(config).exists(), "{config} is still there");
     Ok(())
 }
@@ -138,7 +149,9 @@ fn api_server(name: &str, dir: &Path) -> Result<()> {
     let (root, data) = (&fixture.root, fixture.root.join("data"));
     let before = traces(&data)?;
     let serving = Serving::start(&data, &[])?;
-    let start = Instant::now();
+    let header =
+        || anyhow::Ok(ask(Line::V36, &serving.url, &["get", "none", "-w", "json"])?.stdout_text());
+    let (start, first) = (Instant::now(), header()?);
     let cluster = Cluster::above(root, &serving.url)?;
     eprintln!("conformance: an API server on {name} is ready after {:?}", start.elapsed());
     let recorded: Value = serde_json::from_slice(&fs::read(root.join("kubectl-get-all.json"))?)?;
@@ -165,8 +178,20 @@ fn api_server(name: &str, dir: &Path) -> Result<()> {
         }
     }
     ensure!(same > 100 && newer < 10, "{same} objects are the same, {newer} are newer");
+    for (words, wanted) in [
+        ("get namespaces -w --request-timeout=5s", "shop"),
+        ("explain deployments.spec.replicas", "desired pods"),
+        ("auth can-i list pods --as system:kube-scheduler", "yes"),
+    ] {
+        let shown = cluster.kubectl(&words.split(' ').collect::<Vec<_>>())?;
+        ensure!(shown.contains(wanted), "{words}: {shown}");
+    }
+    let stranger = cluster.kubectl(&["auth", "can-i", "list", "pods", "--as", "nobody"]);
+    ensure!(stranger.is_err(), "everybody may list pods");
+    crate::kube_objects::compare(&cluster.objects()?, root)?;
     tables(&cluster, root)?;
     ensure!(cluster.kubectl(&["create", "namespace", "new"]).is_err(), "a write succeeded");
+    ensure!(first.contains("revision") && header()? == first, "the revision has changed");
     cluster.stop()?;
     serving.stop(Signal::TERM)?;
     ensure!(traces(&data)? == before, "the data dir has changed");
@@ -426,9 +451,7 @@ fn status(pair: &Pair, client: Line) -> Result<()> {
         ensure!(own == wanted, "{client} {field}: {ours}, the server says {theirs}");
     }
     for field in ["dbSize", "dbSizeInUse", "raftIndex", "raftTerm", "version"] {
-        // The db of 3.4 has no term, and `serve` does not look for it in the WAL.
-        let is_unknown = field == "raftTerm" && pair.theirs.spec.line == Line::V34;
-        ensure!(is_unknown || !ours[field].is_null(), "{client} {field}: {ours}");
+        ensure!(!ours[field].is_null(), "{client} {field}: {ours}");
     }
     Ok(())
 }
@@ -575,5 +598,15 @@ fn earlier(set: &Dataset, dir: &Path) -> Result<()> {
     ensure!(ours.stdout_text().contains(&format!("\"Revision\" : {rev}\n")), "{ours}");
     let later = ask(Line::V36, &earlier.url, &["get", "a", "--rev", &(revision + 1).to_string()])?;
     ensure!(later.stderr_text().contains("future revision"), "{later}");
+    let last = format!("\"mod_revision\":{}", set.content.revision);
+    let watch = ["watch", "", "--prefix", "--prev-kv", "-w", "json"];
+    let seen = overhear(Line::V36, &earlier.url, &watch, Some(&last), &dir.join("watch"))?;
+    ensure!(seen.contains(&last), "a watch does not go on after revision {rev}");
+    let cache = [&watch[..], &["--progress-notify"]].concat();
+    let seen = overhear(Line::V36, &earlier.url, &cache, Some(&rev), &dir.join("watch"))?;
+    ensure!(
+        seen.contains(&rev) && !seen.contains("mod_revision"),
+        "a cache leaves revision {rev}: {seen}"
+    );
     Ok(())
 }

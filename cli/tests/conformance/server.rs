@@ -90,6 +90,19 @@ impl Spec {
         }
     }
 
+    /// Returns the parameters for the members `m0`, `m1` and so on of a new cluster, with their data dirs in `dir`.
+    pub fn cluster(line: Line, dir: &Path, size: usize) -> Result<Vec<Self>> {
+        let peers: Vec<_> =
+            (0..size).map(|at| Ok((format!("m{at}"), free_url()?))).collect::<Result<_>>()?;
+        let all: Vec<_> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
+        let spec = |(name, url): &(String, String)| Spec {
+            name: name.clone(),
+            initial_cluster: all.join(","),
+            ..Spec::single(line, &dir.join(name), url)
+        };
+        Ok(peers.iter().map(spec).collect())
+    }
+
     /// Returns whether the backend rarely commits. In 3.6 and later, the storage version is then missing.
     fn is_lazy(&self) -> bool {
         self.extra.iter().any(|flag| flag.starts_with("--backend-batch-interval"))

@@ -20,7 +20,7 @@ use crate::server::{Member, Spec, free_url};
 use crate::suite::Suite;
 
 /// Objects of many kinds; what a namespace holds is in namespace `shop`.
-const OBJECTS: &str = include_str!("undeleted.yaml");
+pub const OBJECTS: &str = include_str!("undeleted.yaml");
 
 pub fn trials(suite: &mut Suite) {
     suite.add(
@@ -188,7 +188,7 @@ fn exported(dir: &Path) -> Result<()> {
 }
 
 /// Applies a file as the help of `kube deleted` says, after the server has checked all of it.
-fn apply(cluster: &Cluster, file: &Path) -> Result<()> {
+pub fn apply(cluster: &Cluster, file: &Path) -> Result<()> {
     prepare(cluster, file)?;
     dry_run(cluster, file)?;
     let name = file.to_str().context("a path in UTF-8")?;

@@ -109,7 +109,7 @@ fn a_place_appears_once_in_a_message() {
     let dir = case("fuzz-verify-order");
     let shown = etcdsnap(&["verify", text(&dir.path().join("order.db"))]).stdout;
     let shown = String::from_utf8(shown).unwrap();
-    assert!(shown.contains("  damage: revision 4/0 follows 4/0 above"), "{shown}");
+    assert!(shown.contains("  damage: revision 4/0 follows 4/0: records"), "{shown}");
 }
 
 #[test]

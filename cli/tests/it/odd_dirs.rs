@@ -289,6 +289,7 @@ fn uncommitted_entries_are_counted_and_can_be_excluded() {
     let log = String::from_utf8(log.stdout).unwrap();
     let last: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
     assert_eq!(last["uncommitted"], true, "{last}");
+    assert_eq!(last["revisionCommitted"], info["revisionCommitted"]);
 }
 
 #[test]

@@ -502,12 +502,11 @@ fn etcdctls_connection_flags_are_accepted_or_explained() {
         }
     }
     for words in [["snapshot", "save"].as_slice(), &["save"]] {
-        let all = [words, given, &["my out.db"]].concat();
+        let all = [words, given, &[text(&snapshot), "my out.db"]].concat();
         let out = etcdsnap(&all);
         let said = String::from_utf8_lossy(&out.stderr);
         assert_eq!(out.status.code(), Some(2), "{said}");
-        assert!(said.contains("etcdctl --endpoints https://10.0.0.1:2379 "), "{said}");
-        assert!(said.contains("snapshot save 'my out.db'") && said.lines().count() == 1, "{said}");
+        assert!(said.contains("give either --endpoints or") && said.lines().count() == 1, "{said}");
         assert!(!said.contains("secret"), "{said}");
     }
     refused(

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use prost::Message as _;
@@ -29,6 +29,8 @@ pub(super) struct Changes {
     /// The new versions of each key: indexes of `records`.
     keys: BTreeMap<Vec<u8>, Vec<usize>>,
     pub leases: Leases,
+    /// When each lease expires, if leases do.
+    pub deadlines: Option<BTreeMap<i64, Instant>>,
     pub revision: i64,
     pub compact_revision: i64,
     /// Raft index of the last request that changed something. A server would write an entry for each.
@@ -51,6 +53,7 @@ impl Changes {
             records: Vec::new(),
             keys: BTreeMap::new(),
             leases: Leases::load(store)?,
+            deadlines: None,
             revision: versions.revision(),
             compact_revision: versions.compact_revision(),
             index,
@@ -68,6 +71,20 @@ impl Changes {
                 return id;
             }
         }
+    }
+
+    /// Gives a lease this many `seconds` from now, if leases expire.
+    pub fn renew(&mut self, id: i64, seconds: i64) {
+        let deadline =
+            Instant::now().checked_add(Duration::from_secs(seconds.try_into().unwrap_or(0)));
+        if let (Some(deadlines), Some(deadline)) = (&mut self.deadlines, deadline) {
+            deadlines.insert(id, deadline);
+        }
+    }
+
+    /// The time until a lease expires, or `None` if it never does.
+    pub fn time_left(&self, id: i64) -> Option<Duration> {
+        Some(self.deadlines.as_ref()?.get(&id)?.saturating_duration_since(Instant::now()))
     }
 
     /// Adds a record. Records of one transaction have the same main revision.

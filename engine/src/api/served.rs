@@ -25,6 +25,8 @@ pub struct Served {
     pub(super) versions: Versions,
     /// The header of a response, without the revision.
     header: ResponseHeader,
+    /// The last revision of the file that reads see. The index may have later ones, for watches.
+    pub(super) shown: i64,
     /// Whether the file has later revisions than the ones that are served.
     is_past: bool,
     /// Size of the used pages in bytes. Determined when it is first asked for, because that reads every page header.
@@ -46,28 +48,36 @@ pub(super) struct Whole<'w> {
 }
 
 impl Served {
-    /// Serves `opened`. `versions` must be the index of its key space.
+    /// Serves `opened` at the revision `shown`; its last one is `newest`. `versions` must be the index of its key space. To
+    /// accept writes, the index must end at `shown`.
     ///
     /// # Errors
     /// If a page is damaged.
-    pub fn new(opened: Opened, versions: Versions, newest: i64) -> Result<Self, bolt::Error> {
+    pub fn new(
+        opened: Opened,
+        versions: Versions,
+        shown: i64,
+        newest: i64,
+    ) -> Result<Self, bolt::Error> {
         let header = {
             let store = Store::new(opened.database()?);
             let metadata = opened.wal().and_then(|wal| wal.metadata).unwrap_or_default();
             // A snapshot does not say which member it is from, so it answers as the first one.
             let first = members::members(&store)?.records.first().map(|member| member.id.0);
+            // The db of 3.4 has no term.
+            let term = MetaRecords::read(&store)?.0.term.or(opened.wal().and_then(|wal| wal.term));
             ResponseHeader {
                 cluster_id: metadata.cluster_id.unwrap_or_default(),
                 member_id: metadata.node_id.or(first).unwrap_or_default(),
                 revision: 0,
-                raft_term: MetaRecords::read(&store)?.0.term.unwrap_or_default(),
+                raft_term: term.unwrap_or_default(),
             }
         };
-        let is_past = versions.revision() < newest;
-        let revision = AtomicI64::new(versions.revision());
+        let is_past = shown < newest;
+        let revision = AtomicI64::new(shown);
         let (used_bytes, changes) = (OnceLock::new(), None);
         let auth = None;
-        Ok(Self { opened, versions, header, is_past, used_bytes, changes, revision, auth })
+        Ok(Self { opened, versions, header, shown, is_past, used_bytes, changes, revision, auth })
     }
 
     /// Accepts writes. They are kept in memory, and the files never change.
@@ -122,7 +132,7 @@ impl Served {
     ) -> Result<T, Error> {
         let changes = self.changes.as_ref();
         let changes = changes.map(|changes| changes.read().unwrap_or_else(PoisonError::into_inner));
-        self.settled(read(State { served: self, changes: changes.as_deref() }))
+        self.settled(read(State { served: self, changes: changes.as_deref(), last: self.shown }))
     }
 
     /// Answers a request that can write. Meanwhile, nobody else reads or writes. If it fails, nothing changes.

@@ -18,12 +18,14 @@ pub(super) struct State<'s> {
     pub served: &'s Served,
     /// `None` if the store does not accept writes.
     pub changes: Option<&'s Changes>,
+    /// The last revision of the file that is visible.
+    pub last: i64,
 }
 
 impl<'s> State<'s> {
     /// The newest revision.
     pub fn revision(&self) -> i64 {
-        self.changes.map_or(self.served.versions.revision(), |changes| changes.revision)
+        self.changes.map_or(self.last, |changes| changes.revision)
     }
 
     /// The revision to which the history is compacted, or −1 if it was never compacted.

@@ -29,6 +29,8 @@ pub struct Watched {
     previous: bool,
     puts: bool,
     deletions: bool,
+    /// Whether it asks for progress notifications. Caches do, such as that of an API server.
+    is_cache: bool,
 }
 
 /// The next events of a watch.
@@ -59,6 +61,7 @@ impl Watched {
             previous: request.prev_kv,
             puts: reports(FilterType::Noput),
             deletions: reports(FilterType::Nodelete),
+            is_cache: request.progress_notify,
         })
     }
 
@@ -80,13 +83,25 @@ impl Served {
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn events(&self, watched: &Watched, from: i64) -> Result<Batch, Error> {
-        self.read(|state| state.events(watched, from))
+        self.read(|state| State { last: self.last_in_file(watched), ..state }.events(watched, from))
+    }
+
+    /// The last revision that a watch can receive now. If an earlier revision is served, watches go on through the rest of the
+    /// file. A cache must agree with reads, so its watch does not.
+    pub fn last_for(&self, watched: &Watched) -> i64 {
+        self.last_in_file(watched).max(self.revision())
+    }
+
+    fn last_in_file(&self, watched: &Watched) -> i64 {
+        if watched.is_cache { self.shown } else { self.versions.revision() }
     }
 }
 
 impl State<'_> {
     fn events(&self, watched: &Watched, from: i64) -> Result<Batch, Error> {
         let in_file = self.served.versions.changes(self.served.keys()?, from);
+        let in_file =
+            in_file.take_while(|one| !matches!(one, Ok(one) if one.key.revision.main > self.last));
         let since = self.changes.into_iter().flat_map(|changes| changes.since(from).map(Ok));
         let next = self.revision().saturating_add(1);
         let mut batch = Batch { events: Vec::new(), next, is_last: true };

@@ -35,7 +35,7 @@ pub(super) struct Transaction<'t> {
 impl Transaction<'_> {
     /// What the transaction sees, including its own changes.
     pub fn state(&self) -> State<'_> {
-        State { served: self.served, changes: self.changes.as_deref() }
+        State { served: self.served, changes: self.changes.as_deref(), last: self.served.shown }
     }
 
     fn now(&self) -> Result<View<'_>, Error> {

@@ -190,7 +190,7 @@ impl<'a> Db<'a> {
     }
 
     /// Asks the processor to load the start of a page that will be read soon. The page need not exist.
-    pub(super) fn prefetch(&self, id: PageId) {
+    pub(crate) fn prefetch(&self, id: PageId) {
         let offset = usize::try_from(id.0.saturating_mul(self.page_size())).unwrap_or(usize::MAX);
         if let Some(bytes) = self.bytes().get(offset..) {
             source::prefetch(bytes);

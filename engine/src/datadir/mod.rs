@@ -35,6 +35,10 @@ pub enum Kind {
     Db,
     /// A snapshot: a database followed by its digest.
     Snapshot,
+    /// A compressed snapshot or db file.
+    Compressed,
+    /// An encrypted snapshot or db file, which is usually compressed too.
+    Encrypted,
 }
 
 impl serde::Serialize for Kind {
@@ -51,6 +55,8 @@ impl Kind {
             Kind::MemberDir => "member-dir",
             Kind::Db => "db",
             Kind::Snapshot => "snapshot",
+            Kind::Compressed => "compressed",
+            Kind::Encrypted => "encrypted",
         }
     }
 }
@@ -65,6 +71,13 @@ pub struct Located {
     pub db: PathBuf,
     /// The member directory, and the type of the given path. `None` for a file.
     pub member: Option<(Kind, PathBuf)>,
+}
+
+impl Located {
+    /// A single file.
+    pub(crate) fn file(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), db: path.to_path_buf(), member: None }
+    }
 }
 
 /// Why a path contains nothing to read.
@@ -109,7 +122,7 @@ pub enum Error {
 pub fn locate(path: &Path) -> Result<Located, Error> {
     let metadata = path.metadata().map_err(|source| refused(path, source))?;
     if !metadata.is_dir() {
-        return Ok(Located { path: path.to_path_buf(), db: path.to_path_buf(), member: None });
+        return Ok(Located::file(path));
     }
     for (kind, member) in
         [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_path_buf())]

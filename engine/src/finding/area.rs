@@ -48,7 +48,7 @@ impl Area {
     /// Returns the modules that create these findings.
     pub const fn modules(self) -> &'static [&'static str] {
         match self {
-            Area::Snapshot => &["snapshot"],
+            Area::Snapshot => &["snapshot", "container", "archive"],
             Area::Pages => &["bolt"],
             Area::Records => &["schema", "snapshot"],
             Area::History => &["mvcc", "clock"],

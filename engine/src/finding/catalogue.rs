@@ -75,6 +75,10 @@ catalogue! {
     AlreadyFreed("already-freed", Pages, [Damage],
         "The stored list of free pages contains the same page twice. No key is lost yet, but a server could use the page for two writes and destroy data.",
         "Do not start a server on this file. Salvage it instead: that writes a new file with every key and without a freelist.", [Check, Salvage]),
+    /// A compressed file ends early, or cannot be decompressed to its end.
+    ArchiveCut("archive-cut", Snapshot, [Damage],
+        "A copy or an upload was interrupted, or the compressed data was changed. Everything after that place is lost.",
+        "Copy the file from its source again, or use another backup. If you have neither, salvage the part that is left.", [Salvage]),
     /// Authentication is enabled in the restored data.
     AuthEnabled("auth-enabled", Restore, [Warning],
         "Clients of the restored cluster need a user and a password, the same as in the old cluster. No data is lost.",
@@ -107,6 +111,10 @@ catalogue! {
     BumpedRevision("bumped-revision", History, [Note],
         "This record is empty on purpose: an earlier restore wrote it to raise the revision, so that clients notice the restore. No data is lost.",
         "No action is needed.", []),
+    /// A chunk of a compressed snapshot does not match its checksum.
+    ChunkDamaged("chunk-damaged", Snapshot, [Damage],
+        "The file was changed after it was saved. The finding lists the lost pages and the live keys on them. The other keys can still be read.",
+        "Copy the file from its source again, or use another backup. If you have neither, salvage the other pages.", [Salvage]),
     /// The log contains passwords in clear text.
     ClearPasswords("clear-passwords", Member, [Note],
         "etcd 3.4 wrote the passwords of new users to its log in clear text. No data is lost, but anyone who can read these files can read the passwords.",
@@ -219,6 +227,10 @@ catalogue! {
     ForeignWal("foreign-wal", Member, [Damage],
         "The log was written by a member that the db does not list: files of two members were mixed. Each of them may be intact.",
         "Find the log that belongs to this db. Until then, you can save the db alone; it lacks the writes that were only in its own log.", [SaveDbAlone, SaveLogAlone]),
+    /// A frame that describes a compressed snapshot is damaged.
+    FrameDamaged("frame-damaged", Snapshot, [Damage],
+        "The header, the key index, a list of checksums, the manifest or the seek table was changed. These frames hold no part of the snapshot, so it can still be restored if there is no other finding.",
+        "Save the snapshot to a new file, and find out what changed this one.", [Save]),
     /// The stored list of free pages cannot be read.
     Freelist("freelist", Pages, [Damage],
         "The page that lists the free pages is damaged. No key is lost, because the list can be recomputed, but a server crashes when it opens the file.",
@@ -275,13 +287,17 @@ catalogue! {
     LogOnly("log-only", Member, [Note],
         "Only a log was found. Its entries can be read, but keys that were written before its first entry are not in it.",
         "Look for the db that belongs to the log. If it is gone, save the state that the log alone produces.", [ShowLog, SaveLogAlone]),
+    /// The manifest or the key index does not describe the snapshot.
+    ManifestDiffers("manifest-differs", Snapshot, [Damage],
+        "The checksums are right, so a program wrote the file this way. Quick answers about this file come from its manifest and its index, and are wrong.",
+        "Find out who wrote the file. Save the snapshot to a new file, which gets a new manifest and index.", [Save]),
     /// The record at the revision of an unfinished compaction is missing.
     MarkRecord("mark-record", Records, [Damage, Warning],
         "While a compaction is unfinished, the record at its revision should still exist. As damage: no server leaves the file in this state, so records are lost. As a warning: some older releases leave it in this state, and so does a copy of a file in use.",
         "Compare the number of keys with another member or a backup. If the numbers differ, use that one.", [Info, DiagnoseAll]),
     /// The db and the log disagree on the name or URLs of a member.
-    MemberAttributes("member-attributes", Member, [Note],
-        "The db and the log have different names or addresses for a member. Keys are not affected.",
+    MemberAttributes("member-attributes", Member, [Warning, Note],
+        "The db and the log have different names or addresses for a member. Keys are not affected. As a warning: the peer URLs differ, and etcd 3.6 and later use those in the db.",
         "Compare both with the member's real addresses, and update the wrong ones.", [ShowMembers]),
     /// The newest membership change is not known to be committed.
     MembershipPending("membership-pending", Cluster, [Warning],
@@ -447,6 +463,10 @@ catalogue! {
     SameClusterId("same-cluster-id", Restore, [Warning],
         "The names, URLs and token are those of the old cluster. An old member that is still running would accept the new members as its own, and the data of both clusters could mix.",
         "Make sure that no old member can start again, or restore with a new token.", [RestoreWithToken]),
+    /// The member that sent the snapshot may lack acknowledged writes.
+    SenderBehind("sender-behind", Snapshot, [Warning],
+        "The snapshot is sound, but it only has what this member had applied. The member is behind its leader, has no leader or is a learner, or its leader could not be asked.",
+        "A few revisions are normal under load. Otherwise take the snapshot from the leader, and find out why this member is behind.", []),
     /// The data dirs belong to different clusters.
     SeveralClusters("several-clusters", Cluster, [Damage],
         "The data dirs belong to different clusters, whose data is unrelated. They are not compared.",

@@ -4,9 +4,16 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{Input, input::refused};
+use super::{
+    Input,
+    input::{of_archive, refused},
+};
 use crate::{
+    archive::{self, Archive},
+    container::{Container, Facts},
+    datadir::Kind,
     error::{Cause, Error, ErrorKind},
+    finding::Finding,
     member::{self, Committed, Lacking, Options},
     progress::Progress,
     replay::{self, Base},
@@ -45,6 +52,8 @@ pub struct StateRead {
     pub without_restored: Option<u64>,
     /// Whether the caller asked for a member's db without its WAL.
     pub db_alone: bool,
+    /// Damage in the compressed file that held the state.
+    pub archive_damage: Vec<Finding>,
 }
 
 impl StateRead {
@@ -57,6 +66,10 @@ impl StateRead {
             lacking: input.lacking(),
             without_restored: without_restored(input),
             db_alone: input.located().member.is_some() && input.files().is_none(),
+            archive_damage: input
+                .unpacked()
+                .map(|one| one.checked.findings.clone())
+                .unwrap_or_default(),
         }
     }
 
@@ -75,6 +88,7 @@ impl StateRead {
             lacking: None,
             without_restored: None,
             db_alone: false,
+            archive_damage: Vec::new(),
         }
     }
 }
@@ -138,6 +152,36 @@ pub fn ask_about_few<T>(
         return ask(path, options, progress, question);
     }
     finish(&input, answer)
+}
+
+/// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the caller must use [`ask`]
+/// instead: the input is anything else, its manifest or seek table is damaged, or `question` returns `None`.
+///
+/// # Errors
+/// If the file cannot be read or decrypted, or changes meanwhile.
+pub(super) fn ask_container<T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl FnOnce(&Container<'_>, &Facts, Kind) -> std::io::Result<Option<T>>,
+) -> Result<Option<Answered<T>>, Error> {
+    if options.asks_for_log() {
+        return Ok(None);
+    }
+    let ask = || -> Result<_, archive::Error> {
+        let Some(archive) = Archive::open(path, &options.unpacking, progress)? else {
+            return Ok(None);
+        };
+        let container = archive.container()?.filter(Container::has_sound_ends);
+        let opened = container.as_ref().and_then(|one| Some((one, &one.manifest()?.facts)));
+        let Some((container, facts)) = opened else { return Ok(None) };
+        let answer = question(container, facts, archive.kind())?;
+        archive.check()?;
+        let committed =
+            Committed { entries_uncommitted: 0, revision_committed: Some(facts.revision) };
+        Ok(answer.map(|answer| Answered { committed, ..Answered::unread(path, answer) }))
+    };
+    ask().map_err(of_archive(path))
 }
 
 fn finish<T>(input: &Input, answer: Result<T, Error>) -> Result<Answered<T>, Error> {

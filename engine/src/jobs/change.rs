@@ -38,6 +38,9 @@ pub struct Change {
     /// Whether the change comes from an entry that is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
+    /// How much of the whole state is known to be committed. Only a log has this, because it has no other place for it.
+    #[serde(flatten)]
+    pub committed: Option<Committed>,
 }
 
 /// The type of a change.
@@ -109,6 +112,7 @@ impl Change {
             raft_index: made_by.map(|entry| entry.index),
             proposer: made_by.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
+            committed: None,
         }
     }
 }

@@ -107,7 +107,7 @@ fn compact_input(
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
     input.require_whole()?;
-    if input.kind() != Kind::Snapshot {
+    if !input.is_snapshot() {
         let file = target.require_file();
         file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;
     }
@@ -123,7 +123,7 @@ fn compact_input(
     }
     Ok(Compacted {
         output: Output::new(target, options.dry_run),
-        kind: if input.kind() == Kind::Snapshot { Kind::Snapshot } else { Kind::Db },
+        kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
         bytes: written.bytes,
         digest: written.digest,
         source_bytes: db.size_bytes(),
@@ -159,7 +159,7 @@ fn write(
         Err(error) => return Err(error.into()),
     };
     let rewrite = rewrite(db, &space, options.revision, progress)?;
-    let form = if input.kind() == Kind::Snapshot { Form::Snapshot } else { Form::Db };
+    let form = if input.is_snapshot() { Form::Snapshot } else { Form::Db };
     let read_back = if options.read_back { ReadBack::All } else { ReadBack::Ends };
     let write = |progress: &dyn Progress| {
         snapshot::compact_file(&rewrite, form, target.given(), read_back, progress)

@@ -171,7 +171,7 @@ pub(super) fn ask_both<T>(
     }
     // A file that is compared with a data dir has no WAL, so the options about the WAL are for the data dir.
     let reading = |is_dir: bool| match (is_dir, dirs) {
-        (false, [true, _] | [_, true]) => member::Options::new(options.reading.access),
+        (false, [true, _] | [_, true]) => options.reading.for_file(),
         _ => options.reading.clone(),
     };
     let first = ask(before, &reading(dirs[0]), progress, |first| {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Words, examine::Examiner};
 use crate::{
+    archive,
     error::{Cause, Error},
     finding::counted,
     member::Options,
@@ -68,7 +69,7 @@ fn readings(
     reading: &Options,
 ) -> Result<Vec<Options>, Error> {
     // With several inputs, the logs belong to the members.
-    let has_log = |path: &PathBuf| paths.len() == 1 || !path.is_file();
+    let has_log = |path: &PathBuf| paths.len() == 1 || !archive::is_file(path);
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
         let message = format!(

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Input, Words};
 use crate::{
+    archive,
     diagnose::cluster::{Again, Answer, Examined, answer},
     error::{Cause, Error, ErrorKind},
     member::{ATTEMPTS, Opened, Options},
@@ -119,8 +120,8 @@ impl<'e> Examiner<'e> {
 
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
-        let alone = Options::new(reading.access);
-        let is_alone = self.paths.len() > 1 && path.is_file();
+        let alone = reading.for_file();
+        let is_alone = self.paths.len() > 1 && archive::is_file(path);
         let reading = if is_alone { &alone } else { reading };
         let input = Input::open(path, reading, self.progress)?;
         if input.files().is_none()

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{Answered, Input, ask_about_few, json};
 use crate::{
     clock::{Bounds, Clock, Start},
+    container::Manifest,
     datadir::{Kind, RaftIdentity},
     diagnose,
     error::Error,
@@ -30,6 +31,9 @@ pub struct Info {
     /// The path that was given.
     #[serde(serialize_with = "json::path")]
     pub path: PathBuf,
+    /// The manifest of a compressed snapshot. JSON omits it for other inputs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Manifest>,
     /// Page size in bytes.
     pub page_size: u32,
     /// Id of the last bbolt transaction.
@@ -44,9 +48,9 @@ pub struct Info {
     pub consistent_index: Option<u64>,
     /// Raft term of that entry.
     pub term: Option<u64>,
-    /// Id of the cluster, according to the WAL.
+    /// Id of the cluster, according to the WAL or the manifest.
     pub cluster_id: Option<ClusterId>,
-    /// Id of the member, according to the WAL.
+    /// Id of the member, according to the WAL or the manifest.
     pub member_id: Option<MemberId>,
     /// Storage version, which 3.6 and later write.
     pub storage_version: Option<String>,
@@ -160,6 +164,7 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
     Ok(Info {
         kind: input.kind(),
         path: input.located().path.clone(),
+        manifest: input.manifest().cloned(),
         page_size: db.meta().page_size,
         txid: db.meta().txid.0,
         revision: space.last_record(),

@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use crate::{
+    archive,
     bolt::{self, Db, ReadError},
-    datadir::{self, MemberFiles, RaftIdentity},
+    container::Manifest,
+    datadir::{self, Located, MemberFiles, RaftIdentity},
     diagnose::cluster::Again,
     error::{Cause, Error, ErrorKind, Hint},
     finding::{Finding, Purpose},
@@ -14,6 +16,7 @@ use crate::{
     replay::{BootError, Report},
     schema::{MetaRecords, Store, meta::ConfState},
     snapshot,
+    source::Source,
     staging::Staged,
     v2store::Summary,
 };
@@ -49,6 +52,11 @@ impl Input {
     /// As [`member::open`].
     pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         member::open(path, options, progress).map(Self).map_err(|error| refused(path, error))
+    }
+
+    /// Wraps a file that a job has written itself. `label` names it in errors.
+    pub(super) fn of_source(label: &Path, source: Source) -> Self {
+        Self(Opened::alone(Located::file(label), source))
     }
 
     /// Opens `path` and does `work` that cannot be repeated, such as writing to a stream.
@@ -87,7 +95,7 @@ impl Input {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
-        let is_file = path.is_file();
+        let is_file = archive::is_file(path);
         let wal_dir = match &again.lent {
             Some(lent) if !lent.after_own => Some(lent.wal_dir.clone()),
             _ => options.wal_dir.clone().filter(|_| !is_file),
@@ -121,8 +129,13 @@ impl Input {
     /// Returns the database as the file contains it, whether or not the WAL could be applied.
     ///
     /// # Errors
-    /// If the file does not exist or is not a database that can be opened.
+    /// If the file does not exist, is not a database that can be opened, or its archive has lost a part of it.
     pub fn file_db(&self) -> Result<Db<'_>, Error> {
+        if let Some(unpacked) = self.unpacked().filter(|unpacked| unpacked.checked.has_loss) {
+            let findings = unpacked.checked.findings.clone();
+            let error = Error::new(snapshot::Error::Damaged { findings });
+            return Err(error.at(&self.located().path).hint(Hint::Salvage));
+        }
         if self.db_state() == Some(DbState::Missing)
             && let Some(why) = self.not_replayed()
         {
@@ -208,9 +221,17 @@ impl Input {
         running == Some(true)
     }
 
-    /// Reads the ids of the cluster and member from the WAL. `reading` must be the options that the member was opened
-    /// with.
+    /// Returns the manifest, if the input is a compressed snapshot.
+    pub(super) fn manifest(&self) -> Option<&Manifest> {
+        self.unpacked()?.manifest.as_ref()
+    }
+
+    /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the options that the
+    /// member was opened with.
     pub(super) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
+        if let Some(Manifest { facts, .. }) = self.manifest() {
+            return Some(RaftIdentity { member: facts.member_id?, cluster: facts.cluster_id? });
+        }
         let (_, member) = self.located().member.as_ref()?;
         datadir::raft_identity(&reading.wal_dir.clone().unwrap_or_else(|| member.join("wal")))
     }
@@ -300,6 +321,7 @@ pub(super) fn refused(path: &Path, error: member::Error) -> Error {
     let error = match error {
         error @ member::Error::NoMember { .. } => Error::new(error).hint(Hint::NoLogOptions),
         error @ member::Error::NotEtcd { .. } => Error::new(error).hint(Hint::PagesOnly),
+        member::Error::Archive { path, source } => Error::new(source).at(&path),
         member::Error::Locate(error) => error.into(),
         member::Error::Bolt(error) => error.into(),
         member::Error::Moved { path, source } => moved(&path, source),
@@ -310,6 +332,11 @@ pub(super) fn refused(path: &Path, error: member::Error) -> Error {
         ErrorKind::Damage if datadir::is_in_use(path) => error.hint(Hint::StopServer),
         _ => error,
     }
+}
+
+/// Adds the path to an error from reading or writing an archive.
+pub(super) fn of_archive<E: Into<archive::Error>>(path: &Path) -> impl Fn(E) -> Error {
+    move |error| refused(path, member::Error::of_archive(path, error.into()))
 }
 
 pub(super) fn moved(path: &Path, cause: impl Into<Cause>) -> Error {

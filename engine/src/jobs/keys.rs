@@ -1,18 +1,24 @@
 //! The keys that exist at a revision, and their values.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use serde::Serialize;
 
 use super::{
-    Answered, Input, Long, Sink, ask, ask_about_few, json::base64, not_negative, sink::full,
+    Answered, Input, Long, Sink, ask, ask_about_few, ask_container, json::base64, not_negative,
+    sink::full,
 };
 use crate::{
+    container::{Container, Facts},
     error::Error,
     member,
-    mvcc::{Record, View},
+    mvcc::View,
+    pb::wire::KeyValueRef,
     progress::Progress,
 };
+
+/// If the keys and values of an answer have more bytes, a compressed snapshot is unpacked instead of read by its index.
+const INDEXED_BYTES: u64 = 64 << 20;
 
 /// Selects the keys.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +36,21 @@ pub struct Options {
     pub keys_only: bool,
     /// Whether to count the keys without listing them.
     pub count_only: bool,
+}
+
+impl Options {
+    /// How many keys are listed at most.
+    fn listed(&self) -> usize {
+        match usize::try_from(self.limit) {
+            _ if self.count_only => 0,
+            Ok(0) | Err(_) => usize::MAX,
+            Ok(limit) => limit,
+        }
+    }
+
+    fn head(&self, revision: i64, count: usize) -> Head {
+        Head { revision, more: !self.count_only && count > self.listed(), count }
+    }
 }
 
 /// A key, or all keys with a prefix.
@@ -105,6 +126,14 @@ pub fn keys<T, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
     not_negative(options.revision)?;
+    let indexed = ask_container(path, &options.reading, progress, |container, facts, _| {
+        by_index(container, facts, options)
+    })?;
+    if let Some(Answered { answer: (head, found), committed, state }) = indexed {
+        let mut sink = begin(&head);
+        found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(full)?;
+        return Ok(Answered { answer: Long { head, sink }, committed, state });
+    }
     let question = |input: &Input| list(input, options, progress, &render, &begin);
     match options.which {
         // If the key is absent, a damaged record may have hidden it, so all records must be verified.
@@ -116,6 +145,49 @@ pub fn keys<T, S: Sink<T>>(
     }
 }
 
+/// Reads only the chunks that hold the keys. Returns `None` if the index cannot answer: the revision is an earlier one,
+/// the answer is too long, or a part that it needs is damaged.
+fn by_index(
+    container: &Container<'_>,
+    facts: &Facts,
+    options: &Options,
+) -> io::Result<Option<(Head, Vec<KeyValue>)>> {
+    if ![0, facts.revision].contains(&options.revision) {
+        return Ok(None);
+    }
+    let (Which::Key(from) | Which::Prefix(from)) = &options.which;
+    let is_wanted = |key: &[u8]| match options.which {
+        Which::Key(_) => key == from,
+        Which::Prefix(_) => key.starts_with(from),
+    };
+    let (mut records, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
+    let is_whole = container.keys(from, |entry| {
+        if !is_wanted(entry.key) {
+            return false;
+        }
+        count += 1;
+        if count <= options.listed() {
+            let whole = entry.record.end - entry.record.start;
+            let kept = if options.keys_only && whole <= INDEXED_BYTES {
+                entry.key.len() as u64
+            } else {
+                whole
+            };
+            bytes = bytes.saturating_add(kept).saturating_add(size_of::<KeyValue>() as u64);
+            records.push(entry.record.clone());
+        }
+        bytes <= INDEXED_BYTES
+    })?;
+    if !is_whole || bytes > INDEXED_BYTES {
+        return Ok(None);
+    }
+    let found = container.pieces(&records, |record| {
+        let kv = KeyValueRef::decode(record).ok().filter(|kv| is_wanted(kv.key))?;
+        Some(KeyValue::of(&kv, !options.keys_only))
+    })?;
+    Ok(found.map(|found| (options.head(facts.revision, count), found)))
+}
+
 fn list<T, S: Sink<T>>(
     input: &Input,
     options: &Options,
@@ -125,11 +197,6 @@ fn list<T, S: Sink<T>>(
 ) -> Result<Long<Head, S>, Error> {
     let space = input.key_space(progress)?;
     let view = View::at(&space, Some(options.revision), progress)?;
-    let limit = match usize::try_from(options.limit) {
-        _ if options.count_only => 0,
-        Ok(0) | Err(_) => usize::MAX,
-        Ok(limit) => limit,
-    };
     let one;
     let keys = match &options.which {
         Which::Key(key) => {
@@ -138,21 +205,18 @@ fn list<T, S: Sink<T>>(
         }
         Which::Prefix(prefix) => view.keys(prefix),
     };
-    let count = keys.len();
-    let more = !options.count_only && count > limit;
-    let head = Head { revision: space.current_revision(), more, count };
+    let head = options.head(space.current_revision(), keys.len());
     let mut sink = begin(&head);
-    for key in keys.iter().take(limit) {
+    for key in keys.iter().take(options.listed()) {
         if let Some(record) = view.get(key)? {
-            sink.push(render(KeyValue::of(&record, !options.keys_only))).map_err(full)?;
+            sink.push(render(KeyValue::of(&record.kv, !options.keys_only))).map_err(full)?;
         }
     }
     Ok(Long { head, sink })
 }
 
 impl KeyValue {
-    fn of(record: &Record<'_>, value: bool) -> Self {
-        let kv = &record.kv;
+    fn of(kv: &KeyValueRef<'_>, value: bool) -> Self {
         Self {
             key: kv.key.to_vec(),
             create_revision: kv.create_revision,

@@ -35,6 +35,8 @@ pub struct Options {
     pub prefix: Option<String>,
     /// Fields to decode; `None` for all.
     pub fields: Option<Fields>,
+    /// Whether [`get`](fn@get) and [`export`](fn@export) show `metadata.managedFields`. Like kubectl, they hide them by default.
+    pub managed_fields: bool,
     /// Path of the API server's encryption configuration, in YAML or JSON. Without it, encrypted objects cannot be
     /// decoded.
     pub encryption_config: Option<PathBuf>,

@@ -16,6 +16,7 @@ use crate::{
     kube::{self, Encrypted, ObjectKey, encryption::Configuration},
     mvcc::View,
     progress::Progress,
+    source::prefetch,
     staging::IoError,
 };
 
@@ -114,9 +115,12 @@ pub(super) fn prefixes(view: &View<'_>, options: &Options) -> Vec<String> {
         Some(prefix) => vec![prefix.trim_end_matches('/').to_owned()],
         None => {
             // Look at all keys in parallel, because they are spread over the whole file.
-            let keys = view.keys(b"").par_iter().copied();
-            let keys: Vec<&[u8]> =
-                keys.filter(|key| key.ends_with(b"/namespaces/default")).collect();
+            let all = view.keys(b"");
+            let keys = all.par_iter().enumerate().filter_map(|(at, key)| {
+                all.get(at + 16).inspect(|soon| prefetch(soon));
+                key.ends_with(b"/namespaces/default").then_some(*key)
+            });
+            let keys: Vec<&[u8]> = keys.collect();
             let found = ObjectKey::prefixes(keys);
             found.into_iter().map(str::to_owned).collect()
         }

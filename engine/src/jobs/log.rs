@@ -67,7 +67,8 @@ pub fn log<T: Send, S: Sink<T>>(
                     let record = record?;
                     if record.kv.key.starts_with(&options.prefix) {
                         let shown = (true, !options.no_values);
-                        made.push(render(Change::of(&record, shown, committed, &clock)));
+                        let change = Change::of(&record, shown, committed, &clock);
+                        made.push(render(Change { committed: Some(committed), ..change }));
                     }
                 }
                 Ok(made)

@@ -32,6 +32,9 @@ pub mod carve;
 mod change;
 pub mod check;
 pub mod compact;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod convert;
+mod described;
 pub mod diff;
 pub mod doctor;
 mod examine;
@@ -73,10 +76,18 @@ mod kube_read;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod kube_top;
 pub mod leases;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod list;
 pub mod log;
 pub mod members;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod metrics;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod pages;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod prune;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod receive;
 pub mod redact;
 pub mod repair_membership;
 pub mod report;
@@ -93,6 +104,8 @@ pub mod status;
 mod timesketch;
 pub mod top;
 pub mod verify;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod verify_many;
 pub mod wal;
 mod words;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
@@ -108,4 +121,4 @@ pub use sink::{Long, Sink};
 pub use words::Words;
 pub use writing::{Output, Planned, Removed};
 
-use ask::not_negative;
+use ask::{ask_container, not_negative};

@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Input, Output, Planned, writing::file_target};
 use crate::{
+    archive::Unpacking,
     datadir::Kind,
     error::Error,
     finding::Finding,
@@ -23,6 +24,8 @@ use crate::{
 pub struct Options {
     /// Whether to map files into memory or to read them.
     pub access: Access,
+    /// Keys for encrypted files, and object stores.
+    pub unpacking: Unpacking,
     /// Whether to keep or replace keys.
     pub keys: Keys,
     /// Whether to verify the input without writing anything.
@@ -86,7 +89,11 @@ pub fn redact(
     progress: &dyn Progress,
 ) -> Result<Redacted, Error> {
     let target = file_target(&[path], out, progress)?;
-    let reading = member::Options { no_wal: true, ..member::Options::new(options.access) };
+    let reading = member::Options {
+        no_wal: true,
+        unpacking: options.unpacking.clone(),
+        ..member::Options::new(options.access)
+    };
     Input::work_on(path, &reading, progress, |input| {
         redact_input(input, out, &target, options, progress)
     })
@@ -121,7 +128,7 @@ fn redact_input(
     let is_same = copy.lost.is_empty() && copy.gained.is_empty();
     Ok(Redacted {
         output: Output::new(target, options.dry_run),
-        kind: if input.kind() == Kind::Snapshot { Kind::Snapshot } else { Kind::Db },
+        kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
         bytes: copy.bytes,
         digest: copy.digest,
         keys: match options.keys {

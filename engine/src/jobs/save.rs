@@ -6,13 +6,17 @@ use serde::Serialize;
 
 use super::{
     Input, Output, Planned, StateRead,
+    described::Origin,
+    input::of_archive,
     writing::{
-        findings, refuse_dry_stream, scratch, sources, target, verified, write_while_verifying,
+        Outlet, Packed, Packing, findings, scratch, sources, verified, write_while_verifying,
     },
 };
 use crate::{
+    archive::Spool,
     bolt::Db,
     bulk::ReadBack,
+    container::Contents,
     error::Error,
     finding::Finding,
     member::{self, Committed},
@@ -21,7 +25,7 @@ use crate::{
     rewrite::Rewrite,
     schema::Store,
     snapshot::{self, Digest, Form, Verification},
-    staging::{Filesystem, Space, Target},
+    staging::Filesystem,
     v2store::Summary,
 };
 
@@ -33,6 +37,8 @@ pub struct Options {
     pub reading: member::Options,
     /// Whether to write only live pages. The records stay the same.
     pub compact: bool,
+    /// Whether to compress and encrypt the snapshot.
+    pub packing: Packing,
     /// Whether to read the whole output back from the disk and compare it. Otherwise only its start and end are read
     /// back, unless an existing file is replaced.
     pub read_back: bool,
@@ -48,8 +54,11 @@ pub struct Saved {
     /// Where the snapshot was written.
     #[serde(flatten)]
     pub output: Output,
-    /// Length in bytes, including the digest.
+    /// Length of the output in bytes. A dry run does not compress, so it has the length of the plain snapshot.
     pub bytes: u64,
+    /// How the snapshot was compressed; `None` for a plain one.
+    #[serde(flatten)]
+    pub packed: Option<Packed>,
     /// SHA-256 of the database; `None` for a dry run.
     #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
     pub digest: Option<Digest>,
@@ -78,8 +87,8 @@ pub struct Saved {
     pub state: StateRead,
 }
 
-/// Verifies the input at `path` and writes its snapshot to `out`, a file or a stream; `-` is standard output. A file
-/// appears only when it is complete.
+/// Verifies the input at `path` and writes its snapshot to `out`, a file, a stream or an object; `-` is standard
+/// output. A file or object appears only when it is complete.
 ///
 /// # Errors
 /// If the input is damaged, cannot be read or changes meanwhile, or if `out` cannot be written.
@@ -90,70 +99,115 @@ pub fn save(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    let target = target(&sources(path, &options.reading), out, progress)?;
-    refuse_dry_stream(&target, options.dry_run)?;
-    // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
-    let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
+    let order = Order::new(&sources(path, &options.reading), out, options, progress)?;
     Input::work_on(path, &options.reading, progress, |input| {
-        save_input(input, out, &target, stream, options, progress)
+        order
+            .save(input, &|| Origin::of(input, &options.reading, options.packing.created, progress))
     })
 }
 
-fn save_input(
-    input: &Input,
-    out: &Path,
-    target: &Target,
-    stream: Option<File>,
-    options: &Options,
-    progress: &dyn Progress,
-) -> Result<Saved, Error> {
-    input.require_whole()?;
-    let db = input.db()?;
-    let v2 = input.v2();
-    let on = target.file().map(Filesystem::of);
-    let saving = Saving { input, db, target, options, progress };
-    let (written, verification) = match stream {
-        _ if options.dry_run => saving.plan()?,
-        Some(stream) => saving.write_stream(stream)?,
-        None => saving.write_file()?,
-    };
-    let space = Space::of(on.iter().map(|on| (on, written.bytes)));
-    let planned = Planned::new(vec![(out.to_path_buf(), written.bytes)], space);
-    let revision = KeySpace::open(&Store::new(db))?.current_revision();
-    if options.dry_run {
-        planned.check()?;
-        input.settle()?;
+/// The checked output and options of a snapshot.
+pub(super) struct Order<'o> {
+    pub outlet: Outlet<'o>,
+    /// The zstd level; `None` for a plain snapshot.
+    pub level: Option<i32>,
+    /// The filesystem of the output, with the space that it had before the job.
+    pub on: Option<Filesystem>,
+    pub options: &'o Options,
+    pub progress: &'o dyn Progress,
+}
+
+/// Describes an input for its manifest. This reads all records, so it is only called after they were verified.
+pub(super) type FindOrigin<'f> = &'f dyn Fn() -> Result<Origin, Error>;
+
+impl<'o> Order<'o> {
+    pub fn new(
+        sources: &[&Path],
+        out: &Path,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        let level = options.packing.level_for(out)?;
+        let mut outlet =
+            Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
+        if options.read_back {
+            outlet.read_back = ReadBack::All;
+        }
+        Ok(Self { on: outlet.filesystem(), outlet, level, options, progress })
     }
-    let state = StateRead::of(input);
-    Ok(Saved {
-        output: Output::new(target, options.dry_run),
-        bytes: written.bytes,
-        digest: written.digest,
-        revision,
-        keys: verification.live_keys.unwrap_or_default(),
-        wal_applied: state.report.is_some(),
-        entries_replayed: state.entries_applied().unwrap_or_default(),
-        committed: input.committed(),
-        v2,
-        planned,
-        findings: findings(input, verification),
-        state,
-    })
+
+    /// Verifies `input` and writes its snapshot.
+    pub fn save(&self, input: &Input, origin: FindOrigin<'_>) -> Result<Saved, Error> {
+        input.require_whole()?;
+        let Self { outlet, options, progress, .. } = self;
+        let saving = Saving { input, db: input.db()?, outlet, options, progress: *progress };
+        // Read the log before the output is published, because that checks that it did not change.
+        input.v2();
+        let (written, verification) = match self.level {
+            _ if options.dry_run => saving.plan()?,
+            Some(level) => saving.write_packed(level, origin)?,
+            None if outlet.output.file.is_some() => saving.write_file()?,
+            None => saving.write_stream()?,
+        };
+        self.answer(input, &written, verification)
+    }
+
+    pub fn answer(
+        &self,
+        input: &Input,
+        written: &Written,
+        verification: Verification,
+    ) -> Result<Saved, Error> {
+        let planned = self.outlet.planned(self.on.as_ref(), written.bytes);
+        let revision = KeySpace::open(&Store::new(input.db()?))?.current_revision();
+        if self.options.dry_run {
+            // The size after compression is not known.
+            self.level.map_or_else(|| planned.check(), |_| Ok(()))?;
+            input.settle()?;
+        }
+        let state = StateRead::of(input);
+        Ok(Saved {
+            output: self.outlet.output.clone(),
+            bytes: written.bytes,
+            packed: self
+                .level
+                .map(|level| self.options.packing.packed(level, written.snapshot_bytes)),
+            digest: written.digest,
+            revision,
+            keys: verification.live_keys.unwrap_or_default(),
+            wal_applied: state.report.is_some(),
+            entries_replayed: state.entries_applied().unwrap_or_default(),
+            committed: input.committed(),
+            v2: input.v2(),
+            planned,
+            findings: findings(input, verification),
+            state,
+        })
+    }
 }
 
 /// Parameters of a running save.
 struct Saving<'s> {
     input: &'s Input,
     db: Db<'s>,
-    target: &'s Target,
+    outlet: &'s Outlet<'s>,
     options: &'s Options,
     progress: &'s dyn Progress,
 }
 
 /// Size and digest of the snapshot.
-struct Written {
-    bytes: u64,
-    digest: Option<Digest>,
+pub(super) struct Written {
+    /// Length of the output in bytes.
+    pub bytes: u64,
+    /// The same before compression.
+    pub snapshot_bytes: u64,
+    pub digest: Option<Digest>,
+}
+
+impl Written {
+    pub fn plain(bytes: u64, digest: Option<Digest>) -> Self {
+        Self { bytes, snapshot_bytes: bytes, digest }
+    }
 }
 
 impl Saving<'_> {
@@ -168,28 +222,67 @@ impl Saving<'_> {
         } else {
             snapshot::length(&self.db)
         };
-        Ok((Written { bytes, digest: None }, verification))
+        Ok((Written::plain(bytes, None), verification))
     }
 
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
-    fn write_stream(&self, mut stream: File) -> Result<(Written, Verification), Error> {
+    fn write_stream(&self) -> Result<(Written, Verification), Error> {
+        let Self { input, db, outlet, options, progress } = *self;
         let verification = self.verify(scratch(None).as_ref())?;
-        let written = if self.options.compact {
-            let rewrite = Rewrite::new(self.db);
-            snapshot::compact_stream(&rewrite, &mut stream, self.progress).map(Written::from)
-        } else {
-            snapshot::write(&self.db, &mut stream, self.progress).map(Written::from)
-        };
-        let written = written.map_err(|error| Error::new(error).at(self.target.given()))?;
-        self.input.settle()?;
+        let (written, _) =
+            outlet.write(input, snapshot::length(&db), progress, |out| match options.compact {
+                true => {
+                    snapshot::compact_stream(&Rewrite::new(db), out, progress).map(Written::from)
+                }
+                false => snapshot::write(&db, out, progress).map(Written::from),
+            })?;
         Ok((written, verification))
+    }
+
+    /// Verifies the input before writing, because the manifest and the index need a sound database.
+    fn write_packed(
+        &self,
+        level: i32,
+        origin: FindOrigin<'_>,
+    ) -> Result<(Written, Verification), Error> {
+        let Self { input, outlet, options, progress, .. } = *self;
+        let verification = self.verify(scratch(None).as_ref())?;
+        let origin = origin()?;
+        let compacted = options.compact.then(|| self.compacted()).transpose()?;
+        let (input, carried, sha256) = match &compacted {
+            Some((compacted, digest)) => (compacted, *digest, None),
+            None => {
+                let sha256 = verification.file_digest;
+                (input, sha256.and(snapshot::carried_digest(&input.image(), &self.db)), sha256)
+            }
+        };
+        let db = input.db()?;
+        let (metas, pages) = snapshot::parts(&db)?;
+        let contents = match carried {
+            Some(_) => Contents::File { bytes: input.bytes(), sha256 },
+            None => Contents::Database { metas: &metas, pages },
+        };
+        let (digest, bytes) =
+            options.packing.write(level, (input, origin), contents, outlet, progress)?;
+        let snapshot_bytes = snapshot::length(&db);
+        Ok((Written { bytes, snapshot_bytes, digest: digest.or(carried) }, verification))
+    }
+
+    /// Writes the live pages to a temporary snapshot, and returns it with its digest. The index needs the places of the records in it.
+    fn compacted(&self) -> Result<(Input, Option<Digest>), Error> {
+        let path = &self.input.located().path;
+        let mut spool = Spool::new().map_err(of_archive(path))?;
+        let written = snapshot::compact_stream(&Rewrite::new(self.db), &mut spool, self.progress)?;
+        self.input.settle()?;
+        let source = spool.source(path, self.options.reading.access).map_err(of_archive(path))?;
+        Ok((Input::of_source(path, source), written.digest))
     }
 
     /// Verifies the input while writing, because the file gets its name only after both have succeeded.
     fn write_file(&self) -> Result<(Written, Verification), Error> {
-        let (out, db) = (self.target.given(), &self.db);
-        let read_back = if self.options.read_back { ReadBack::All } else { ReadBack::Ends };
-        let scratch = scratch(self.target.file());
+        let Outlet { output, read_back, .. } = self.outlet;
+        let (out, db, read_back) = (&output.path, &self.db, *read_back);
+        let scratch = scratch(output.file.as_deref());
         let verify = || self.verify(scratch.as_ref());
         if self.options.compact {
             let rewrite = Rewrite::new(*db);
@@ -209,12 +302,12 @@ impl Saving<'_> {
 
 impl From<snapshot::Saved> for Written {
     fn from(saved: snapshot::Saved) -> Self {
-        Self { bytes: saved.bytes, digest: Some(saved.digest) }
+        Self::plain(saved.bytes, Some(saved.digest))
     }
 }
 
 impl From<snapshot::Compacted> for Written {
     fn from(compacted: snapshot::Compacted) -> Self {
-        Self { bytes: compacted.bytes, digest: compacted.digest }
+        Self::plain(compacted.bytes, compacted.digest)
     }
 }

@@ -69,14 +69,16 @@ pub fn serve(
     }
     let index = |input: &Input| {
         let space = input.key_space(progress)?;
-        let versions = Versions::build(&space, Some(options.revision), progress)?;
-        Ok((versions, space.current_revision()))
+        let shown = space.readable(Some(options.revision))?;
+        // What clients write takes the place of later revisions.
+        let versions = Versions::build(&space, options.scratch.then_some(shown), progress)?;
+        Ok((versions, shown, space.current_revision()))
     };
     let indexed = member::with(path, &options.reading, progress, index);
     let (input, indexed) = indexed.map_err(|error| refused(path, error))?;
-    let (versions, newest) = indexed.map_err(|error| named(&input, error))?;
+    let (versions, shown, newest) = indexed.map_err(|error| named(&input, error))?;
     let Answered { committed, state, .. } = Answered::of(&input, ());
-    let served = Served::new(input.into_opened(), versions, newest);
+    let served = Served::new(input.into_opened(), versions, shown, newest);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {
         return Err(Error::new(api::Error::PastSnapshot).at(path));

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{Answered, ask};
+use super::{Answered, ask, ask_container};
 use crate::{
+    archive::is_url,
     datadir::Kind,
     error::Error,
     finding::{Finding, Purpose},
@@ -50,6 +51,9 @@ pub struct Status {
 /// Checks the page tree and computes the statistics. A damaged freelist or meta page header does not prevent this,
 /// because all data is still readable.
 ///
+/// The statistics of a compressed snapshot come from its manifest, if all checksums of the file are right. In an object
+/// store, only the ends of the file are read.
+///
 /// # Errors
 /// If the input cannot be read or a record is damaged.
 pub fn status(
@@ -57,6 +61,23 @@ pub fn status(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
+    let stated = ask_container(path, reading, progress, |container, facts, kind| {
+        let status = Status {
+            hash: facts.hash,
+            revision: facts.last_record,
+            total_key: facts.total_key,
+            total_size: facts.total_size,
+            version: facts.storage_version.clone(),
+            entries: facts.entries,
+            compact_revision: facts.compact_revision,
+            kind,
+        };
+        let is_trusted = is_url(path) || container.check(progress)?.findings.is_empty();
+        Ok(is_trusted.then_some(Checked { findings: Vec::new(), status: Some(status) }))
+    })?;
+    if let Some(stated) = stated {
+        return Ok(stated);
+    }
     ask(path, reading, progress, |input| {
         let db = input.db()?;
         let findings = input.page_findings(&db, progress)?;

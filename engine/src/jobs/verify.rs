@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{Answered, Input, ask, json};
+use super::{Answered, Input, ask, described, json};
 use crate::{
+    container::Checked,
     diagnose::{against_log, log_findings},
     error::Error,
     finding::{self, Finding, counted},
@@ -44,6 +45,12 @@ pub struct Verified {
 }
 
 impl Verified {
+    pub(super) fn of(path: &Path, verification: Verification) -> Self {
+        let sound = verification.is_sound();
+        let Verification { checks, findings, .. } = verification;
+        Self { path: path.to_path_buf(), sound, checks, findings }
+    }
+
     /// Describes an input that cannot be read, which counts as not sound.
     pub fn unreadable(path: &Path, why: impl Into<String>) -> Self {
         Self {
@@ -64,22 +71,40 @@ pub fn verify(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
-    ask(path, &options.reading, progress, |input| {
+    let mut verified = ask(path, &options.reading, progress, |input| {
         let mut verification = of_input(input, progress)?;
         if options.against_log {
             let (detail, findings) = against(input, &options.reading, progress)?;
             verification.add("against-wal", detail, findings);
         }
-        Ok(Verified {
-            path: path.to_path_buf(),
-            sound: verification.is_sound(),
-            checks: verification.checks,
-            findings: verification.findings,
-        })
-    })
+        Ok(Verified::of(path, verification))
+    })?;
+    // The answer has these findings.
+    verified.state.archive_damage.clear();
+    Ok(verified)
 }
 
 fn of_input(input: &Input, progress: &dyn Progress) -> Result<Verification, Error> {
+    let Some(unpacked) = input.unpacked().filter(|unpacked| unpacked.kind.is_some()) else {
+        return of_content(input, progress);
+    };
+    let Checked { mut findings, has_loss } = unpacked.checked.clone();
+    // Every finding about a database with lost pages would only be a consequence.
+    let mut verification =
+        if has_loss { Verification::default() } else { of_content(input, progress)? };
+    if findings.is_empty() && verification.is_usable() {
+        findings = described::compare(input, verification.file_digest, progress)?;
+    }
+    let detail = match (has_loss, findings.is_empty()) {
+        (true, _) => "a part of the snapshot is lost",
+        (false, false) => "damaged, but the snapshot in it is complete",
+        (false, true) => "unpacked, all checksums right",
+    };
+    verification.add("archive", detail.to_owned(), findings);
+    Ok(verification)
+}
+
+fn of_content(input: &Input, progress: &dyn Progress) -> Result<Verification, Error> {
     input.file_db()?;
     let verification = snapshot::verify(&input.image(), Limits::default(), progress);
     let mut verification = verification.map_err(|error| input.explain(error))?;

@@ -1,8 +1,12 @@
 //! Errors of opening a path, and reasons why a log was not applied.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-use crate::{bolt, datadir, progress::Interrupted, replay, schema::NotEtcd, source};
+use crate::{archive, bolt, datadir, progress::Interrupted, replay, schema::NotEtcd, source};
 
 /// Why a path could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +25,14 @@ pub enum Error {
         path: PathBuf,
         /// The cause.
         source: source::Error,
+    },
+    /// An archive cannot be read or decrypted.
+    #[error("{}", path.display())]
+    Archive {
+        /// The archive.
+        path: PathBuf,
+        /// The cause.
+        source: archive::Error,
     },
     /// A segment of the WAL or a snapfile cannot be opened.
     #[error("open the WAL")]
@@ -76,6 +88,16 @@ pub enum Error {
 bolt::from_read_error!(Error);
 
 impl Error {
+    /// Converts an error of the archive at `path`. Errors that every file can have get their usual variants.
+    pub(crate) fn of_archive(path: &Path, error: archive::Error) -> Self {
+        let path = path.to_path_buf();
+        match error {
+            archive::Error::Interrupted(interrupted) => interrupted.into(),
+            archive::Error::Source(source) => Self::Open { path, source },
+            source => Self::Archive { path, source },
+        }
+    }
+
     /// Whether a server changed, replaced or removed a file while it was read. If so, trying again may succeed.
     pub fn has_moved(&self) -> bool {
         match self {

@@ -11,6 +11,7 @@ use super::{
     opened::{DbCheck, Raft, State},
 };
 use crate::{
+    archive::{self, Archive, Unpacked, Unpacking},
     bolt,
     datadir::{Located, MemberFiles, is_blank, is_tar, locate},
     finding::{self, Finding, Purpose},
@@ -32,6 +33,8 @@ pub(crate) const ATTEMPTS: usize = 3;
 pub struct Options {
     /// Whether to map or to read files.
     pub access: Access,
+    /// Keys for encrypted files, and object stores.
+    pub unpacking: Unpacking,
     /// Read the database file alone, without the log.
     pub no_wal: bool,
     /// Create the state from the log alone, without the database file. The log must have all entries since the first.
@@ -62,6 +65,7 @@ impl Options {
     pub fn new(access: Access) -> Self {
         Self {
             access,
+            unpacking: Unpacking::default(),
             no_wal: false,
             from_wal: false,
             wal_dir: None,
@@ -72,8 +76,13 @@ impl Options {
         }
     }
 
+    /// The same access to files, without the options about a member's log.
+    pub(crate) fn for_file(&self) -> Self {
+        Self { unpacking: self.unpacking.clone(), ..Self::new(self.access) }
+    }
+
     /// Whether one of the options needs a member's log.
-    fn asks_for_log(&self) -> bool {
+    pub(crate) fn asks_for_log(&self) -> bool {
         self.from_wal
             || self.wal_dir.is_some()
             || self.to.is_some()
@@ -87,7 +96,7 @@ impl Options {
 /// If there are no etcd files, the database belongs to another program, a file cannot be opened, or the work was
 /// interrupted. A damaged db or log is not an error: [`Opened`] reports what happened to it.
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
-    let located = locate(path)?;
+    let located = if archive::is_file(path) { Located::file(path) } else { locate(path)? };
     let access = options.access;
     let Some((_, member)) = located.member.clone() else {
         return open_file(located, options, progress);
@@ -98,7 +107,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         }
         let source = open_db(&located.db, access)?;
         require_etcd(&located.db, Image::of_member(source.bytes()), true, options)?;
-        return Ok(Opened { located, source, unused: None, raft: None });
+        return Ok(Opened::alone(located, source));
     }
     let member = MemberFiles::list(&member, options.wal_dir.as_deref())?;
     let file = if located.db.exists() { Some(open_db(&located.db, access)?) } else { None };
@@ -118,13 +127,32 @@ fn open_file(
     if wal_dir.is_none() && options.asks_for_log() {
         return Err(Error::NoMember { path: located.path });
     }
-    let source = open_db(&located.db, options.access)?;
-    require_etcd(&located.db, Image::split(source.bytes()), false, options)?;
+    let (source, unpacked) = unpack(&located.db, options, progress)?;
+    // Without some of its pages, a database may look like that of another program.
+    if !unpacked.as_ref().is_some_and(|unpacked| unpacked.checked.has_loss) {
+        require_etcd(&located.db, Image::split(source.bytes()), false, options)?;
+    }
     let Some(wal_dir) = wal_dir else {
-        return Ok(Opened { located, source, unused: None, raft: None });
+        return Ok(Opened { unpacked, ..Opened::alone(located, source) });
     };
     let source = without_digest(&located.db, source)?;
-    on_file(located, source, wal_dir, options, progress)
+    Ok(Opened { unpacked, ..on_file(located, source, wal_dir, options, progress)? })
+}
+
+/// Opens a file, or its content if it is an archive.
+fn unpack(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<(Source, Option<Unpacked>), Error> {
+    let Options { unpacking, access, .. } = options;
+    let unpacked = Archive::open(path, unpacking, progress).and_then(|archive| {
+        archive.map_or(Ok(None), |one| one.unpack(unpacking, *access, progress))
+    });
+    match unpacked.map_err(|error| Error::of_archive(path, error))? {
+        Some((source, unpacked)) => Ok((source, Some(unpacked))),
+        None => Ok((open_db(path, *access)?, None)),
+    }
 }
 
 /// Applies the log in `wal_dir` to `file`, which must be a db without a digest.
@@ -166,7 +194,8 @@ impl Opened {
     ) -> Result<Self, Error> {
         self.check()?;
         let located = Located { member: None, ..self.located };
-        on_file(located, self.source, wal_dir, options, progress)
+        let continued = on_file(located, self.source, wal_dir, options, progress)?;
+        Ok(Self { unpacked: self.unpacked, ..continued })
     }
 }
 
@@ -200,7 +229,7 @@ fn with_log(
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { located, source, unused, raft: Some(raft) })
+    Ok(Opened { located, source, unused, raft: Some(raft), unpacked: None })
 }
 
 /// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running
@@ -286,6 +315,7 @@ fn facts(
         first_index: log.entries.first().map(|first| first.entry.index),
         last_index: log.last_index(),
         commit: any.then(|| log.hard_state.commit()),
+        term: any.then(|| log.hard_state.term()),
         segments: member.segments.len(),
         end: any.then(|| log.end.clone()),
         metadata: log.metadata,

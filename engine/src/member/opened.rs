@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::OnceLock};
 
 use super::{Error, Lacking, NotReplayed};
 use crate::{
+    archive::Unpacked,
     bolt::{self, Db, patch::Patched},
     datadir::{Kind, Located, MemberFiles},
     finding::Finding,
@@ -29,6 +30,8 @@ pub struct Opened {
     /// The member's database file, if the state was created without it.
     pub(super) unused: Option<Source>,
     pub(super) raft: Option<Raft>,
+    /// The archive that held the file, if any.
+    pub(super) unpacked: Option<Unpacked>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -112,6 +115,8 @@ pub struct WalFacts {
     pub last_index: Option<u64>,
     /// Commit index of the last hard state.
     pub commit: Option<u64>,
+    /// Term of the last hard state.
+    pub term: Option<u64>,
     /// Number of segments.
     pub segments: usize,
     /// How it ends.
@@ -144,6 +149,11 @@ impl AsRef<Opened> for Opened {
 }
 
 impl Opened {
+    /// A file without a log.
+    pub(crate) fn alone(located: Located, source: Source) -> Self {
+        Self { located, source, unused: None, raft: None, unpacked: None }
+    }
+
     /// The files that belong to the path.
     pub fn located(&self) -> &Located {
         &self.located
@@ -151,11 +161,20 @@ impl Opened {
 
     /// The type of the path.
     pub fn kind(&self) -> Kind {
-        match &self.located.member {
-            Some((kind, _)) => *kind,
-            None if self.image().is_snapshot() => Kind::Snapshot,
-            None => Kind::Db,
-        }
+        let of_member = self.located.member.as_ref().map(|(kind, _)| *kind);
+        let of_archive = self.unpacked().and_then(|unpacked| unpacked.kind);
+        let of_file = || if self.is_snapshot() { Kind::Snapshot } else { Kind::Db };
+        of_member.or(of_archive).unwrap_or_else(of_file)
+    }
+
+    /// Whether the path is a snapshot, or an archive that holds one.
+    pub fn is_snapshot(&self) -> bool {
+        self.located.member.is_none() && self.image().is_snapshot()
+    }
+
+    /// The archive that held the file, and its damage.
+    pub fn unpacked(&self) -> Option<&Unpacked> {
+        self.unpacked.as_ref()
     }
 
     /// The database and its digest. For a member, the database with the log applied.

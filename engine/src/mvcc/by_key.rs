@@ -1,12 +1,16 @@
 //! Sorts records by their keys.
 //!
 //! The keys are spread over the whole file, so each comparison of two keys would wait twice for the memory. Instead, each
-//! item carries eight bytes of its key. Only items with the same eight bytes read the next eight.
+//! item carries 16 bytes of its key. Only items with the same 16 bytes read the next 16.
 
 use rayon::prelude::*;
 
+use crate::source::prefetch;
+
 /// How many bytes of its key an item carries.
-const PIECE: usize = 8;
+const PIECE: usize = 16;
+/// How many items ahead the next piece is requested from memory.
+const AHEAD: usize = 12;
 /// Up to this many items, comparing whole keys is faster.
 const FEW: usize = 8;
 /// Up to this many items, one thread is faster than several.
@@ -17,8 +21,8 @@ const PIECES: usize = 32;
 /// A record to sort.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Keyed<'a> {
-    /// The bytes of the key that are compared next. After sorting, 1 for the first item of each key, otherwise 0.
-    piece: u64,
+    /// The bytes of the key that are compared next. After sorting, they say whether it is the first item of its key.
+    piece: (u64, u64),
     pub key: &'a [u8],
     /// Its position among all records, which also decides between records of the same key.
     pub at: usize,
@@ -31,20 +35,32 @@ impl<'a> Keyed<'a> {
 
     /// Whether a sorted item is the first one with its key.
     pub fn is_first(&self) -> bool {
-        self.piece == 1
+        self.piece.0 == 1
+    }
+
+    fn set_first(&mut self, is_first: bool) {
+        self.piece.0 = is_first.into();
     }
 }
 
-/// Eight bytes of `key` as a number of the same order. Missing bytes are zeros.
-fn piece(key: &[u8], from: usize) -> u64 {
+/// 16 bytes of `key` as numbers of the same order. Missing bytes are zeros.
+fn piece(key: &[u8], from: usize) -> (u64, u64) {
     let rest = key.get(from..).unwrap_or_default();
-    match rest.first_chunk::<PIECE>() {
-        Some(whole) => u64::from_be_bytes(*whole),
-        None => {
-            let mut padded = [0; PIECE];
-            padded.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
-            u64::from_be_bytes(padded)
+    let number = match rest.first_chunk() {
+        Some(whole) => u128::from_be_bytes(*whole),
+        None => (0..PIECE).rev().zip(rest).map(|(at, byte)| u128::from(*byte) << (8 * at)).sum(),
+    };
+    ((number >> 64) as u64, number as u64)
+}
+
+/// Gives each item the piece of its key that starts at `from`.
+fn refill(items: &mut [Keyed<'_>], from: usize) {
+    let mut items = items.iter_mut();
+    while let Some(item) = items.next() {
+        if let Some(soon) = items.as_slice().get(AHEAD).and_then(|soon| soon.key.get(from..)) {
+            prefetch(soon);
         }
+        item.piece = piece(item.key, from);
     }
 }
 
@@ -58,23 +74,27 @@ fn sort_from(items: &mut [Keyed<'_>], from: usize) {
     let end = from.saturating_add(PIECE);
     if items.len() <= FEW || from >= PIECES * PIECE {
         items.sort_unstable_by(|one, other| {
-            (one.key.get(from..), one.at).cmp(&(other.key.get(from..), other.at))
+            let whole = || (one.key.get(from..), one.at).cmp(&(other.key.get(from..), other.at));
+            one.piece.cmp(&other.piece).then_with(whole)
         });
         let mut last = None;
         for item in items {
-            item.piece = u64::from(last.replace(item.key) != Some(item.key));
+            let own = (item.piece, item.key);
+            item.set_first(last.replace(own) != Some(own));
         }
         return;
     }
     // If a key ends within the piece, the zeros in it may be its own or missing bytes.
     let order = |item: &Keyed<'_>| (item.piece, item.key.len().min(end.saturating_add(1)));
     let next = |run: &mut [Keyed<'_>]| {
-        if run.first().is_some_and(|item| item.key.len() <= end) {
+        if run.len() == 1 || run.first().is_some_and(|item| item.key.len() <= end) {
             run.sort_unstable_by_key(|item| item.at);
-            run.iter_mut().for_each(|item| item.piece = 0);
-            run.iter_mut().take(1).for_each(|item| item.piece = 1);
+            run.iter_mut().enumerate().for_each(|(at, item)| item.set_first(at == 0));
         } else {
-            run.iter_mut().for_each(|item| item.piece = piece(item.key, end));
+            match run.len() {
+                ..=SMALL => refill(run, end),
+                _ => run.par_chunks_mut(SMALL).for_each(|items| refill(items, end)),
+            }
             sort_from(run, end);
         }
     };
@@ -108,8 +128,10 @@ mod tests {
     proptest! {
         #[test]
         fn the_order_is_that_of_the_keys(
-            keys in prop::collection::vec(prop::collection::vec(0_u8..3, 0..40), 0..300)
+            keys in prop::collection::vec(prop::collection::vec(0_u8..3, 0..40), 0..300),
+            common in 0_usize..40,
         ) {
+            let keys: Vec<_> = keys.iter().map(|key| [&vec![0; common], &key[..]].concat()).collect();
             check(&keys);
         }
     }

@@ -19,7 +19,10 @@ use hashbrown::{HashTable, hash_table::Entry};
 use rayon::prelude::*;
 use siphasher::sip128::SipHasher13;
 
-use super::{Error, Record, Scan};
+use super::{
+    Error, Record, Scan,
+    by_key::{self, Keyed},
+};
 use crate::{
     bolt::{
         Bucket, Error as BoltError, Item, PageId,
@@ -36,6 +39,8 @@ use crate::{
 const WAVE_BYTES: u64 = 16 << 20;
 /// How many bytes of the file form a part, the smallest unit of parallel work.
 const PART_BYTES: u64 = 2 << 20;
+/// How many records ahead a page is requested from memory.
+const AHEAD: usize = 8;
 /// Number of hash tables; a power of two.
 const SHARDS: usize = 64;
 
@@ -75,11 +80,15 @@ impl RecordRef {
     }
 
     pub(super) fn record<'a>(self, bucket: &Bucket<'a>) -> Result<Record<'a>, Error> {
+        Record::decode(&self.item(bucket)?)
+    }
+
+    fn item<'a>(self, bucket: &Bucket<'a>) -> Result<Item<'a>, Error> {
         let leaf = match bucket.root() {
             Root::Inline(leaf) => leaf,
             Root::Page(_) => leaf_at(bucket, self.page())?,
         };
-        Record::decode(&leaf.item(self.index())?)
+        Ok(leaf.item(self.index())?)
     }
 }
 
@@ -416,29 +425,45 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         }
     }
 
-    /// All live keys, in key order. Uses 16 bytes per key, and 48 while sorting: the keys themselves stay in the file.
+    /// All live keys, in key order. Uses 16 bytes per key, and 56 while sorting: the keys themselves stay in the file.
     ///
     /// # Errors
     /// If a page or a record is damaged.
     pub fn sorted_keys(&self) -> Result<Vec<&'a [u8]>, Error> {
-        let Some(bucket) = &self.bucket else { return Ok(Vec::new()) };
-        // Every key is on another page, so reading them takes longer than everything else.
-        let shards: Vec<Result<Vec<SortedKey<'a>>, Error>> = self
-            .shards
-            .par_iter()
-            .map(|shard| {
-                let places = shard.iter().map(Slot::place).filter(|place| !place.is_tombstone());
-                places.map(|place| Ok(SortedKey::new(place.record(bucket)?.kv.key))).collect()
-            })
-            .collect();
-        let mut sorted = Vec::with_capacity(usize::try_from(self.live).unwrap_or_default());
-        for shard in shards {
-            sorted.extend(shard?);
-        }
-        sorted.par_sort_unstable();
-        let mut keys = Vec::with_capacity(sorted.len());
-        keys.extend(sorted.iter().map(|one| one.key));
-        Ok(keys)
+        let (keys, _) = self.sorted(|_| ())?;
+        Ok(keys.iter().map(|one| one.key).collect())
+    }
+
+    /// All live keys in key order, each with its encoded record.
+    pub(crate) fn sorted_records(
+        &self,
+    ) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])>, Error> {
+        let (keys, records) = self.sorted(|item| item.value)?;
+        Ok(keys.into_iter().filter_map(move |one| Some((one.key, *records.get(one.at)?))))
+    }
+
+    /// The live keys in order, and what `keep` takes from their elements. Each key has its position in the second list.
+    fn sorted<T: Clone + Default + Send>(
+        &self,
+        keep: impl Fn(&Item<'a>) -> T + Sync,
+    ) -> Result<(Vec<Keyed<'a>>, Vec<T>), Error> {
+        let Some(bucket) = &self.bucket else { return Ok((Vec::new(), Vec::new())) };
+        let places = self.shards.iter().flatten().map(Slot::place);
+        let mut places: Vec<_> = places.filter(|place| !place.is_tombstone()).collect();
+        // Memory is much faster if it is read in order.
+        places.par_sort_unstable_by_key(|place| place.0 & !RecordRef::MARKS);
+        let mut keys = vec![Keyed::default(); places.len()];
+        let mut kept = vec![T::default(); places.len()];
+        let all = places.par_iter().enumerate().zip(&mut keys).zip(&mut kept);
+        let read = all.map(|(((at, place), key), kept)| {
+            places.get(at + AHEAD).inspect(|soon| bucket.db().prefetch(soon.page()));
+            let item = place.item(bucket)?;
+            (*key, *kept) = (Keyed::new(Record::decode(&item)?.kv.key, at), keep(&item));
+            Ok::<_, Error>(())
+        });
+        read.find_first(Result::is_err).transpose()?;
+        by_key::sort(&mut keys);
+        Ok((keys, kept))
     }
 
     /// Calls `each` with the newest record of every live key, in random order.
@@ -468,26 +493,6 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
             each(&place.record(bucket)?);
         }
         Ok(())
-    }
-}
-
-/// A key with a copy of its beginning, which usually decides a comparison without reading the key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct SortedKey<'a> {
-    beginning: [u64; 4],
-    key: &'a [u8],
-}
-
-impl<'a> SortedKey<'a> {
-    fn new(key: &'a [u8]) -> Self {
-        let mut bytes = [0; 32];
-        let len = key.len().min(bytes.len());
-        if let (Some(copy), Some(beginning)) = (bytes.get_mut(..len), key.get(..len)) {
-            copy.copy_from_slice(beginning);
-        }
-        let (words, _) = bytes.as_chunks::<8>();
-        let word = |at: usize| words.get(at).map_or(0, |word| u64::from_be_bytes(*word));
-        Self { beginning: [word(0), word(1), word(2), word(3)], key }
     }
 }
 

@@ -203,10 +203,19 @@ impl Rules {
         let expected = self.compact.saturating_add(1).max(2);
         if self.undecodable == 0 && first.main > expected {
             let message = format!(
-                "the first record above the compaction mark {} is {first}, expected {expected}/0: records are missing",
-                self.compact
+                "the first record{} is {first}, expected {expected}/0: records are missing",
+                self.above_mark()
             );
             self.damage(Code::RevisionGap, first, message);
+        }
+    }
+
+    /// The words that limit a rule to the history after the last compaction, if there was one.
+    fn above_mark(&self) -> String {
+        if self.compact < 0 {
+            String::new()
+        } else {
+            format!(" above the compaction mark {}", self.compact)
         }
     }
 
@@ -224,8 +233,8 @@ impl Rules {
             || (Some(next.main) == from.main.checked_add(1) && next.sub == 0);
         if !follows {
             let message = format!(
-                "revision {next} follows {previous} above the compaction mark {}: records between them are missing",
-                self.compact
+                "revision {next} follows {previous}{}: records between them are missing",
+                self.above_mark()
             );
             let place = Place::Revision { main: next.main, sub: next.sub };
             let finding = Finding::damage(Code::RevisionGap, place, message);

@@ -210,6 +210,7 @@ impl Part<'_, '_> {
         for leaf in part.leaves() {
             let leaf = leaf?;
             progress.go_on()?;
+            leaf.prefetch();
             for (at, item) in leaf.items().enumerate() {
                 let item = item?;
                 let record = Record::decode(&item)?;

@@ -14,6 +14,8 @@ use crate::progress::Progress;
 pub struct View<'a> {
     index: KeyIndex<'a>,
     keys: Vec<&'a [u8]>,
+    /// The encoded record of each key.
+    records: Vec<&'a [u8]>,
     revision: i64,
 }
 
@@ -29,9 +31,8 @@ impl<'a> View<'a> {
     ) -> Result<Self, Error> {
         let revision = space.readable(revision)?;
         let index = KeyIndex::build(space.bucket(), revision, progress)?;
-        let mut keys = index.sorted_keys()?;
-        keys.retain(|key| is_readable(key));
-        Ok(Self { index, keys, revision })
+        let (keys, records) = index.sorted_records()?.filter(|(key, _)| is_readable(key)).unzip();
+        Ok(Self { index, keys, records, revision })
     }
 
     /// The revision of this view.
@@ -45,6 +46,12 @@ impl<'a> View<'a> {
         let rest = self.keys.get(start..).unwrap_or_default();
         let end = rest.partition_point(|key| key.starts_with(prefix));
         rest.get(..end).unwrap_or_default()
+    }
+
+    /// The encoded `KeyValue` of each of `keys`, which must be a part of [`View::keys`]. This reads no page.
+    pub fn encoded(&self, keys: &[&[u8]]) -> &[&'a [u8]] {
+        let start = keys.first().map_or(0, |first| self.place(first, false));
+        self.records.get(start..start + keys.len()).unwrap_or_default()
     }
 
     /// The keys in `range` with their records, in order. Records are read one by one, as you iterate.

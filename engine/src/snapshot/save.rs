@@ -60,15 +60,7 @@ fn copy(
 ) -> Result<Saved, Error> {
     let size = db.size_bytes();
     progress.begin("write", size);
-    let pages = usize::try_from(size).ok().and_then(|size| db.bytes().get(..size)).ok_or(
-        Error::Bolt(crate::bolt::Error::BeyondEnd {
-            page: db.meta().high_water_mark,
-            offset: size,
-            len: db.bytes().len() as u64,
-        }),
-    )?;
-    let metas = meta_pages(db);
-    let rest = pages.get(metas.len()..).unwrap_or_default();
+    let (metas, rest) = parts(db)?;
     let steps = || std::iter::once(metas.as_slice()).chain(rest.chunks(STEP));
     let stop = AtomicBool::new(false);
     let interrupted = || progress.interrupted() || stop.load(Ordering::Relaxed);
@@ -96,6 +88,21 @@ fn copy(
     let digest = digest?;
     out.write_all(&digest.0).and_then(|()| out.flush()).map_err(Error::Stream)?;
     Ok(Saved { bytes: size + TRAILER as u64, digest })
+}
+
+/// The meta pages of a snapshot of `db`, and all its other pages.
+pub(crate) fn parts<'a>(db: &Db<'a>) -> Result<(Vec<u8>, &'a [u8]), Error> {
+    let size = db.size_bytes();
+    let pages = usize::try_from(size).ok().and_then(|size| db.bytes().get(..size)).ok_or(
+        Error::Bolt(crate::bolt::Error::BeyondEnd {
+            page: db.meta().high_water_mark,
+            offset: size,
+            len: db.bytes().len() as u64,
+        }),
+    )?;
+    let metas = meta_pages(db);
+    let rest = pages.get(metas.len()..).unwrap_or_default();
+    Ok((metas, rest))
 }
 
 /// The length of the snapshot of `db` in bytes.
@@ -128,23 +135,35 @@ pub fn save_file(
     let target = Target::find(target)?;
     let path = target.require_file()?;
     Space::of([(&Filesystem::of(path), length(db))]).iter().try_for_each(Space::check)?;
+    write_file(&target, length(db), read_back, progress, |file| copy(db, known, file, progress))
+}
+
+/// Creates a file of about `size_bytes` as [`save_file`] does. `fill` writes its content.
+pub(crate) fn write_file<T>(
+    target: &Target,
+    size_bytes: u64,
+    read_back: ReadBack,
+    progress: &dyn Progress,
+    fill: impl FnOnce(&mut Bulk<'_>) -> Result<T, Error>,
+) -> Result<Staged<T>, Error> {
+    let path = target.require_file()?;
     progress.step(Step::Create, path);
-    let stage = Stage::of(&target)?;
+    let stage = Stage::of(target)?;
     progress.step(Step::Write, stage.path());
     let at = |source| Error::Io(IoError::at("write", stage.path())(source));
     let nobody = Box::new(|_, _: &[u8]| Ok(()));
-    let read_back = replacing(&target, read_back);
-    let mut file = Bulk::reading_back(stage.handle(), stage.path(), length(db), read_back, nobody)
+    let read_back = replacing(target, read_back);
+    let mut file = Bulk::reading_back(stage.handle(), stage.path(), size_bytes, read_back, nobody)
         .map_err(at)?;
-    let saved = copy(db, known, &mut file, progress).map_err(|error| match error {
+    let saved = fill(&mut file).map_err(|error| match error {
         Error::Stream(source) => at(source),
         other => other,
     })?;
-    progress.begin("sync", saved.bytes);
+    progress.begin("sync", size_bytes);
     progress.step(Step::Sync, stage.path());
     stage.handle().sync_all().map_err(IoError::at("sync", stage.path()))?;
     file.read_back_rest().map_err(IoError::at("read back", stage.path()))?;
-    progress.advance(saved.bytes);
+    progress.advance(size_bytes);
     drop(file);
     Ok(Staged::new(stage, path.to_path_buf(), saved))
 }

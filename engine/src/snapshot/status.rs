@@ -34,11 +34,19 @@ pub struct Status {
 /// # Errors
 /// If a page or record is damaged nevertheless.
 pub fn status(db: &Db<'_>, progress: &dyn Progress) -> Result<Status, Error> {
+    status_and_index(db, progress).map(|(status, _)| status)
+}
+
+/// Like [`status`]. Also returns the index that counted the keys.
+pub(crate) fn status_and_index<'a>(
+    db: &Db<'a>,
+    progress: &dyn Progress,
+) -> Result<(Status, KeyIndex<'a>), Error> {
     let store = Store::new(*db);
     let space = KeySpace::open(&store)?;
     let (meta, _) = MetaRecords::read(&store)?;
     progress.begin("status", db.bytes_in_file());
-    let (mut sum, mut live_keys) = (Sum::default(), 0);
+    let (mut sum, mut keys) = (Sum::default(), KeyIndex::build(None, 0, progress)?);
     for item in db.root().items() {
         let item = item?;
         if !item.is_bucket() {
@@ -49,18 +57,19 @@ pub fn status(db: &Db<'_>, progress: &dyn Progress) -> Result<Status, Error> {
             sum.crc.update(item.key);
             let (index, of_keys) = KeyIndex::build_summed(&bucket, progress)?;
             sum.join(&of_keys);
-            live_keys = index.live_keys();
+            keys = index;
         } else {
             sum.join(&bucket_sum(item.key, &bucket, progress)?);
         }
     }
-    Ok(Status {
+    let status = Status {
         hash: sum.crc.value(),
         revision: space.last_record(),
-        live_keys,
+        live_keys: keys.live_keys(),
         entries: sum.entries,
         size_bytes: db.size_bytes(),
         version: meta.storage_version.unwrap_or_default(),
         compact_revision: space.compact_revision(),
-    })
+    };
+    Ok((status, keys))
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Length of a trailer in bytes.
-pub(super) const TRAILER: usize = 32;
+pub(crate) const TRAILER: usize = 32;
 /// etcd assumes a trailer if the length of the file modulo this number is [`TRAILER`]. All page sizes are multiples of
 /// it.
 const MODULUS: usize = 512;

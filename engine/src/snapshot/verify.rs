@@ -25,7 +25,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Check {
-    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. The program adds `wal`.
+    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. A member also has `wal`, and a compressed file `archive`.
     pub name: &'static str,
     /// Whether no damage was found.
     pub sound: bool,
@@ -43,6 +43,8 @@ pub struct Verification {
     pub findings: Vec<Finding>,
     /// Number of live keys, or `None` if the key space could not be read completely.
     pub live_keys: Option<u64>,
+    /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
+    pub file_digest: Option<Digest>,
 }
 
 impl Verification {
@@ -95,24 +97,30 @@ pub fn verify_with_scratch(
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
     let db = image.db(limits)?;
-    let (digest, structure) = rayon::join(
+    let (digests, structure) = rayon::join(
         || match image.trailer() {
-            Trailer::Present(_) => digest(image.database(), progress).map(Some),
+            Trailer::Present(stored) => digests(image.database(), stored, progress).map(Some),
             Trailer::Absent | Trailer::Odd { .. } => Ok(None),
         },
         || structure(&db, scratch, progress),
     );
-    let (digest, structure) = (digest?, structure?);
+    let ((digest, file_digest), structure) = (digests?.unzip(), structure?);
     let mut verification = Verification::default();
     let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
     verification.findings = structure.findings;
     verification.add("trailer", detail, findings);
     verification.checks.extend(structure.checks);
     verification.live_keys = structure.live_keys;
+    verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
 }
 
-fn digest(bytes: &[u8], progress: &dyn Progress) -> Result<Digest, Interrupted> {
+/// SHA-256 of `bytes`, without and with the `trailer` after them.
+fn digests(
+    bytes: &[u8],
+    trailer: Digest,
+    progress: &dyn Progress,
+) -> Result<(Digest, Digest), Interrupted> {
     const STEP: usize = 4 << 20;
     let mut hasher = Sha256::new();
     for step in bytes.chunks(STEP) {
@@ -120,7 +128,8 @@ fn digest(bytes: &[u8], progress: &dyn Progress) -> Result<Digest, Interrupted> 
         hasher.update(step);
         progress.advance(step.len() as u64);
     }
-    Ok(Digest(hasher.finalize().into()))
+    let whole = hasher.clone().chain_update(trailer.0);
+    Ok((Digest(hasher.finalize().into()), Digest(whole.finalize().into())))
 }
 
 fn trailer(

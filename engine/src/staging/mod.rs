@@ -19,5 +19,6 @@ pub use follow::followed;
 pub use owner::Owner;
 pub use space::{Filesystem, Space, SpaceError};
 pub use stage::{Stage, is_mount_point, parent, remains, sync_directory};
+pub(crate) use stage::{final_name, in_use};
 pub use staged::Staged;
 pub use target::{Target, check_parent};

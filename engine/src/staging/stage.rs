@@ -208,16 +208,10 @@ pub fn is_mount_point(directory: &Path) -> bool {
 /// Leftovers of earlier, killed runs next to `target`. Excludes output that another run is still working on.
 pub fn remains(target: &Path) -> Vec<PathBuf> {
     let Some(name) = target.file_name() else { return Vec::new() };
-    let mut prefix = name.to_os_string();
-    prefix.push(MARK);
     let Ok(entries) = fs::read_dir(parent(target)) else { return Vec::new() };
     let mut found: Vec<PathBuf> = entries
         .flatten()
-        .filter(|entry| {
-            let name = entry.file_name();
-            let number = name.as_encoded_bytes().strip_prefix(prefix.as_encoded_bytes());
-            number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
-        })
+        .filter(|entry| final_name(&entry.file_name()) == Some(name.as_encoded_bytes()))
         .map(|entry| entry.path())
         .filter(|path| !in_use(path))
         .collect();
@@ -225,7 +219,15 @@ pub fn remains(target: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn in_use(path: &Path) -> bool {
+/// If `name` is the temporary name of an output, returns the name that the output will have.
+pub(crate) fn final_name(name: &std::ffi::OsStr) -> Option<&[u8]> {
+    let name = name.as_encoded_bytes();
+    let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    name.get(..name.len() - digits)?.strip_suffix(MARK.as_bytes()).filter(|_| digits > 0)
+}
+
+/// Whether a run is still working on the output with this temporary name.
+pub(crate) fn in_use(path: &Path) -> bool {
     File::open(path)
         .is_ok_and(|file| rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err())
 }

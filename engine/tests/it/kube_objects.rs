@@ -13,7 +13,7 @@ use etcdsnap_engine::{
 use proptest::prelude::*;
 use serde_json::{Deserializer, Value, json};
 
-use crate::members::unpack;
+use crate::{defaults::without_defaults, members::unpack};
 
 /// Members that a real API server used, and the resources that it encrypted.
 const CLUSTERS: [(&str, &[&str]); 2] =
@@ -37,26 +37,6 @@ fn cluster(name: &str) -> (Vec<Stored>, Value) {
     let stored = stored.collect();
     let shown = std::fs::read(dir.path().join("kubectl-get-all.json")).unwrap();
     (stored, serde_json::from_slice(&shown).unwrap())
-}
-
-/// Removes what an API server adds when it reads an object, because we show the stored object.
-fn without_defaults(mut shown: Value, stored: &Value) -> Value {
-    match shown["kind"].as_str() {
-        Some("PersistentVolumeClaim") if stored["status"].get("phase").is_none() => {
-            assert_eq!(shown["status"]["phase"], "Pending");
-            shown["status"].as_object_mut().unwrap().remove("phase");
-        }
-        Some("StatefulSet") => {
-            let templates = shown["spec"]["volumeClaimTemplates"].as_array_mut();
-            for template in templates.into_iter().flatten() {
-                let fields = template.as_object_mut().unwrap();
-                assert_eq!(fields.remove("apiVersion").unwrap(), "v1");
-                assert_eq!(fields.remove("kind").unwrap(), "PersistentVolumeClaim");
-            }
-        }
-        _ => {}
-    }
-    shown
 }
 
 #[test]

@@ -9,11 +9,13 @@ mod causes;
 mod certificates;
 mod clock;
 mod codes;
+mod container;
 mod costly;
 mod cut;
 mod damage;
 mod damaged_logs;
 #[cfg(feature = "kube")]
+mod defaults;
 mod encryption;
 mod examples;
 mod foreign;

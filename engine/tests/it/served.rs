@@ -14,7 +14,8 @@ use etcdsnap_engine::{
     pb::{
         kvpb::{DeleteRangeRequest, PutRequest, RangeRequest},
         mvccpb,
-        rpcpb::{EventType, WatchCreateRequest},
+        requestpb::LeaseGrantRequest,
+        rpcpb::{EventType, LeaseKeepAliveRequest, WatchCreateRequest},
         txnpb::{Request, Txn},
     },
     progress::Silent,
@@ -161,4 +162,36 @@ fn a_store_without_authentication_has_no_users_to_check() {
     options.auth = true;
     let error = serve(&dir.path().join("data"), &options, &Silent).unwrap_err();
     assert!(error.to_string().contains("authentication is disabled"), "{error}");
+}
+
+#[test]
+fn leases_expire_only_on_request_and_unless_they_are_renewed() {
+    let dir = unpack("clean-36");
+    let mut options = Options::default();
+    options.scratch = true;
+    let [frozen, running] = [false, true].map(|expires| {
+        let served = serve(&dir.path().join("data"), &options, &Silent).unwrap().answer;
+        for (id, key) in [(71, "left"), (72, "renewed")] {
+            served.grant(&LeaseGrantRequest { id, ttl: 3 }).unwrap();
+            served
+                .put(&PutRequest { key: key.into(), lease: id, ..PutRequest::default() })
+                .unwrap();
+        }
+        if expires {
+            served.start_leases().unwrap();
+        }
+        served
+    });
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    for (served, wanted) in [(frozen, [1, 1]), (running, [0, 1])] {
+        served.keep_alive(&LeaseKeepAliveRequest { id: 72 }).unwrap();
+        served.expire_leases().unwrap();
+        let count = |key: &str| {
+            served
+                .range(&RangeRequest { key: key.into(), ..RangeRequest::default() })
+                .unwrap()
+                .count
+        };
+        assert_eq!(["left", "renewed"].map(count), wanted);
+    }
 }

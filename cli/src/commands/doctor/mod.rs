@@ -17,13 +17,12 @@ use super::Context;
 use crate::{
     args::{self, Reading},
     exit::{Answer, Exit, engine_sentence},
-    input::options_of_all,
-    task,
+    input, task,
 };
 
 /// Diagnoses the given paths and prints the next steps.
 pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
-    let reading = options_of_all(context, &args.paths, &Reading::default())?;
+    let reading = input::options(context, &Reading::default())?;
     let judged = doctor(&args.paths, &args.wal_dir, &reading, &context.ui, &Told(context))?;
     let text = render::render(context.global.format, &judged)?;
     Ok(Answer::new(text, if judged.sound { Exit::Sound } else { Exit::Damage }))

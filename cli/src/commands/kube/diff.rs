@@ -27,10 +27,11 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         ));
     }
     let mut options = Options::default();
-    for path in [Some(&args.before), args.after.as_ref()].into_iter().flatten() {
-        options.inputs.reading = input::options(context, path, &args.reading.reading())?;
-    }
-    (options.inputs.from, options.inputs.to) = (args.from, args.to);
+    options.inputs.reading = input::options(context, &args.reading.reading())?;
+    let revision = |path, moment| input::revision(context, path, &args.reading.reading(), moment);
+    options.inputs.from = args.from.map(|from| revision(&args.before, from)).transpose()?;
+    let after = args.after.as_ref().unwrap_or(&args.before);
+    options.inputs.to = args.to.map(|to| revision(after, to)).transpose()?;
     options.namespace.clone_from(&args.namespace);
     options.encryption_config.clone_from(&args.encryption_config);
     options.shown = fields::shown(args.shown);

@@ -13,7 +13,8 @@ use crate::{
 
 /// Writes the files.
 pub fn run(context: &Context, args: &Export) -> Result<Answer> {
-    let options = objects::options(context, &args.input)?;
+    let mut options = objects::options(context, &args.input)?;
+    options.managed_fields = args.show_managed_fields;
     let (path, dir) = (&args.input.path, &args.dir);
     let exported = export(path, dir, &options, args.clean, args.dry_run, &context.ui)?;
     let answered = context.told(exported);

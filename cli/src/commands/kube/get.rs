@@ -26,6 +26,7 @@ use crate::{
 pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let mut options = GetOptions::new(Time::from(SystemTime::now()));
     options.objects = objects::options(context, &args.input)?;
+    options.objects.managed_fields = args.show_managed_fields;
     options.arguments.clone_from(&args.asked);
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());
     options.selector.clone_from(&args.selector);

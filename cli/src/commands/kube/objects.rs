@@ -9,7 +9,7 @@ use crate::{args::kube::Input, input, output::escape};
 /// Converts the arguments to the engine's options.
 pub fn options(context: &Context, args: &Input) -> Result<Options> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.path, &args.objects.reading)?;
+    options.reading = input::options(context, &args.objects.reading)?;
     let revision = (args.objects.rev, args.objects.at);
     options.revision = input::revision(context, &args.path, &args.objects.reading, revision)?;
     options.encryption_config = args.objects.encryption_config.clone();

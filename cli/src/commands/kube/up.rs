@@ -1,10 +1,12 @@
 //! `kube up`: starts an API server that reads its objects from a file.
 
 use std::{
-    fs::{self, File},
+    env,
+    fs::{self, File, Permissions},
     io::Write as _,
     net::{Ipv4Addr, SocketAddr, TcpListener},
-    path::Path,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
@@ -12,23 +14,19 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use etcdsnap_engine::{
-    jobs::serve::{Options, serve},
-    progress::Progress as _,
-    shell,
-};
+use etcdsnap_engine::{jobs::serve::Options, progress::Progress as _, shell};
 use ring::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use serde_json::json;
 
-use super::{super::serve::finish, Context};
+use super::{super::serve, Context};
 use crate::{
     args::kube::Up,
     exit::Answer,
     input,
-    serve::{Running, Settings, https_status, random_word},
+    serve::{https_status, random_word},
 };
 
 /// How long an API server may take to start.
@@ -40,18 +38,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub fn run(context: &Context, args: &Up) -> Result<Answer> {
     let (path, objects) = (&args.input.path, &args.input.objects);
     let mut options = Options::default();
-    options.reading = input::options(context, path, &objects.reading)?;
+    options.reading = input::options(context, &objects.reading)?;
     options.revision = input::revision(context, path, &objects.reading, (objects.rev, objects.at))?;
-    (options.scratch, options.save) = (args.writes.scratch, args.writes.save.clone());
-    let served = context.told(serve(path, &options, &context.ui)?).answer;
-    context.ui.complete();
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let running = Running::start(served, Settings { listen, tls: None, log: None })?;
+    let (running, _) = serve::start(context, path, &mut options, &args.clients, (listen, None))?;
     // Only its owner can read the directory. It is removed at the end.
-    let dir = tempfile::Builder::new().prefix("etcdsnap-kube-").tempdir()?;
+    let dir = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .prefix("etcdsnap-kube-")
+        .tempdir()?;
     let outcome = serve_objects(context, args, dir.path(), running.address);
     // Save what clients have written even if the API server failed.
-    let finished = finish(context, path, &options, running);
+    let finished = serve::finish(context, path, &options, running);
     outcome.and(finished)
 }
 
@@ -67,6 +65,12 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
             return Ok(());
         }
         server.require_running(dir)?;
+        // The API server never gets ready if it cannot read one of its resources.
+        if said(dir).contains("unable to transform key") {
+            bail!(
+                "the API server cannot decrypt the objects in the file: give its configuration with --encryption-config"
+            );
+        }
         if started.elapsed() > PATIENCE {
             bail!("the API server is not ready after {PATIENCE:?}; it says: {}", last_line(dir));
         }
@@ -109,8 +113,7 @@ fn start(
     fs::write(dir.join("tokens"), format!("{token},admin,admin,system:masters\n"))?;
     write_keys(dir)?;
     let log = File::create(dir.join("apiserver.log"))?;
-    let program = args.apiserver.canonicalize();
-    let program = program.with_context(|| args.apiserver.display().to_string())?;
+    let program = program(args)?;
     let mut command = Command::new(&program);
     command
         .current_dir(dir)
@@ -139,6 +142,17 @@ fn start(
     Ok(ApiServer(child))
 }
 
+/// Finds kube-apiserver. Its path is absolute, because it runs in another directory.
+fn program(args: &Up) -> Result<PathBuf> {
+    let on_path = || {
+        let dirs = env::var_os("PATH")?;
+        env::split_paths(&dirs).map(|dir| dir.join("kube-apiserver")).find(|file| file.is_file())
+    };
+    let program = args.apiserver.clone().or_else(on_path);
+    let program = program.context("kube-apiserver is not on PATH: give it with --apiserver")?;
+    program.canonicalize().with_context(|| program.display().to_string())
+}
+
 /// A running API server. It does not always heed SIGTERM, so it is killed at the end. It has nothing to lose.
 struct ApiServer(Child);
 
@@ -163,8 +177,12 @@ impl Drop for ApiServer {
 
 /// What the API server said last.
 fn last_line(dir: &Path) -> String {
-    let log = fs::read(dir.join("apiserver.log")).unwrap_or_default();
-    String::from_utf8_lossy(&log).lines().next_back().unwrap_or("nothing").to_owned()
+    said(dir).lines().next_back().unwrap_or("nothing").to_owned()
+}
+
+/// The log of the API server.
+fn said(dir: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(dir.join("apiserver.log")).unwrap_or_default()).into_owned()
 }
 
 /// An address that nobody listens at.

@@ -29,7 +29,7 @@ use crate::{
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &args.path, &args.reading())?;
+    options.reading = input::options(context, &args.reading())?;
     options.plan = plan(args)?;
     if args.at.at.is_some() {
         let found = input::revision(context, &args.path, &args.reading(), (0, args.at))?;

@@ -76,7 +76,8 @@ pub fn export(
     let target = new_directory(&sources(path, &options.reading), target, progress)?;
     // `clean` removes the status anyway.
     let status = clean.then_some("status");
-    let fields = Fields::without(["metadata.managedFields"].into_iter().chain(status));
+    let managed = (!options.managed_fields).then_some("metadata.managedFields");
+    let fields = Fields::without(managed.into_iter().chain(status));
     let render = |stored: &Stored<'_>, configuration: Option<&Configuration>| {
         let text = if clean {
             decode(stored, configuration, Some(&fields)).map(|mut object| {

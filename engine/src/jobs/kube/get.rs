@@ -21,14 +21,16 @@ use crate::{
     },
     kube::{
         self, Fields, Object, ObjectKey,
-        encryption::Configuration,
+        encryption::{Configuration, Refused},
         view::{
             self, Asked, FieldSelector, Form, Format, LabelSelector, Piece, Printer, Resource,
             Resources, sort_by,
         },
     },
     mvcc::View,
+    pb::wire::KeyValueRef,
     progress::Progress,
+    source::prefetch,
     time::Time,
 };
 
@@ -201,6 +203,7 @@ impl Question<'_> {
             // Once kubectl has printed a namespace column, all later tables have one.
             has_namespace |= self.options.namespace.is_none() && one.resource.namespaced;
             let form = format.form(&one.resource).single(is_single).with_namespace(has_namespace);
+            let form = form.with_managed_fields(self.options.objects.managed_fields);
             printer.begin(&form).map_err(refused)?;
             if let Some(name) = one.name.as_ref().filter(|_| runs.is_empty()) {
                 missing.push(format!("{}/{name}", one.resource.full_name()));
@@ -290,20 +293,22 @@ impl Selection<'_> {
         print: &mut dyn FnMut(Shown) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut kept = Vec::new();
-        // A table keeps all rows anyway.
-        let batch = if self.is_plain && self.form.has_rows() { ROWS } else { BATCH };
         let batches = runs.iter().flat_map(|run| {
-            run.keys.chunks(batch).map(move |keys| Run { prefix: run.prefix, keys })
+            run.keys.chunks(BATCH).map(move |keys| Run { prefix: run.prefix, keys })
         });
         for Run { prefix, keys } in batches {
-            let choose = |key: &&[u8]| self.choose(view, prefix, key);
-            // Hostile files have a resource for each key, and waking another thread takes longer than one object.
-            let chosen = match keys {
-                [only] => vec![choose(only)?],
-                _ => in_file_order(keys, choose)?,
+            let records = view.encoded(keys);
+            let choose = |(at, key): (usize, &&[u8])| {
+                records.get(at + AHEAD).inspect(|soon| prefetch_ends(soon));
+                self.choose(view, prefix, key, records.get(at).copied().unwrap_or_default())
             };
-            for one in chosen.into_iter().flatten() {
-                match one {
+            // Hostile files have a resource for each key, and waking another thread takes longer than one object.
+            let chosen: Vec<_> = match keys {
+                [only] => vec![choose((0, only))],
+                _ => keys.par_iter().enumerate().map(choose).collect(),
+            };
+            for one in chosen.into_iter().filter_map(Result::transpose) {
+                match one? {
                     Chosen::Shown(shown) => print(shown)?,
                     Chosen::Object(object) => kept.push(object),
                 }
@@ -322,11 +327,22 @@ impl Selection<'_> {
         view: &View<'_>,
         prefix: &str,
         etcd_key: &[u8],
+        record: &[u8],
     ) -> Result<Option<Chosen>, Error> {
         let key = ObjectKey::parse(prefix, etcd_key);
         let key = key.filter(|key| self.question.is_in(self.asked, key));
         let Some(key) = key else { return Ok(None) };
-        let Some(stored) = kube_read::stored(view, etcd_key, key)? else { return Ok(None) };
+        let stored = match KeyValueRef::decode(record) {
+            Ok(kv) => Some(kube_read::Stored {
+                key,
+                etcd_key,
+                value: kv.value,
+                revision: kv.mod_revision,
+            }),
+            // The file has changed. The lookup fails with the place of the record.
+            Err(_) => kube_read::stored(view, etcd_key, key)?,
+        };
+        let Some(stored) = stored else { return Ok(None) };
         if self.is_plain
             && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
         {
@@ -337,7 +353,8 @@ impl Selection<'_> {
             Ok(object) => object,
             Err(error) => {
                 let word = match error {
-                    kube::Error::Encrypted { .. } => "<encrypted>",
+                    kube::Error::Refused(Refused::Changed { .. }) => "<damaged>",
+                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => "<encrypted>",
                     _ => "<damaged>",
                 };
                 let piece = self.form.unreadable(key.namespace, key.name, word);
@@ -345,10 +362,15 @@ impl Selection<'_> {
             }
         };
         let version = object.api_version().rsplit('/').next();
-        let is_version = self.asked.version.is_none() || self.asked.version.as_deref() == version;
+        if self.asked.version.as_deref().is_some_and(|asked| Some(asked) != version) {
+            let why = format!(
+                "stored as {}, and only an API server converts versions",
+                object.api_version()
+            );
+            return Ok(Some(Chosen::Shown(Shown::Not(why, None))));
+        }
         let Question { labels, fields, options, .. } = self.question;
-        let is_chosen =
-            is_version && labels.matches(object.json()) && fields.matches(object.json());
+        let is_chosen = labels.matches(object.json()) && fields.matches(object.json());
         if options.clean {
             object.clean();
         }
@@ -363,22 +385,14 @@ impl Selection<'_> {
     }
 }
 
-/// Number of rows that are formatted in parallel before they are added to their table.
-const ROWS: usize = 1 << 18;
+/// How many objects ahead a record is requested from memory.
+const AHEAD: usize = 2;
 
-/// Calls `read` for each key in parallel, and returns the results in the order of the keys. The keys are parts of the
-/// file, and the values follow them, so this reads the file from its beginning to its end: memory is much slower if it
-/// is read in random order.
-fn in_file_order<'v, T: Send>(
-    keys: &[&'v [u8]],
-    read: impl Fn(&&'v [u8]) -> Result<T, Error> + Sync,
-) -> Result<Vec<T>, Error> {
-    let mut places: Vec<(usize, &&[u8])> = keys.iter().enumerate().collect();
-    places.par_sort_unstable_by_key(|(_, key)| key.as_ptr().addr());
-    let read = |(place, key): &(usize, &&'v [u8])| Ok((*place, read(key)?));
-    let mut results = places.par_iter().map(read).collect::<Result<Vec<_>, Error>>()?;
-    results.par_sort_unstable_by_key(|(place, _)| *place);
-    Ok(results.into_iter().map(|(_, result)| result).collect())
+/// Requests the parts of a record that a table reads: the metadata at its start, and the status at its end. Records are
+/// spread over the whole file, so the processor cannot predict them.
+fn prefetch_ends(record: &[u8]) {
+    const STEP: usize = 128;
+    record.chunks(STEP).take(5).chain(record.rchunks(STEP).take(14)).for_each(prefetch);
 }
 
 /// An object that matches the selectors.

@@ -1,8 +1,6 @@
 //! Hashes the files that were read, so that they can be identified later.
 
 use std::{
-    fs::File,
-    io::Read as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -10,7 +8,10 @@ use std::{
 use rayon::prelude::*;
 use sha2::{Digest as _, Sha256};
 
-use crate::{error::Error, member::Opened, progress::Progress, snapshot::Digest, staging::IoError};
+use crate::{
+    container::ReadAt, error::Error, jobs::input::of_archive, member::Opened, progress::Progress,
+    snapshot::Digest, source::Pieces,
+};
 
 /// A file that was read.
 #[derive(Clone, Debug)]
@@ -37,23 +38,23 @@ pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileF
     }
     let bytes = |path: &PathBuf| path.metadata().map_or(0, |file| file.len());
     progress.begin("hash", paths.iter().map(bytes).sum());
-    paths.par_iter().map(|path| hashed(path, progress)).collect()
+    let hash = |path: &PathBuf| match input.unpacked().filter(|_| *path == input.located().db) {
+        Some(unpacked) => hashed(path, unpacked.archive.stored(), progress),
+        None => hashed(path, &Pieces::open(path).map_err(of_archive(path))?, progress),
+    };
+    paths.par_iter().map(hash).collect()
 }
 
-fn hashed(path: &Path, progress: &dyn Progress) -> Result<FileFact, Error> {
-    let mut file = File::open(path).map_err(IoError::at("open", path))?;
-    let modified = file.metadata().and_then(|file| file.modified()).ok();
-    let (mut hasher, mut buffer, mut bytes) = (Sha256::new(), vec![0; 4 << 20], 0_u64);
-    loop {
+fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<FileFact, Error> {
+    const STEP: u64 = 4 << 20;
+    let modified = path.metadata().and_then(|file| file.modified()).ok();
+    let mut hasher = Sha256::new();
+    for offset in (0..file.size()).step_by(STEP as usize) {
         progress.go_on()?;
-        let read = file.read(&mut buffer).map_err(IoError::at("read", path))?;
-        if read == 0 {
-            break;
-        }
-        hasher.update(buffer.get(..read).unwrap_or_default());
-        bytes = bytes.saturating_add(read as u64);
-        progress.advance(read as u64);
+        let step = file.read(offset..offset + STEP).map_err(of_archive(path))?;
+        hasher.update(&step);
+        progress.advance(step.len() as u64);
     }
     let sha256 = Digest(hasher.finalize().into());
-    Ok(FileFact { path: path.to_path_buf(), bytes, modified, sha256 })
+    Ok(FileFact { path: path.to_path_buf(), bytes: file.size(), modified, sha256 })
 }

@@ -135,10 +135,7 @@ impl DbFile {
             }
             DbFile::Unnamed(file) => file,
         };
-        Ok(match access {
-            Access::Map(guard) => Source::map_file(file, label, guard)?,
-            Access::Read => Source::read_file(file, label)?,
-        })
+        Ok(Source::open_file(file, label, access)?)
     }
 
     /// Writes the changes from the WAL, if there are any, and syncs the file.

@@ -10,6 +10,7 @@ use super::{
     place::{DbFile, Destination, Place},
 };
 use crate::{
+    archive::Unpacking,
     bolt::Db,
     bulk::Bulk,
     error::Error,
@@ -31,6 +32,8 @@ use crate::{
 pub struct Options {
     /// Whether to map files into memory or to read them.
     pub access: Access,
+    /// Keys for encrypted files, and object stores.
+    pub unpacking: Unpacking,
     /// Whether to ignore the WAL even if it continues from the saved db.
     pub no_wal: bool,
     /// The directory of the WAL; `None` if it is in the member dir.
@@ -61,7 +64,11 @@ pub fn salvage(
     let sources: Vec<&Path> = std::iter::once(path).chain(options.wal_dir.as_deref()).collect();
     let place = Place::find(&sources, destination, progress)?;
     // Open the db without the WAL, which is applied later to the saved db.
-    let alone = member::Options { no_wal: true, ..member::Options::new(options.access) };
+    let alone = member::Options {
+        no_wal: true,
+        unpacking: options.unpacking.clone(),
+        ..member::Options::new(options.access)
+    };
     Input::work_on(path, &alone, progress, |input| {
         Salvaging { input, destination, options, progress }.run(&place)
     })

@@ -1,6 +1,10 @@
 //! Keeps outputs away from the input, which may be evidence and must stay unchanged.
 
-use std::path::Path;
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
 
 use crate::error::{Cause, Error};
 
@@ -37,4 +41,18 @@ fn apart_from(source: &Path, target: &Path) -> Result<(), Error> {
 /// named.
 fn member_of(path: &Path) -> Option<&Path> {
     path.parent()?.parent().filter(|_| path.ends_with("member/snap/db"))
+}
+
+/// Refuses an existing file that is not empty and does not begin with `beginning`. It is something else than the log or the
+/// metrics of an earlier run, such as a backup or a hard link to the input.
+///
+/// # Errors
+/// If `file` is such a file.
+pub fn require_own(file: &Path, beginning: &str) -> Result<(), Error> {
+    let read = || io::read_to_string(File::open(file)?.take(beginning.len() as u64));
+    if file.is_file() && !read().is_ok_and(|head| beginning.starts_with(&head)) {
+        let message = "the file exists and holds something else: choose another name";
+        return Err(Error::new(Cause::Option(message.into())).at(file));
+    }
+    Ok(())
 }

@@ -6,7 +6,9 @@
 //! data that does not fit into memory.
 
 mod apart;
+mod outlet;
 mod output;
+mod packing;
 mod planned;
 mod removed;
 mod restoring;
@@ -15,14 +17,16 @@ mod source;
 mod target;
 mod while_verifying;
 
-pub use apart::apart;
+pub use apart::{apart, require_own};
+pub(super) use outlet::Outlet;
 pub use output::Output;
+pub use packing::{Packed, Packing};
 pub use planned::Planned;
 pub use removed::Removed;
 pub use restoring::{restore_error, restore_plan};
 pub use scratch::{scratch, unnamed};
 pub use source::{findings, sources, verified};
 pub use target::{
-    directory, file_target, new_directory, refuse_dry_stream, report_remains, target,
+    directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,
 };
 pub use while_verifying::write_while_verifying;

@@ -12,9 +12,10 @@ use crate::{
     snapshot::{self, Image, Verification, verify_with_scratch},
 };
 
-/// Returns the paths that a job reads: `path`, and the WAL dir if it is a separate one.
+/// Returns the paths that a job reads: `path`, a separate WAL dir, and the files with its keys.
 pub fn sources<'p>(path: &'p Path, reading: &'p member::Options) -> Vec<&'p Path> {
-    std::iter::once(path).chain(reading.wal_dir.as_deref()).collect()
+    let others = reading.wal_dir.iter().chain(&reading.unpacking.identities.files);
+    std::iter::once(path).chain(others.map(AsRef::as_ref)).collect()
 }
 
 /// Verifies `image`, which must be that of `input`. With a `scratch` file, memory use does not grow with the number of

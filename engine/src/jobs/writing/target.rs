@@ -2,14 +2,18 @@
 
 use std::{
     fs,
+    io::Write as _,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use super::apart;
 use crate::{
+    archive::is_url,
+    datadir::data_dir_of,
     error::{Cause, Error},
     progress::Progress,
-    staging::{Target, check_parent, followed, remains},
+    staging::{IoError, Stage, Target, check_parent, followed, remains},
 };
 
 /// Resolves and checks the output path `out`. `sources` are the paths of the input.
@@ -17,12 +21,18 @@ use crate::{
 /// # Errors
 /// If `out` lies inside a source, is something that must not be overwritten, or cannot be written.
 pub fn target(sources: &[&Path], out: &Path, progress: &dyn Progress) -> Result<Target, Error> {
+    refuse_url(out)?;
     if out != Path::new("-") {
         apart(sources, out)?;
     }
     let target = Target::find(out)?;
     if let Some(file) = target.file() {
         apart(sources, file)?;
+        if target.replaces() && is_of_member(file) {
+            let message =
+                "this file belongs to a member, and is never replaced: choose another name";
+            return Err(Error::new(Cause::Option(message.into())).at(out));
+        }
         report_remains(file, progress);
     }
     target.check_writable()?;
@@ -60,6 +70,7 @@ pub fn file_target(
 /// # Errors
 /// If a symbolic link must not be followed, or if `given` is `-`.
 pub fn directory(given: &Path) -> Result<PathBuf, Error> {
+    refuse_url(given)?;
     if given == Path::new("-") {
         let message = "a data dir cannot be written to standard output: name a directory";
         return Err(Cause::Option(message.into()).into());
@@ -90,4 +101,34 @@ pub fn new_directory(
 /// Reports the temporary files that killed runs left next to `target` to `progress`.
 pub fn report_remains(target: &Path, progress: &dyn Progress) {
     remains(target).iter().for_each(|path| progress.remains(path));
+}
+
+/// Writes a small file with these permissions. It appears completely or not at all.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error> {
+    let stage = Stage::of(target)?;
+    let mut file = stage.handle();
+    file.write_all(bytes)
+        .and_then(|()| file.set_permissions(fs::Permissions::from_mode(mode)))
+        .and_then(|()| file.sync_all())
+        .map_err(IoError::at("write", stage.path()))?;
+    Ok(stage.commit()?)
+}
+
+fn refuse_url(out: &Path) -> Result<(), Error> {
+    if is_url(out) {
+        let message =
+            "only a saved or converted snapshot can go to an object store: name a local path";
+        return Err(Error::new(Cause::Option(message.into())).at(out));
+    }
+    Ok(())
+}
+
+/// Whether an existing file is in the `snap` or `wal` directory of a member.
+fn is_of_member(file: &Path) -> bool {
+    let is_own = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
+    file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_own))
+        && data_dir_of(file).is_some()
 }

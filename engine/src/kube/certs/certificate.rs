@@ -70,6 +70,11 @@ pub(super) type Decoded = CertificateInner<Raw>;
 
 impl Certificate {
     /// Decodes a certificate. Returns `None` if the bytes are not one.
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        Self::parse(der).map(|(certificate, _)| certificate)
+    }
+
+    /// Like [`Certificate::from_der`], with all its fields.
     pub(super) fn parse(der: &[u8]) -> Option<(Self, Decoded)> {
         let decoded = Decoded::from_der(der).ok()?;
         let body = decoded.tbs_certificate();

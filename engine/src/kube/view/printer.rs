@@ -39,6 +39,7 @@ pub enum Format {
 pub struct Form<'f> {
     format: &'f Format,
     is_single: bool,
+    has_managed_fields: bool,
     kind: String,
     rows: Option<Rows>,
 }
@@ -78,7 +79,13 @@ impl Format {
             Self::Table(options) => Some(Rows::new(resource, *options)),
             _ => None,
         };
-        Form { format: self, is_single: false, kind: resource.short_kind(), rows }
+        Form {
+            format: self,
+            is_single: false,
+            has_managed_fields: false,
+            kind: resource.short_kind(),
+            rows,
+        }
     }
 }
 
@@ -87,6 +94,16 @@ impl Form<'_> {
     #[must_use]
     pub fn single(self, is_single: bool) -> Self {
         Self { is_single, ..self }
+    }
+
+    /// Sets whether YAML and JSON show `metadata.managedFields`.
+    #[must_use]
+    pub fn with_managed_fields(self, has_managed_fields: bool) -> Self {
+        Self { has_managed_fields, ..self }
+    }
+
+    fn hides_managed_fields(&self) -> bool {
+        matches!(self.format, Format::Yaml | Format::Json) && !self.has_managed_fields
     }
 
     /// Sets whether a table has the namespace in its first column.
@@ -100,7 +117,7 @@ impl Form<'_> {
     pub fn fields(&self) -> Option<Fields> {
         match (self.format, &self.rows) {
             (Format::Name, _) => Some(Fields::only(["metadata.name", "metadata.labels"])),
-            (Format::Yaml | Format::Json, _) => Some(Fields::without(["metadata.managedFields"])),
+            _ if self.hides_managed_fields() => Some(Fields::without(["metadata.managedFields"])),
             (_, rows) => rows.as_ref().map(Rows::fields),
         }
     }
@@ -117,18 +134,15 @@ impl Form<'_> {
     /// # Errors
     /// If the JSONPath of a column cannot be applied to the object.
     pub fn piece(&self, mut object: Value) -> Result<Piece, Error> {
+        if self.hides_managed_fields() {
+            drop_managed_fields(&mut object);
+        }
         let text = match (self.format, &self.rows) {
             (Format::Table(_), Some(rows)) => rows.of(&object),
             (Format::Columns(columns), _) => columns.row(&object)?,
             (Format::Name, _) => format!("{}/{}\n", self.kind, object.text("metadata.name")),
-            (Format::Yaml, _) => {
-                drop_managed_fields(&mut object);
-                yaml::write(object, self.place())
-            }
-            (Format::Json, _) => {
-                drop_managed_fields(&mut object);
-                json::indented(&object)
-            }
+            (Format::Yaml, _) => yaml::write(object, self.place()),
+            (Format::Json, _) => json::indented(&object),
             (Format::Table(_) | Format::JsonPath(_), _) => {
                 return Ok(Piece(Content::Object(object)));
             }
@@ -146,11 +160,6 @@ impl Form<'_> {
             (_, rows) => rows.as_ref()?.of_stored(value)?,
         };
         Some(Piece(Content::Text(text)))
-    }
-
-    /// Returns whether objects become rows of a table.
-    pub fn has_rows(&self) -> bool {
-        self.rows.is_some()
     }
 
     fn place(&self) -> Place {

@@ -87,6 +87,8 @@ pub fn checks(scope: &Scope, facts: &Facts<'_>) -> Markup {
 pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime) -> Markup {
     let kind = match input.kind() {
         Kind::Snapshot => "etcd snapshot",
+        Kind::Compressed => "compressed snapshot",
+        Kind::Encrypted => "encrypted snapshot",
         Kind::DataDir => "data dir",
         Kind::MemberDir => "member dir",
         _ => "db file",

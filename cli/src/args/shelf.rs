@@ -1,0 +1,51 @@
+//! Arguments of the commands for a directory of backups.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use etcdsnap_engine::shelf::Age;
+
+/// Arguments of `list`.
+#[derive(Debug, Args)]
+pub struct List {
+    /// A directory of backups.
+    pub dir: PathBuf,
+    /// The file of `verify --state`, which says when each backup was verified.
+    #[arg(long, value_name = "FILE")]
+    pub state: Option<PathBuf>,
+}
+
+/// Arguments of `prune`.
+#[derive(Debug, Args)]
+pub struct Prune {
+    /// A directory of backups.
+    pub dir: PathBuf,
+    /// Keep the N newest backups.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_last: Option<u64>,
+    /// Keep the newest backup of each of the last N hours that have one.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_hourly: Option<u64>,
+    /// The same for days.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_daily: Option<u64>,
+    /// The same for weeks, which begin on Monday.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_weekly: Option<u64>,
+    /// The same for months.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_monthly: Option<u64>,
+    /// The same for years.
+    #[arg(long, value_name = "N", value_parser = count)]
+    pub keep_yearly: Option<u64>,
+    /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d (m is months).
+    #[arg(long, value_name = "AGE")]
+    pub keep_within: Option<Age>,
+    /// Show what would be removed, without removing it.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+fn count(text: &str) -> Result<u64, std::num::ParseIntError> {
+    if text == "unlimited" { Ok(u64::MAX) } else { text.parse() }
+}

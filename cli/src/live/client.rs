@@ -1,0 +1,299 @@
+//! A connection to one member.
+
+use std::{
+    error::Error as _,
+    fmt,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use etcdsnap_engine::{
+    ids::{ClusterId, MemberId},
+    jobs::receive::Sender,
+    pb::rpcpb::{
+        AuthenticateResponse, MemberListResponse, Nothing, SnapshotResponse, StatusResponse,
+    },
+};
+use hyper::{body::Incoming, client::conn::http2};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use prost::Message;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tonic::{
+    Code, Request, Status, Streaming,
+    body::Body,
+    client::Grpc,
+    codegen::{Service, http},
+    metadata::AsciiMetadataValue,
+};
+use tonic_prost::ProstCodec;
+
+use super::{
+    endpoint::{Endpoint, Stream},
+    explain,
+    settings::Settings,
+    trust::Trust,
+};
+
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+/// How many bytes a member may send ahead. This limits our memory.
+const WINDOW: u32 = 8 << 20;
+/// The pause between two attempts to connect.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long a member that answers pings may take for a short answer. Servers give up after 7 seconds by default.
+const ANSWER: Duration = Duration::from_secs(15);
+/// The same for the next part of a snapshot. A defragmentation can delay the first one.
+const PART: Duration = Duration::from_secs(120);
+
+/// Why talking to a member failed. Other errors cannot be helped.
+#[derive(Debug)]
+pub enum Failure {
+    /// Other certificates may help. It has the address of the member and the reason.
+    Certificates(String, String),
+    /// Another attempt may help.
+    Broken(String),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Certificates(_, reason) | Self::Broken(reason)) = self;
+        f.write_str(reason)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// A member that has answered.
+pub struct Client {
+    pub endpoint: Endpoint,
+    grpc: Grpc<Channel>,
+    token: Option<AsciiMetadataValue>,
+}
+
+impl Client {
+    /// Connects and waits for a first answer, for at most the dial timeout.
+    pub async fn connect(endpoint: &Endpoint, settings: &Settings) -> Result<Self> {
+        let trust = endpoint.has_tls.then(|| Trust::new(settings)).transpose()?;
+        let name = settings.server_name.as_deref().unwrap_or(endpoint.host());
+        let deadline = Instant::now() + settings.dial_timeout;
+        let silent = || {
+            anyhow!("no answer within {:?}; --dial-timeout sets this limit", settings.dial_timeout)
+        };
+        // The member may be starting.
+        loop {
+            let error = match timeout_at(deadline, endpoint.dial()).await.map_err(|_| silent())? {
+                Ok(stream) => {
+                    let greeted =
+                        Self::greet(endpoint, stream, trust.as_ref().zip(Some(name)), settings);
+                    match timeout_at(deadline, greeted).await.map_err(|_| silent())? {
+                        Ok(client) => return Ok(client),
+                        Err(error) => {
+                            return Err(refused(
+                                endpoint,
+                                trust.as_deref(),
+                                settings,
+                                name,
+                                &error,
+                            ));
+                        }
+                    }
+                }
+                Err(error) => error,
+            };
+            if Instant::now() + 2 * PAUSE >= deadline {
+                return Err(error).context("cannot connect");
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn greet(
+        endpoint: &Endpoint,
+        mut stream: Box<dyn Stream>,
+        tls: Option<(&Arc<Trust>, &str)>,
+        settings: &Settings,
+    ) -> Result<Self> {
+        if let Some((trust, name)) = tls {
+            let name = ServerName::try_from(name.to_owned())?;
+            stream = Box::new(trust.connector()?.connect(name, stream).await?);
+        }
+        let (requests, connection) = http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(settings.keepalive.0)
+            .keep_alive_timeout(settings.keepalive.1)
+            .initial_stream_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW)
+            .max_frame_size(1 << 20)
+            .handshake(TokioIo::new(stream))
+            .await?;
+        tokio::spawn(connection);
+        let scheme = if endpoint.has_tls { "https" } else { "http" };
+        let host = if endpoint.is_unix { "localhost" } else { &endpoint.address };
+        let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?);
+        let token = settings.token.as_deref().map(str::parse).transpose()?;
+        let mut client = Self { endpoint: endpoint.clone(), grpc, token };
+        // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is an answer too.
+        match client.ask::<_, StatusResponse>(STATUS, Nothing {}).await {
+            Err(status) if status.source().is_some() => Err(failure(&status)),
+            _ => Ok(client),
+        }
+    }
+
+    /// Gets a new token, if there is a user.
+    pub async fn sign_in(&mut self, settings: &Settings) -> Result<()> {
+        let Some(user) = &settings.user else { return Ok(()) };
+        self.token = None;
+        match self.ask("/etcdserverpb.Auth/Authenticate", user.clone()).await {
+            Ok(AuthenticateResponse { token, .. }) => self.token = Some(token.parse()?),
+            Err(status) if status.message().ends_with("authentication is not enabled") => {}
+            Err(status) => return Err(failure(&status)),
+        }
+        Ok(())
+    }
+
+    /// Asks the member about itself.
+    pub async fn sender(&mut self) -> Result<Sender> {
+        let status: StatusResponse =
+            self.ask(STATUS, Nothing {}).await.map_err(|status| failure(&status))?;
+        let header = status.header.unwrap_or_default();
+        Ok(Sender {
+            endpoint: self.endpoint.given.clone(),
+            cluster_id: ClusterId(header.cluster_id),
+            member_id: MemberId(header.member_id),
+            etcd_version: status.version,
+            leader: (status.leader != 0).then_some(MemberId(status.leader)),
+            leader_revision: (status.leader == header.member_id).then_some(header.revision),
+            is_learner: status.is_learner,
+            errors: status.errors,
+            applied_index: status.raft_applied_index,
+            db_bytes: status.db_size.try_into().unwrap_or_default(),
+        })
+    }
+
+    /// Asks the `leader` of this member for its revision. Returns `None` if that fails.
+    pub async fn leader_revision(&mut self, leader: MemberId, settings: &Settings) -> Option<i64> {
+        let listed: MemberListResponse =
+            self.ask("/etcdserverpb.Cluster/MemberList", Nothing {}).await.ok()?;
+        let urls = &listed.members.iter().find(|member| member.id == leader.0)?.client_urls;
+        let endpoints =
+            urls.iter().filter_map(|url| Endpoint::parse(url, settings.prefers_tls).ok());
+        // The user did not name this address, so it gets no password, and the token only with the same protection.
+        for endpoint in endpoints.filter(|endpoint| endpoint.has_tls == self.endpoint.has_tls) {
+            let Ok(client) = Self::connect(&endpoint, settings).await else { continue };
+            let sender = Self { token: self.token.clone(), ..client }.sender().await;
+            if let Some(sender) = sender.ok().filter(|sender| sender.member_id == leader) {
+                return sender.leader_revision;
+            }
+        }
+        None
+    }
+
+    /// Passes each part of a snapshot to `take`.
+    pub async fn snapshot(&mut self, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        let parts = within(PART, self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {})).await;
+        let mut parts: Streaming<SnapshotResponse> = parts.map_err(|status| failure(&status))?;
+        // A refusal takes the place of the first part. Any later error is worth another attempt.
+        let mut next = within(PART, parts.message()).await.map_err(|status| failure(&status))?;
+        while let Some(part) = next {
+            take(&part.blob)?;
+            next = within(PART, parts.message()).await.map_err(|status| broken(&status))?;
+        }
+        Ok(())
+    }
+
+    async fn ask<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let answer = within(ANSWER, async { self.call(path, request).await?.message().await });
+        answer.await?.ok_or_else(|| Status::internal("the answer is empty"))
+    }
+
+    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<Streaming<A>, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut request = Request::new(request);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        self.grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        let path = http::uri::PathAndQuery::from_static(path);
+        Ok(self.grpc.server_streaming(request, path, ProstCodec::default()).await?.into_inner())
+    }
+}
+
+async fn within<T>(
+    patience: Duration,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let silent = |_| Status::unavailable(format!("the member sent nothing for {patience:?}"));
+    timeout(patience, work).await.map_err(silent)?
+}
+
+/// Explains why a server that accepted the connection gave no answer.
+fn refused(
+    endpoint: &Endpoint,
+    trust: Option<&Trust>,
+    settings: &Settings,
+    name: &str,
+    error: &anyhow::Error,
+) -> anyhow::Error {
+    let reason = match trust {
+        Some(trust) => explain::of_tls(trust, settings, name, error),
+        None => Some("the server closed the connection: it may expect TLS".to_owned()),
+    };
+    match reason {
+        Some(reason) => Failure::Certificates(endpoint.address.clone(), reason).into(),
+        None => anyhow!(
+            "the TLS handshake failed ({error:#}); if the server does not use TLS, begin the endpoint with http://"
+        ),
+    }
+}
+
+fn failure(status: &Status) -> anyhow::Error {
+    let message = status.message();
+    // Servers up to 3.5 send these with the code Unknown.
+    if ["user name is empty", "user not found", "user name not found", "permission denied"]
+        .iter()
+        .any(|end| message.ends_with(end))
+    {
+        return anyhow!("{message}; a snapshot needs a user with the role root: give --user");
+    }
+    match status.code() {
+        _ if status.source().is_some() => broken(status),
+        Code::Unavailable | Code::Internal | Code::Unauthenticated => broken(status),
+        _ => anyhow!("{message}"),
+    }
+}
+
+fn broken(status: &Status) -> anyhow::Error {
+    let cause = std::iter::successors(status.source(), |cause| (*cause).source()).last();
+    Failure::Broken(cause.map_or_else(
+        || status.message().to_owned(),
+        |cause| format!("the connection broke: {cause}"),
+    ))
+    .into()
+}
+
+/// Lets tonic send its requests over a connection of hyper.
+struct Channel(http2::SendRequest<Body>);
+
+impl Service<http::Request<Body>> for Channel {
+    type Response = http::Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = Pin<Box<dyn Future<Output = hyper::Result<Self::Response>> + Send>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
+    }
+}

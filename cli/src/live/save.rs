@@ -1,0 +1,193 @@
+//! Chooses a member, and receives its snapshot in at most three attempts.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use etcdsnap_engine::{
+    jobs::{
+        receive::{Receiver, Sender, Transfer},
+        save::{Options, Saved},
+    },
+    progress::Progress as _,
+};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    client::{Client, Failure},
+    endpoint::Endpoint,
+    settings::Settings,
+    suggest,
+    trust::Trust,
+};
+use crate::{
+    again::Next,
+    args::{Connection, Format, Save},
+    context::Context,
+    exit::Answer,
+    output::{self, DRY_RUN, escape},
+};
+
+const ATTEMPTS: u64 = 3;
+/// How often to look for Ctrl-C while a member is silent.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Saves the snapshot of a running member. `answer` gets it with its JSON and a line about the member.
+pub fn save(
+    context: &Context,
+    args: &Save,
+    connection: &Connection,
+    options: &Options,
+    answer: impl FnOnce(Saved, String, &str) -> Result<Answer>,
+) -> Result<Answer> {
+    let receiver = Receiver::new(args.out(), options, &context.ui)?;
+    let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
+    let endpoints = settings.endpoints.iter().map(|one| Endpoint::parse(one, settings.prefers_tls));
+    let endpoints: Vec<_> = endpoints.collect::<Result<_>>()?;
+    ensure!(
+        endpoints.len() == 1 || args.any,
+        "a snapshot comes from one member, but there are several endpoints ({}): name one, or add --any to ask the healthiest",
+        settings.endpoints.join(", ")
+    );
+    // Like etcdctl, refuse unusable files even if no endpoint needs them.
+    settings.prefers_tls.then(|| Trust::new(&settings)).transpose()?;
+    let cluster = Cluster { context, settings, endpoints, out: args.out() };
+    if options.dry_run {
+        let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
+        context.say_replaced(&expected.output);
+        return Ok(Answer::sound(match context.global.format {
+            Format::Json => output::json(&expected)?,
+            _ => output::planned(&expected.planned) + &source(&expected.sender, None) + DRY_RUN,
+        }));
+    }
+    let received = cluster.run(cluster.receive(&receiver))?.finish()?;
+    for error in &received.sender.errors {
+        context.warn(&format!("warning: the member reports: {error}"));
+    }
+    let (json, source) =
+        (output::json(&received)?, source(&received.sender, received.member_name.as_deref()));
+    answer(received.saved, json, &source)
+}
+
+/// Formats the lines about the member.
+fn source(sender: &Sender, name: Option<&str>) -> String {
+    let Sender { member_id, cluster_id, endpoint, etcd_version, .. } = sender;
+    let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
+    let member = escape(&format!("{member_id}{name} at {endpoint}, etcd {etcd_version}"));
+    format!("member: {member}\ncluster: {cluster_id}\n")
+}
+
+/// The members that the user named.
+struct Cluster<'c> {
+    context: &'c Context,
+    settings: Arc<Settings>,
+    endpoints: Vec<Endpoint>,
+    out: &'c Path,
+}
+
+impl Cluster<'_> {
+    /// Does `work` until the command timeout or Ctrl-C ends it.
+    fn run<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        // The other thread reads the connection and answers pings while this one hashes and writes.
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let patience = self.settings.command_timeout.unwrap_or(Duration::MAX);
+        let interrupted = async {
+            while !self.context.ui.interrupted() {
+                sleep(POLL).await;
+            }
+        };
+        let done = runtime.block_on(async {
+            tokio::select! {
+                done = work => done,
+                () = sleep(patience) => bail!("the snapshot took longer than the --command-timeout of {patience:?}"),
+                () = interrupted => bail!("interrupted"),
+            }
+        });
+        // Do not wait for a name server that does not answer.
+        runtime.shutdown_background();
+        done.map_err(|error| match error.downcast_ref() {
+            Some(Failure::Certificates(address, _)) => {
+                let (sentence, command) = suggest::command(Path::new("/"), address, self.out);
+                Next { message: format!("{error:#}; {sentence}, try the next command"), command }
+                    .into()
+            }
+            _ => error,
+        })
+    }
+
+    async fn receive<'r>(&self, receiver: &'r Receiver<'_>) -> Result<Transfer<'r>> {
+        let (mut asked, mut attempt) = (Vec::new(), 1);
+        loop {
+            let error = match self.attempt(receiver, &mut asked).await {
+                Ok(transfer) => return Ok(transfer),
+                Err(error) => error,
+            };
+            // A member that has answered before may be restarting.
+            let is_broken = matches!(error.downcast_ref(), Some(Failure::Broken(_)));
+            if !is_broken && (attempt == 1 || error.is::<etcdsnap_engine::Error>()) {
+                return Err(error);
+            }
+            ensure!(attempt < ATTEMPTS, "nothing was written after {ATTEMPTS} attempts: {error:#}");
+            self.context
+                .warn(&format!("warning: attempt {attempt} of {ATTEMPTS} failed: {error:#}"));
+            sleep(Duration::from_millis(500 * attempt)).await;
+            attempt += 1;
+        }
+    }
+
+    /// Receives one snapshot, and adds its endpoint to `asked`.
+    async fn attempt<'r>(
+        &self,
+        receiver: &'r Receiver<'_>,
+        asked: &mut Vec<String>,
+    ) -> Result<Transfer<'r>> {
+        let (mut client, mut sender) = self.choose(asked).await?;
+        let (endpoint, settings) = (sender.endpoint.clone(), &*self.settings);
+        asked.push(endpoint.clone());
+        if let (Some(leader), None) = (sender.leader, sender.leader_revision) {
+            let revision = timeout(settings.dial_timeout, client.leader_revision(leader, settings));
+            sender.leader_revision = revision.await.ok().flatten();
+        }
+        let mut transfer = receiver.begin(sender)?;
+        let received = async {
+            // Tokens can have a very short life.
+            client.sign_in(settings).await?;
+            client.snapshot(|part| Ok(transfer.push(part)?)).await?;
+            ensure!(
+                transfer.is_complete(),
+                Failure::Broken("the snapshot does not match its SHA-256".to_owned())
+            );
+            Ok(())
+        };
+        received.await.context(endpoint).map(|()| transfer)
+    }
+
+    /// Asks all members at once, and returns the healthiest. Those that have `failed` before come last.
+    async fn choose(&self, failed: &[String]) -> Result<(Client, Sender)> {
+        let ask = |endpoint: &Endpoint| {
+            let (endpoint, settings) = (endpoint.clone(), Arc::clone(&self.settings));
+            tokio::spawn(async move {
+                let mut client = Client::connect(&endpoint, &settings).await?;
+                client.sign_in(&settings).await?;
+                client.sender().await.map(|sender| (client, sender))
+            })
+        };
+        let (mut members, mut errors) = (Vec::new(), Vec::new());
+        let asked: Vec<_> = self.endpoints.iter().map(ask).collect();
+        for (endpoint, asked) in self.endpoints.iter().zip(asked) {
+            match asked.await? {
+                Ok(member) => members.push(member),
+                Err(error) => errors.push(error.context(endpoint.given.clone())),
+            }
+        }
+        let last = errors.pop_if(|_| members.is_empty());
+        errors.iter().for_each(|error| self.context.warn(&format!("warning: {error:#}")));
+        let is_one = members.is_sorted_by(|(_, one), (_, next)| one.cluster_id == next.cluster_id);
+        ensure!(is_one, "the endpoints belong to different clusters");
+        let rank = |(_, one): &(Client, Sender)| (!failed.contains(&one.endpoint), one.health());
+        members
+            .into_iter()
+            .max_by_key(rank)
+            .ok_or_else(|| last.unwrap_or_else(|| anyhow!("no endpoint")))
+    }
+}

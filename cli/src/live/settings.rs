@@ -1,0 +1,157 @@
+//! Combines etcdctl's flags, its `ETCDCTL_*` variables and its defaults.
+//!
+//! Source: etcd `etcdctl/ctlv3/command/global.go` and `pkg/flags/flag.go`.
+
+use std::{collections::BTreeMap, env, io::IsTerminal as _, path::PathBuf, time::Duration};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use etcdsnap_engine::pb::rpcpb::AuthenticateRequest;
+
+use super::srv;
+use crate::args::Connection;
+
+/// Variables that etcdctl knows, but that have no effect on a snapshot.
+const IGNORED: [&str; 6] =
+    ["API", "DEBUG", "HEX", "WRITE_OUT", "MAX_REQUEST_BYTES", "MAX_RECV_BYTES"];
+
+/// How to reach a member.
+pub struct Settings {
+    pub endpoints: Vec<String>,
+    pub ca: Option<PathBuf>,
+    /// The certificate of the client, and its key.
+    pub client: Option<(PathBuf, PathBuf)>,
+    /// The name that the server's certificate must have, instead of the host of the endpoint.
+    pub server_name: Option<String>,
+    pub skips_verification: bool,
+    /// Whether an address without a scheme uses TLS.
+    pub prefers_tls: bool,
+    pub user: Option<AuthenticateRequest>,
+    pub token: Option<String>,
+    pub dial_timeout: Duration,
+    /// The time for the whole snapshot. As in etcdctl, there is no limit by default.
+    pub command_timeout: Option<Duration>,
+    /// How often a silent member is asked whether it is still there, and how long it has to answer.
+    pub keepalive: (Duration, Duration),
+}
+
+impl Settings {
+    /// Reads the flags and the environment. Tells `warn` about variables that nothing uses.
+    pub fn new(connection: &Connection, warn: impl Fn(&str)) -> Result<Self> {
+        let variables = env::vars_os().filter_map(|(name, value)| {
+            let name = name.to_str()?.strip_prefix("ETCDCTL_")?.to_owned();
+            Some((name, value.into_string().ok()?))
+        });
+        let mut given = Given { connection, variables: variables.collect() };
+        let dial_timeout = given.time("--dial-timeout")?.unwrap_or(Duration::from_secs(2));
+        let (endpoints, server_name) = given.endpoints(dial_timeout)?;
+        let ca = given.file("--cacert")?;
+        let client = match (given.file("--cert")?, given.file("--key")?) {
+            (None, None) => None,
+            (certificate, key) => {
+                Some(certificate.zip(key).context("give both --cert and --key, or neither")?)
+            }
+        };
+        let skips_verification = given.switch("--insecure-skip-tls-verify")?.unwrap_or(false);
+        let has_files = ca.is_some() || client.is_some() || server_name.is_some();
+        let is_plain = given.switch("--insecure-transport")?.unwrap_or(true);
+        let settings = Self {
+            endpoints,
+            ca,
+            client,
+            server_name,
+            skips_verification,
+            prefers_tls: has_files || skips_verification || !is_plain,
+            token: given.text("--auth-jwt-token")?,
+            dial_timeout,
+            command_timeout: given.time("--command-timeout")?,
+            // gRPC for Go never asks more often than every 10 seconds, and servers drop clients that do.
+            keepalive: (
+                given.time("--keepalive-time")?.unwrap_or_default().max(Duration::from_secs(10)),
+                given.time("--keepalive-timeout")?.unwrap_or(Duration::from_secs(6)),
+            ),
+            user: given.user()?,
+        };
+        for name in given.variables.keys().filter(|name| !IGNORED.contains(&name.as_str())) {
+            warn(&format!("warning: unknown variable ETCDCTL_{name}"));
+        }
+        Ok(settings)
+    }
+}
+
+/// The flags, and the variables that were not read yet, without their prefix.
+struct Given<'c> {
+    connection: &'c Connection,
+    variables: BTreeMap<String, String>,
+}
+
+impl Given<'_> {
+    fn text(&mut self, flag: &str) -> Result<Option<String>> {
+        let name = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
+        let given = self.connection.given.iter().find(|(id, _)| *id == flag);
+        match (given, self.variables.remove(&name)) {
+            (Some(_), Some(_)) => {
+                bail!("{flag} conflicts with the variable ETCDCTL_{name}: remove one of them")
+            }
+            (Some((_, value)), None) => Ok(Some(value.clone())),
+            // As in etcdctl, an empty variable sets nothing, although it conflicts with its flag.
+            (None, variable) => Ok(variable.filter(|value| !value.is_empty())),
+        }
+    }
+
+    fn file(&mut self, flag: &str) -> Result<Option<PathBuf>> {
+        let text = self.text(flag)?;
+        ensure!(text.as_deref() != Some(""), "{flag} is empty");
+        Ok(text.map(PathBuf::from))
+    }
+
+    fn switch(&mut self, flag: &str) -> Result<Option<bool>> {
+        match self.text(flag)?.as_deref() {
+            None => Ok(None),
+            Some("1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(Some(true)),
+            Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(Some(false)),
+            Some(other) => bail!("{flag}: expected true or false, found {other:?}"),
+        }
+    }
+
+    /// Reads a duration. Zero counts as not given.
+    fn time(&mut self, flag: &str) -> Result<Option<Duration>> {
+        /// Keeps deadlines within the range of the clock.
+        const LONGEST: Duration = Duration::from_secs(u32::MAX as u64);
+        let time = self.text(flag)?.map(|text| humantime::parse_duration(&text));
+        let time = time.transpose().with_context(|| flag.to_owned())?;
+        Ok(time.filter(|time| !time.is_zero()).map(|time| time.min(LONGEST)))
+    }
+
+    /// Returns the endpoints, and the name that their certificates must have if they come from the DNS.
+    fn endpoints(&mut self, patience: Duration) -> Result<(Vec<String>, Option<String>)> {
+        let named = self.text("--endpoints")?.unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let service = self.text("--discovery-srv-name")?.unwrap_or_default();
+        let is_insecure = self.switch("--insecure-discovery")?.unwrap_or(true);
+        let Some(domain) = self.text("--discovery-srv")?.filter(|domain| !domain.is_empty()) else {
+            return Ok((named.split(',').map(|one| one.trim().to_owned()).collect(), None));
+        };
+        let mut found = srv::endpoints(&srv::name_servers(), &domain, &service, patience)?;
+        found.retain(|endpoint| is_insecure || endpoint.starts_with("https:"));
+        ensure!(!found.is_empty(), "{domain} has no usable SRV records for etcd's clients");
+        Ok((found, (!is_insecure).then_some(domain)))
+    }
+
+    fn user(&mut self) -> Result<Option<AuthenticateRequest>> {
+        let password = self.text("--password")?.filter(|password| !password.is_empty());
+        let Some(user) = self.text("--user")?.filter(|user| !user.is_empty()) else {
+            return Ok(None);
+        };
+        let (name, password) = match (password, user.split_once(':')) {
+            (Some(password), _) => (user, password),
+            (None, Some((name, password))) => (name.to_owned(), password.to_owned()),
+            (None, None) if std::io::stdin().is_terminal() => {
+                (user, rpassword::prompt_password("Password: ")?)
+            }
+            (None, None) => {
+                let line = std::io::stdin().lines().next();
+                (user, line.context("--user needs a password: give NAME:PASSWORD or --password")??)
+            }
+        };
+        Ok(Some(AuthenticateRequest { name, password }))
+    }
+}

@@ -1,0 +1,165 @@
+//! TLS for one connection. It keeps what the server presented and asked for, so that a failure can be explained.
+
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context as _, Result, bail};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{
+        ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+        client::{
+            ResolvesClientCert,
+            danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+            verify_server_cert_signed_by_trust_anchor, verify_server_name,
+        },
+        crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+        server::ParsedCertificate,
+        sign::CertifiedKey,
+    },
+};
+
+use super::{explain, settings::Settings};
+use crate::tls::{certificates, provider};
+
+/// The certificates of one connection.
+#[derive(Debug)]
+pub struct Trust {
+    /// The trusted certificates.
+    pub authorities: Vec<CertificateDer<'static>>,
+    /// The certificate and key of the client.
+    pub own: Option<Arc<CertifiedKey>>,
+    /// The certificate that the server presented, and those that it sent with it.
+    pub presented: OnceLock<Vec<CertificateDer<'static>>>,
+    /// The encoded names of the CAs that the server accepts, if it asked for a certificate.
+    pub demanded: OnceLock<Vec<Vec<u8>>>,
+    skips_verification: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    /// Reads the files that `settings` names. Without a CA, it trusts those of the system.
+    pub fn new(settings: &Settings) -> Result<Arc<Self>> {
+        let of_system = || rustls_native_certs::load_native_certs().certs;
+        Ok(Arc::new(Self {
+            authorities: settings
+                .ca
+                .as_deref()
+                .map(certificates)
+                .transpose()?
+                .unwrap_or_else(of_system),
+            own: own(settings)?,
+            presented: OnceLock::new(),
+            demanded: OnceLock::new(),
+            skips_verification: settings.skips_verification,
+            algorithms: provider().signature_verification_algorithms,
+        }))
+    }
+
+    pub fn connector(self: &Arc<Self>) -> Result<TlsConnector> {
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(self.clone())
+            .with_client_cert_resolver(self.clone());
+        config.alpn_protocols.push(b"h2".to_vec());
+        Ok(Arc::new(config).into())
+    }
+}
+
+/// Reads the certificate and key of the client. rustls' own check would refuse X.509 v1, which servers accept.
+fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
+    let Some((certificate_file, key_file)) = &settings.client else { return Ok(None) };
+    let chain = certificates(certificate_file)?;
+    let unusable = || format!("{}: no usable private key", key_file.display());
+    let key = PrivateKeyDer::from_pem_file(key_file).with_context(unusable)?;
+    let key = provider().key_provider.load_private_key(key).with_context(unusable)?;
+    if let (Some(first), Some(public)) = (chain.first(), key.public_key())
+        && !explain::contains(first, &public)
+    {
+        let (key, certificate) = (key_file.display(), certificate_file.display());
+        bail!(
+            "the key {key} does not match the certificate {certificate} ({})",
+            explain::described(first)
+        );
+    }
+    Ok(Some(Arc::new(CertifiedKey::new(chain, key))))
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        server: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let chain = std::iter::once(server).chain(others).map(|one| one.clone().into_owned());
+        self.presented.get_or_init(|| chain.collect());
+        if self.skips_verification {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let parsed = ParsedCertificate::try_from(server)?;
+        // Like Go, accept a server whose own certificate is trusted. rustls refuses it if it is a CA.
+        if !(self.authorities.contains(server) && explain::is_current(server)) {
+            let mut roots = RootCertStore::empty();
+            // rustls ignores the dates of a CA; Go does not.
+            roots.add_parsable_certificates(
+                self.authorities.iter().filter(|one| explain::is_current(one)).cloned(),
+            );
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &roots,
+                others,
+                now,
+                self.algorithms.all,
+            )?;
+        }
+        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        server: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.unless_skipped(verify_tls12_signature(message, server, signed, &self.algorithms))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        server: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.unless_skipped(verify_tls13_signature(message, server, signed, &self.algorithms))
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        // etcd's `--auto-tls` uses P-521, which ring cannot verify. If we did not offer it, we would see no certificate.
+        [self.algorithms.supported_schemes(), vec![SignatureScheme::ECDSA_NISTP521_SHA512]].concat()
+    }
+}
+
+impl Trust {
+    /// A signature by an unverified certificate proves nothing, so it need not be one that rustls can check.
+    fn unless_skipped(
+        &self,
+        verified: Result<HandshakeSignatureValid, Error>,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if self.skips_verification { Ok(HandshakeSignatureValid::assertion()) } else { verified }
+    }
+}
+
+impl ResolvesClientCert for Trust {
+    fn resolve(&self, accepted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.demanded.get_or_init(|| accepted.iter().map(|name| name.to_vec()).collect());
+        self.own.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.own.is_some()
+    }
+}

@@ -1,0 +1,139 @@
+//! Backups in real S3 servers. Guards against half an object, a replaced one, and downloads that nobody needs.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::Child;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use anyhow::{Result, ensure};
+
+use crate::desk::Desk;
+use crate::peers::{Needs, tool};
+use crate::proxy;
+use crate::server::{free_url, tied};
+use crate::suite::{Suite, is_long};
+
+const SECRET: &str = "conformance";
+
+pub fn trials(suite: &mut Suite) {
+    // versitygw takes minutes to build.
+    let second = is_long().then_some(&["versitygw", "curl"]);
+    for tools in std::iter::once(&["moto_server", "curl"]).chain(second) {
+        let needs = Needs { stores: true, ..Needs::default() }.and_tools(tools);
+        suite
+            .add(format!("stores::a_shelf_in_{}", tools[0]), needs, |dir| in_server(tools[0], dir));
+    }
+    suite.add("stores::a_shelf_in_files", Needs { stores: true, ..Needs::default() }, |dir| {
+        shelf(&Desk::new(dir), "file://$PWD/shelf")
+    });
+}
+
+/// A running server.
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // An error means that it has already ended.
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+fn in_server(name: &str, dir: &Path) -> Result<()> {
+    let (url, mut desk) = (free_url()?, Desk::new(dir));
+    let address = url.trim_start_matches("http://");
+    let words = match name {
+        "versitygw" => {
+            format!("--access {SECRET} --secret {SECRET} --port {address} posix objects")
+        }
+        _ => format!("--host {}", address.replace(':', " --port ")),
+    };
+    std::fs::create_dir(dir.join("objects"))?;
+    let log = File::create(dir.join("server.log"))?;
+    let _server = Server(
+        tied(&tool(name)?)
+            .args(words.split(' '))
+            .current_dir(dir)
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()?,
+    );
+    let curl = format!(
+        "curl -sSf --retry 60 --retry-delay 1 --retry-connrefused --aws-sigv4 aws:amz:us-east-1:s3 -u {SECRET}:{SECRET} \
+         -H x-amz-content-sha256:UNSIGNED-PAYLOAD {url}/bucket"
+    );
+    desk.ok(&format!("{curl} -X PUT"))?;
+    let read = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&read);
+    let counting = proxy::start(&url, move |piece| {
+        counter.fetch_add(piece.bytes.len(), SeqCst);
+        true
+    })?;
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", SECRET),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("AWS_ENDPOINT_URL", &counting),
+    ];
+    desk.variables.extend(variables.map(|(name, value)| (name, value.to_owned())));
+    shelf(&desk, "s3://bucket/shelf")?;
+    for (command, most) in
+        [("status", 30 << 10), ("keys --limit 1", 3 << 20), ("verify --subset 5%", 12 << 20)]
+    {
+        read.store(0, SeqCst);
+        desk.ok(&format!("etcdsnap {command} s3://bucket/shelf/3.zst"))?;
+        ensure!(read.load(SeqCst) < most, "{command} transferred {read:?} bytes");
+    }
+    failing(&desk, &url)?;
+    let unfinished = desk.ok(&format!("{curl}?uploads="))?;
+    ensure!(!unfinished.contains("refused.zst"), "the parts of a failed upload stay: {unfinished}");
+    Ok(())
+}
+
+fn shelf(desk: &Desk, url: &str) -> Result<()> {
+    desk.ok(&format!(
+        "etcdsnap bench --make small.db --size 1MiB; etcdsnap bench --make big.db --size 40MiB
+        etcdsnap save small.db {url}/1.zst; etcdsnap convert small.db {url}/2.db
+        etcdsnap save big.db {url}/3.zst; etcdsnap convert {url}/2.db - | cmp - small.db
+        etcdsnap restore {url}/3.zst --data-dir restored; etcdsnap diff restored big.db
+        etcdsnap verify {url} --state state"
+    ))?;
+    desk.expect(&format!("etcdsnap save big.db {url}/1.zst"), 2, &["never replaced"])?;
+    desk.expect(&format!("etcdsnap verify {url}/none"), 2, &["no such object"])?;
+    desk.expect(&format!("etcdsnap prune {url}/ --keep-last 1"), 0, &["removed: 1 of 3"])?;
+    let listed = desk.json(&format!("list {url} --state state"))?;
+    let listed = crate::gateway::list(&listed["backups"]);
+    ensure!(
+        listed.len() == 2 && listed.iter().all(|one| one["verified"].is_string()),
+        "{listed:?}"
+    );
+    Ok(())
+}
+
+/// A store that fails every n-th request, and one that refuses the second part of an upload.
+fn failing(desk: &Desk, url: &str) -> Result<()> {
+    for every in [2, 3, 5] {
+        let requests = AtomicUsize::new(1);
+        let flaky = proxy::start(url, move |piece| {
+            let is_request = ["GET /", "PUT /", "POST /", "HEAD /"]
+                .iter()
+                .any(|one| piece.bytes.starts_with(one.as_bytes()));
+            !is_request || !requests.fetch_add(1, SeqCst).is_multiple_of(every)
+        })?;
+        let (flaky, object) =
+            (format!("AWS_ENDPOINT_URL={flaky} etcdsnap"), format!("s3://bucket/{every}.zst"));
+        match desk.run(&format!("{flaky} save big.db {object}"))?.code {
+            Some(0) => desk.ok(&format!("{flaky} verify {object}"))?,
+            _ => desk.expect(&format!("etcdsnap verify {object}"), 2, &["no such object"])?,
+        };
+    }
+    let refusing = proxy::start(url, |piece| {
+        !piece.bytes.starts_with(b"PUT /bucket/refused.zst?partNumber=2")
+    })?;
+    desk.expect(
+        &format!("AWS_ENDPOINT_URL={refusing} etcdsnap save big.db s3://bucket/refused.zst"),
+        2,
+        &[],
+    )?;
+    desk.expect("etcdsnap verify s3://bucket/refused.zst", 2, &["no such object"]).map(drop)
+}

@@ -1,0 +1,90 @@
+//! Errors of archives.
+
+use std::{io, path::PathBuf};
+
+use crate::{progress::Interrupted, source};
+
+/// Why an archive cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// The file cannot be opened, or it changed.
+    #[error(transparent)]
+    Source(#[from] source::Error),
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Io(io::Error),
+    /// An object store failed. This says nothing about the archive.
+    #[error(transparent)]
+    Store(io::Error),
+    /// The temporary file cannot be written.
+    #[error("write a temporary copy of the snapshot to {} (TMPDIR chooses another directory)", directory.display())]
+    Spool {
+        /// The temporary directory.
+        directory: PathBuf,
+        /// The error of the system call.
+        source: io::Error,
+    },
+    /// Not even the beginning of a compressed file can be read.
+    #[error("the compressed file is truncated or damaged: {0}")]
+    Undecodable(String),
+    /// The path is a URL, and the caller has no object stores.
+    #[error("this build has no support for object stores")]
+    NoStores,
+    /// The file is encrypted, and the caller has no identity.
+    #[error("the file is age-encrypted, and no identity was given")]
+    NoIdentity,
+    /// The file was encrypted for other recipients.
+    #[error("wrong identity: the file is age-encrypted for another recipient")]
+    WrongIdentity,
+    /// The file was encrypted with another passphrase.
+    #[error("wrong passphrase: the file is age-encrypted with another one")]
+    WrongPassphrase,
+    /// An identity or recipient is not valid. The text never contains a secret.
+    #[error("{0}")]
+    Key(String),
+    /// The header of an encrypted file does not match its authentication code.
+    #[error(
+        "the age header fails authentication: the file was tampered with or damaged after it was encrypted"
+    )]
+    Header,
+    /// A block of an encrypted file does not match its authentication code.
+    #[error(
+        "the encrypted block with byte {offset} of the content fails authentication: the file was tampered with or damaged after it was encrypted"
+    )]
+    Tampered {
+        /// An offset in the decrypted content.
+        offset: u64,
+    },
+    /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
+    #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
+    Truncated,
+}
+
+impl Error {
+    /// Whether the archive is damaged.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Undecodable(_) | Self::Header | Self::Tampered { .. } | Self::Truncated
+        )
+    }
+}
+
+/// Decoders only pass on I/O errors, so our errors travel inside them.
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        let interrupted =
+            |error: io::Error| error.downcast().map_or_else(Self::Io, Self::Interrupted);
+        error.downcast().unwrap_or_else(interrupted)
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}

@@ -1,0 +1,205 @@
+//! Encrypts and decrypts files with age.
+
+use std::{
+    fmt,
+    fs::File,
+    io::{self, BufReader, Read, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
+
+use super::{Error, stream::Cursor};
+use crate::{container::ReadAt, progress::Silent};
+
+/// No file with keys is longer, in bytes. A device or pipe may never end.
+const LONGEST_KEYS: u64 = 1 << 20;
+/// The cost of trying a passphrase, as a power of two. This is the value of the program `age`, and needs 256 MiB.
+const WORK_FACTOR: u8 = 18;
+/// The highest cost that the program `age` accepts. The library's own limit depends on how busy the machine is.
+const HIGHEST_WORK_FACTOR: u8 = 22;
+
+type Identity = Arc<dyn age::Identity + Send + Sync>;
+type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+
+/// The keys that decrypt files.
+#[derive(Clone, Default)]
+pub struct Identities {
+    keys: Vec<Identity>,
+    /// The files that hold the keys. No output may replace them.
+    pub(crate) files: Vec<PathBuf>,
+    passphrase: Option<Arc<dyn Fn() -> io::Result<String> + Send + Sync>>,
+}
+
+impl fmt::Debug for Identities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identities").finish_non_exhaustive()
+    }
+}
+
+impl Identities {
+    /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a private SSH key without
+    /// a passphrase.
+    ///
+    /// # Errors
+    /// If the file cannot be read or has no such key.
+    pub fn add_file(&mut self, path: &Path) -> Result<(), Error> {
+        if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
+            return Err(Error::Key(
+                "an identity is the name of a file, not the secret key itself".to_owned(),
+            ));
+        }
+        self.files.push(path.to_path_buf());
+        let invalid = |why: &dyn fmt::Display| Error::Key(format!("{}: {why}", path.display()));
+        let text = key_file(path).map_err(|error| invalid(&error))?;
+        #[cfg(feature = "ssh")]
+        if let Ok(key @ age::ssh::Identity::Unencrypted(_)) =
+            age::ssh::Identity::from_buffer(text.as_bytes(), None)
+        {
+            self.keys.push(Arc::new(key));
+            return Ok(());
+        }
+        let file = IdentityFile::from_buffer(text.as_bytes()).ok();
+        let keys =
+            file.and_then(|file| file.into_identities().ok()).filter(|keys| !keys.is_empty());
+        let keys = keys.ok_or_else(|| {
+            invalid(&"not an identity: expected lines that begin with AGE-SECRET-KEY-")
+        })?;
+        self.keys.extend(keys.into_iter().map(Arc::from));
+        Ok(())
+    }
+
+    /// Calls `ask` whenever a file needs a passphrase.
+    pub fn ask_passphrase(&mut self, ask: impl Fn() -> io::Result<String> + Send + Sync + 'static) {
+        self.passphrase = Some(Arc::new(ask));
+    }
+
+    pub(super) fn decrypt(&self, file: Arc<dyn ReadAt>) -> Result<Box<dyn ReadAt>, Error> {
+        let decryptor = Decryptor::new_buffered(BufReader::new(Cursor::new(file, &Silent)));
+        let (keys, wrong) = match (&decryptor, &self.passphrase) {
+            (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
+                let mut key = scrypt::Identity::new(ask()?.into());
+                key.set_max_work_factor(HIGHEST_WORK_FACTOR);
+                (vec![Arc::new(key) as Identity], Error::WrongPassphrase)
+            }
+            _ if self.keys.is_empty() => return Err(Error::NoIdentity),
+            _ => (self.keys.clone(), Error::WrongIdentity),
+        };
+        let keys = keys.iter().map(|key| &**key as &dyn age::Identity);
+        let mut reader =
+            decryptor.and_then(|one| one.decrypt(keys)).map_err(|error| match error {
+                DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong,
+                DecryptError::InvalidHeader | DecryptError::InvalidMac => Error::Header,
+                DecryptError::Io(error) => damage(error, Error::Truncated),
+                other => Error::Key(other.to_string()),
+            })?;
+        let size =
+            reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated))?;
+        Ok(Box::new(Decrypted { reader: Mutex::new(reader), size }))
+    }
+}
+
+/// Returns `damage` for an error of the decryption. Errors of the file itself stay as they are.
+fn damage(error: io::Error, damage: Error) -> Error {
+    match error.into() {
+        Error::Io(_) => damage,
+        other => other,
+    }
+}
+
+/// The content of an encrypted file. age authenticates each block of 64 KiB on its own.
+struct Decrypted<R> {
+    reader: Mutex<R>,
+    size: u64,
+}
+
+impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn read_into(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
+        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        while !buffer.is_empty() {
+            let read = reader.seek(SeekFrom::Start(offset)).and_then(|_| reader.read(buffer));
+            let len = read.map_err(|error| damage(error, Error::Tampered { offset }))?;
+            buffer = buffer.get_mut(len..).filter(|_| len > 0).ok_or(Error::Truncated)?;
+            offset += len as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Those who can decrypt a file.
+#[derive(Clone)]
+pub struct Recipients(Vec<Recipient>);
+
+impl fmt::Debug for Recipients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recipients").finish_non_exhaustive()
+    }
+}
+
+impl Recipients {
+    /// Parses public keys such as `age1…`; with the feature `ssh`, also `ssh-ed25519 …` and `ssh-rsa …`. Any other word is
+    /// the path of a file with one public key on each line.
+    ///
+    /// # Errors
+    /// If a word is neither. The error does not repeat it, because it may be a secret key.
+    pub fn parse(words: &[String]) -> Result<Self, Error> {
+        let of_file = |path: &str| {
+            let text = key_file(path.as_ref()).ok()?;
+            let lines = text.lines().map(str::trim);
+            let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+            lines.map(recipient).collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
+        };
+        let mut all = Vec::new();
+        for (number, word) in (1..).zip(words) {
+            let keys = recipient(word).map(|key| vec![key]).or_else(|| of_file(word));
+            all.extend(keys.ok_or_else(|| {
+                Error::Key(format!(
+                    "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
+                ))
+            })?);
+        }
+        Ok(Self(all))
+    }
+
+    /// Everyone who knows `passphrase`.
+    pub fn passphrase(passphrase: String) -> Self {
+        let mut recipient = scrypt::Recipient::new(passphrase.into());
+        recipient.set_work_factor(WORK_FACTOR);
+        Self(vec![Arc::new(recipient)])
+    }
+
+    /// Encrypts what `write` writes, and passes it to `out`.
+    pub(crate) fn encrypt<T>(
+        &self,
+        out: &mut (dyn Write + Send),
+        write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let keys = self.0.iter().map(|key| &**key as &dyn age::Recipient);
+        let encryptor = Encryptor::with_recipients(keys);
+        let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
+        let written = write(&mut out)?;
+        out.finish()?;
+        Ok(written)
+    }
+}
+
+#[expect(deprecated, reason = "X25519 is what `age-keygen` creates by default")]
+fn recipient(word: &str) -> Option<Recipient> {
+    #[cfg(feature = "ssh")]
+    if let Ok(key) = word.parse::<age::ssh::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    if let Ok(key) = word.parse::<age::pq::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    Some(Arc::new(word.parse::<age::x25519::Recipient>().ok()?))
+}
+
+fn key_file(path: &Path) -> io::Result<String> {
+    io::read_to_string(File::open(path)?.take(LONGEST_KEYS))
+}

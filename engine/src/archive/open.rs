@@ -1,0 +1,221 @@
+//! Recognises an archive, decrypts it, and unpacks it.
+
+use std::{
+    fmt,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+};
+
+use super::{
+    Error, Identities, Spool, Stores, is_url,
+    stores::ReadAhead,
+    stream::{Compression, Cursor, StandardInput, copy},
+};
+use crate::{
+    container::{Checked, Container, Manifest, ReadAt},
+    datadir::Kind,
+    progress::Progress,
+    source::{Access, Pieces, Source},
+};
+
+/// The beginning of an encrypted file. Source: <https://age-encryption.org/v1>.
+const AGE: &[u8] = b"age-encryption.org/";
+
+/// What opening an archive needs besides its path.
+#[derive(Clone, Debug, Default)]
+pub struct Unpacking {
+    /// The keys for encrypted files.
+    pub identities: Identities,
+    /// The object stores, for paths that are URLs.
+    pub stores: Option<Arc<dyn Stores>>,
+    /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
+    input: Arc<OnceLock<Spool>>,
+}
+
+impl Unpacking {
+    fn standard_input(&self, progress: &dyn Progress) -> Result<&Spool, Error> {
+        if let Some(known) = self.input.get() {
+            return Ok(known);
+        }
+        if io::stdin().is_terminal() {
+            return Err(Error::Io(io::Error::other(
+                "standard input is a terminal, not a snapshot",
+            )));
+        }
+        let spool = copy(StandardInput, progress)?;
+        Ok(self.input.get_or_init(|| spool))
+    }
+
+    /// Returns the stores if `path` is a URL.
+    ///
+    /// # Errors
+    /// If it is one, and there are no stores.
+    pub fn stores_for(&self, path: &Path) -> Result<Option<&dyn Stores>, Error> {
+        is_url(path).then(|| self.stores.as_deref().ok_or(Error::NoStores)).transpose()
+    }
+
+    /// Opens a file, an object or standard input, without decrypting it.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
+        Ok(match self.stores_for(path)? {
+            Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),
+            None if is_local(path) => Arc::new(Pieces::open(path)?),
+            None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.0, path)?),
+        })
+    }
+}
+
+/// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
+fn is_local(path: &Path) -> bool {
+    path != Path::new("-") && !is_url(path)
+}
+
+/// Whether `path` is a single file, an object or standard input.
+pub fn is_file(path: &Path) -> bool {
+    !is_local(path) || path.is_file()
+}
+
+/// Whether a file that begins with `head` is compressed or encrypted in a way that this module reads.
+pub fn is_archive(head: &[u8]) -> bool {
+    head.starts_with(AGE) || Compression::of(head).is_some()
+}
+
+impl ReadAt for Pieces {
+    fn size(&self) -> u64 {
+        self.len_bytes()
+    }
+
+    fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        Ok(self.read_at(offset, buffer).map_err(Error::Source)?)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        Ok(Pieces::check(self).map_err(Error::Source)?)
+    }
+}
+
+/// An opened file that may be compressed or encrypted.
+pub struct Archive {
+    path: PathBuf,
+    file: Arc<dyn ReadAt>,
+    /// Its content, if it is encrypted.
+    decrypted: Option<Box<dyn ReadAt>>,
+}
+
+impl fmt::Debug for Archive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Archive").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// An archive whose content is in a temporary file.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unpacked {
+    /// The archive.
+    pub archive: Archive,
+    /// Its kind, or `None` if it was only copied from standard input or an object store.
+    pub kind: Option<Kind>,
+    /// Its manifest, if it has a sound one.
+    pub manifest: Option<Manifest>,
+    /// Its damage. The temporary file has zeros in place of lost pages.
+    pub checked: Checked,
+}
+
+impl Archive {
+    /// Opens a file, an object, or standard input for `-`. Returns `None` for a path that is not a file or cannot be opened.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is encrypted and cannot be decrypted.
+    pub fn open(
+        path: &Path,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
+        let file = match unpacking.bytes(path, progress) {
+            Err(_) if is_local(path) => return Ok(None),
+            file => file?,
+        };
+        let is_encrypted = file.read(0..AGE.len() as u64)? == AGE;
+        let decrypted = is_encrypted.then(|| unpacking.identities.decrypt(Arc::clone(&file)));
+        Ok(Some(Self { path: path.to_path_buf(), file, decrypted: decrypted.transpose()? }))
+    }
+
+    fn content(&self) -> &dyn ReadAt {
+        self.decrypted.as_deref().unwrap_or(&*self.file)
+    }
+
+    /// The bytes of the file as it is stored.
+    pub fn stored(&self) -> &dyn ReadAt {
+        &*self.file
+    }
+
+    /// [`Kind::Encrypted`] or [`Kind::Compressed`].
+    pub fn kind(&self) -> Kind {
+        if self.decrypted.is_some() { Kind::Encrypted } else { Kind::Compressed }
+    }
+
+    /// Opens the compressed snapshot, or returns `None` if the file is anything else.
+    ///
+    /// # Errors
+    /// Those of [`Container::open`].
+    pub fn container(&self) -> Result<Option<Container<'_>>, Error> {
+        Ok(Container::open(self.content())?)
+    }
+
+    /// Checks that the file did not change since it was opened.
+    ///
+    /// # Errors
+    /// Those of [`Source::check`].
+    pub fn check(&self) -> Result<(), Error> {
+        Ok(self.file.check()?)
+    }
+
+    /// Unpacks the file to a temporary one. Returns `None` for a local file that is neither encrypted nor a
+    /// compressed database.
+    ///
+    /// # Errors
+    /// If the file cannot be read or decrypted or changes meanwhile, or if the temporary file cannot be written.
+    pub fn unpack(
+        self,
+        unpacking: &Unpacking,
+        access: Access,
+        progress: &dyn Progress,
+    ) -> Result<Option<(Source, Unpacked)>, Error> {
+        let (content, container) = (self.content(), self.container()?);
+        let decompressed = match (&container, Compression::of(&content.read(0..4)?)) {
+            (Some(container), _) => Some(decompress(container, progress)?),
+            (None, Some(compression)) => compression.unpack(content, progress)?,
+            (None, None) => None,
+        };
+        let kind = (decompressed.is_some() || self.decrypted.is_some()).then(|| self.kind());
+        let (spool, checked) = match decompressed {
+            Some(decompressed) => decompressed,
+            None if kind.is_none() && is_local(&self.path) => return Ok(None),
+            // Standard input is already in a temporary file.
+            None if kind.is_none() && !is_url(&self.path) => {
+                (Spool(unpacking.standard_input(progress)?.0.try_clone()?), Checked::default())
+            }
+            None => {
+                progress.begin("unpack", content.size());
+                (copy(Cursor::new(content, progress), progress)?, Checked::default())
+            }
+        };
+        self.check()?;
+        let manifest = container.and_then(|container| container.manifest().cloned());
+        let source = spool.source(&self.path, access)?;
+        Ok(Some((source, Unpacked { archive: self, kind, manifest, checked })))
+    }
+}
+
+fn decompress(container: &Container<'_>, progress: &dyn Progress) -> io::Result<(Spool, Checked)> {
+    let spool = Spool::new()?;
+    spool.require_space(container.plain_bytes())?;
+    progress.begin("unpack", container.plain_bytes());
+    let write = |offset, bytes: &[u8]| spool.write_at(offset, bytes);
+    let checked = container.check_chunks(0..container.chunks(), Some(&write), progress)?;
+    Ok((spool, checked))
+}

@@ -1,0 +1,20 @@
+//! The compressed snapshot: a zstd file in the seekable format, with a manifest, checksums and an index of keys.
+//!
+//! `zstd -d` turns it back into the snapshot. `docs/container.md` describes the format. This module treats the snapshot
+//! as pages of bytes; the caller says where the keys are.
+//!
+//! Start at [`write`](fn@write) and [`Container`].
+
+mod check;
+mod frames;
+mod index;
+mod layout;
+mod manifest;
+mod read;
+mod write;
+
+pub use check::Checked;
+pub use index::Entry;
+pub use manifest::{Facts, Manifest};
+pub use read::{Container, ReadAt};
+pub use write::{Contents, DEFAULT_LEVEL, Written, write};

@@ -1,0 +1,130 @@
+//! Where a snapshot goes: a file, a stream or an object store.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+    path::Path,
+};
+
+use super::{Output, Planned, refuse_dry_stream, target};
+use crate::{
+    archive::{Stores, Unpacking},
+    bulk::ReadBack,
+    error::{Cause, Error},
+    jobs::{Input, input::of_archive},
+    progress::Progress,
+    snapshot,
+    staging::{Filesystem, Space, Target},
+};
+
+/// A checked place for a snapshot.
+#[derive(Debug)]
+pub struct Outlet<'o> {
+    place: Place<'o>,
+    /// How answers describe it.
+    pub output: Output,
+    /// How much of a file is read back from the disk.
+    pub read_back: ReadBack,
+}
+
+#[derive(Debug)]
+enum Place<'o> {
+    /// A file; in a dry run, also a stream.
+    Target(Target),
+    Stream(File),
+    Object(&'o dyn Stores),
+}
+
+impl<'o> Outlet<'o> {
+    /// Checks `out`, and opens it if it is a stream. Call this before opening the input: the reader of a FIFO then sees the
+    /// end of the stream even if the input is refused.
+    pub fn find(
+        sources: &[&Path],
+        out: &Path,
+        unpacking: &'o Unpacking,
+        dry_run: bool,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let read_back = ReadBack::Ends;
+        if let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? {
+            if stores.find(out).map_err(of_archive(out))?.is_some() {
+                let message =
+                    "the object exists, and objects are never replaced: choose another name";
+                return Err(Error::new(Cause::Option(message.into())).at(out));
+            }
+            let output = Output { dry_run, path: out.to_path_buf(), ..Output::default() };
+            return Ok(Self { place: Place::Object(stores), output, read_back });
+        }
+        let target = target(sources, out, progress)?;
+        refuse_dry_stream(&target, dry_run)?;
+        let output = Output::new(&target, dry_run);
+        let stream = if dry_run { None } else { target.open(&|| progress.interrupted())? };
+        Ok(Self { place: stream.map_or(Place::Target(target), Place::Stream), output, read_back })
+    }
+
+    /// The filesystem, with the space that it has now. `None` unless this is a file.
+    pub fn filesystem(&self) -> Option<Filesystem> {
+        self.output.file.as_deref().map(Filesystem::of)
+    }
+
+    /// Describes an output of this many `bytes` on the result of [`Outlet::filesystem`].
+    pub fn planned(&self, on: Option<&Filesystem>, bytes: u64) -> Planned {
+        Planned::new(vec![(self.output.path.clone(), bytes)], Space::of(on.map(|on| (on, bytes))))
+    }
+
+    /// Lets `fill` write about `size_bytes` or less, which it takes from `input`. A file or object appears only if the
+    /// input did not change. Also returns the number of bytes written.
+    pub fn write<T>(
+        &self,
+        input: &Input,
+        size_bytes: u64,
+        progress: &dyn Progress,
+        fill: impl FnOnce(&mut Counted<'_>) -> Result<T, snapshot::Error>,
+    ) -> Result<(T, u64), Error> {
+        let fill = |out: &mut (dyn Write + Send)| {
+            let mut out = Counted { out, bytes: 0 };
+            let filled = fill(&mut out);
+            // An interruption may have arrived as an I/O error.
+            progress.go_on()?;
+            let filled = filled?;
+            out.flush().map_err(snapshot::Error::Stream)?;
+            Ok((filled, out.bytes))
+        };
+        let out = &self.output.path;
+        let settled = |filled: Result<_, snapshot::Error>| {
+            let filled = filled.map_err(|error| Error::new(error).at(out))?;
+            input.settle().map(|()| filled)
+        };
+        match &self.place {
+            Place::Target(target) => {
+                let staged =
+                    snapshot::write_file(target, size_bytes, self.read_back, progress, |file| {
+                        fill(file)
+                    });
+                input.publish(staged?, progress)
+            }
+            Place::Stream(stream) => settled(fill(&mut &*stream)),
+            Place::Object(stores) => {
+                let mut upload = stores.create(out).map_err(of_archive(out))?;
+                let filled = settled(fill(&mut upload))?;
+                upload.finish().map(|()| filled).map_err(of_archive(out))
+            }
+        }
+    }
+}
+
+/// Counts the bytes that are written.
+pub struct Counted<'c> {
+    out: &'c mut (dyn Write + Send),
+    bytes: u64,
+}
+
+impl Write for Counted<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.out.write(bytes).inspect(|len| self.bytes += *len as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}

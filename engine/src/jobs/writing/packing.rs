@@ -1,0 +1,97 @@
+//! Compresses and encrypts a snapshot on its way out.
+
+use std::{io::Write, path::Path};
+
+use serde::Serialize;
+
+use super::Outlet;
+use crate::{
+    archive::Recipients,
+    container::{self, Contents, DEFAULT_LEVEL},
+    datadir::Kind,
+    error::{Cause, Error},
+    jobs::{
+        Input,
+        described::{Origin, describe},
+    },
+    progress::Progress,
+    snapshot::{self, Digest},
+    time::Time,
+};
+
+/// Whether a snapshot is compressed and encrypted.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Packing {
+    /// The zstd level, from 1 to 22; 0 is the default level. With `None`, the snapshot is compressed only if its name ends
+    /// in `.zst` or it is encrypted.
+    pub level: Option<i32>,
+    /// Who can decrypt the file; `None` for no encryption.
+    pub recipients: Option<Recipients>,
+    /// The creation time for the manifest, instead of the real one.
+    pub created: Option<Time>,
+}
+
+/// A snapshot that was compressed, or would be compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Packed {
+    /// [`Kind::Compressed`] or [`Kind::Encrypted`].
+    pub kind: Kind,
+    /// The zstd level.
+    pub level: i32,
+    /// Length of the snapshot before compression, in bytes.
+    pub snapshot_bytes: u64,
+}
+
+impl Packing {
+    /// Returns the zstd level for `out`, or `None` for a plain snapshot.
+    pub(in crate::jobs) fn level_for(&self, out: &Path) -> Result<Option<i32>, Error> {
+        let ends_in =
+            |wanted: &str| out.extension().is_some_and(|own| own.eq_ignore_ascii_case(wanted));
+        let refuse = |message: &'static str| Err(Error::new(Cause::Option(message.into())).at(out));
+        if ends_in("age") && self.recipients.is_none() {
+            return refuse(
+                "the name says that the file is encrypted, but there is no recipient and no passphrase",
+            );
+        }
+        if ["gz", "zip", "xz", "bz2"].into_iter().any(ends_in) {
+            return refuse(
+                "snapshots are only compressed with zstd: choose a name that ends in .zst",
+            );
+        }
+        let implied = (ends_in("zst") || self.recipients.is_some()).then_some(0);
+        Ok(self.level.or(implied).map(|level| if level == 0 { DEFAULT_LEVEL } else { level }))
+    }
+
+    pub(in crate::jobs) fn packed(&self, level: i32, snapshot_bytes: u64) -> Packed {
+        let kind = if self.recipients.is_some() { Kind::Encrypted } else { Kind::Compressed };
+        Packed { kind, level, snapshot_bytes }
+    }
+
+    /// Writes `contents`, which must have the pages of the verified `input`. Returns the digest if one was appended, and
+    /// the number of bytes written.
+    pub(in crate::jobs) fn write(
+        &self,
+        level: i32,
+        (input, origin): (&Input, Origin),
+        contents: Contents<'_>,
+        outlet: &Outlet<'_>,
+        progress: &dyn Progress,
+    ) -> Result<(Option<Digest>, u64), Error> {
+        /// Room for the manifest and the header of an encrypted file, however small the snapshot is.
+        const FRAMING: u64 = 1 << 20;
+        let (facts, keys) = describe(&input.db()?, origin, progress)?;
+        let compress = |out: &mut (dyn Write + Send)| {
+            container::write(contents, &facts, &keys, level, out, progress)
+        };
+        outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
+            let written = match &self.recipients {
+                Some(recipients) => recipients.encrypt(out, compress),
+                None => compress(out),
+            };
+            written.map(|written| written.trailer).map_err(snapshot::Error::Stream)
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! Compressed snapshots. Guards against damage that goes unnoticed, against wrong values from a damaged file, and against
+//! an index or manifest that disagrees with the snapshot.
+
+use std::{
+    fs,
+    io::{self, Cursor, Read as _},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use etcdsnap_engine::{
+    Error, ErrorKind,
+    container::{self, Container, Contents, Entry, ReadAt},
+    finding::{Code, Place},
+    jobs::{
+        convert,
+        keys::{self, KeyValue, Which},
+        salvage,
+        verify::{self, Verified},
+    },
+    progress::Silent,
+    snapshot::Digest,
+    synthetic::Workload,
+};
+
+/// A generated snapshot, and the same compressed.
+struct Pair {
+    dir: tempfile::TempDir,
+    plain: PathBuf,
+    bytes: Vec<u8>,
+}
+
+impl Pair {
+    fn new(keys: u64, value_bytes: (u64, u64)) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let workload = Workload { revisions: 2 * keys, keys, value_bytes, seed: 7 };
+        let mut snapshot = workload.write(Cursor::new(Vec::new()), &Silent).unwrap().0.into_inner();
+        snapshot.extend(Digest::of(&snapshot).0);
+        let (plain, packed) = (dir.path().join("plain.db"), dir.path().join("packed.zst"));
+        fs::write(&plain, snapshot).unwrap();
+        convert::convert(&plain, &packed, &convert::Options::default(), &Silent).unwrap();
+        Self { dir, plain, bytes: fs::read(packed).unwrap() }
+    }
+
+    fn file(&self, bytes: &[u8]) -> PathBuf {
+        let path = self.dir.path().join("copy");
+        // Overwriting a file makes ext4 wait for the disk.
+        let _ = fs::remove_file(&path);
+        fs::write(&path, bytes).unwrap();
+        path
+    }
+
+    fn flipped(&self, at: usize) -> PathBuf {
+        let mut bytes = self.bytes.clone();
+        bytes[at] ^= 1 << (at % 8);
+        self.file(&bytes)
+    }
+}
+
+fn verified(path: &Path) -> Verified {
+    verify::verify(path, &verify::Options::default(), &Silent).unwrap().answer
+}
+
+fn read(path: &Path, which: Which) -> Result<Vec<KeyValue>, Error> {
+    let mut options = keys::Options::default();
+    options.which = which;
+    Ok(keys::keys(path, &options, &Silent, |kv| kv, |_| Vec::new())?.answer.sink)
+}
+
+#[test]
+fn every_changed_byte_is_found_in_its_frame() {
+    let pair = Pair::new(20, (5, 40));
+    let all = read(&pair.plain, Which::default()).unwrap();
+    assert!(verified(&pair.file(&pair.bytes)).sound);
+    let table = zeekstd::SeekTable::from_seekable(&mut Cursor::new(&pair.bytes)).unwrap();
+    let ends: Vec<u64> =
+        (1..table.num_frames()).map(|one| table.frame_end_comp(one).unwrap()).collect();
+    for at in 0..pair.bytes.len() {
+        let path = pair.flipped(at);
+        let frame = ends.iter().copied().rfind(|end| *end <= at as u64).unwrap_or(0);
+        let Verified { sound, findings, .. } = verified(&path);
+        assert!(!sound && findings.len() == 1, "byte {at}: {findings:?}");
+        assert_eq!(findings[0].place, Place::Offset(frame), "byte {at}: {findings:?}");
+        match read(&path, Which::default()) {
+            Ok(found) => assert_eq!(found, all, "byte {at}"),
+            Err(error) => assert_eq!(
+                (error.kind(), findings[0].code),
+                (ErrorKind::Damage, Code::ChunkDamaged)
+            ),
+        }
+    }
+}
+
+#[test]
+fn every_truncation_and_anything_appended_is_found() {
+    let pair = Pair::new(20, (5, 40));
+    for len in 1..pair.bytes.len() {
+        assert!(!verified(&pair.file(&pair.bytes[..len])).sound, "{len} bytes");
+    }
+    for more in [&[0][..], &[0; 512], &pair.bytes] {
+        assert!(!verified(&pair.file(&[&pair.bytes, more].concat())).sound);
+    }
+}
+
+#[test]
+fn exactly_the_named_keys_are_lost() {
+    let pair = Pair::new(100, (1000, 50_000));
+    let all = read(&pair.plain, Which::default()).unwrap();
+    let mut lost = 0;
+    for part in 1..12 {
+        let path = pair.flipped(pair.bytes.len() * part / 12);
+        let message = verified(&path).findings.remove(0).message;
+        let saved = pair.dir.path().join("salvaged.db");
+        let destination = salvage::Destination::Db { path: saved.clone(), owner: None };
+        let answer =
+            salvage::salvage(&path, &destination, &salvage::Options::default(), &Silent).unwrap();
+        let (report, salvaged) =
+            (serde_json::to_string(&answer).unwrap(), read(&saved, Which::default()).unwrap());
+        for kv in &all {
+            let key = str::from_utf8(&kv.key).unwrap();
+            let found = read(&path, Which::Key(kv.key.clone())).ok();
+            assert_eq!(
+                found,
+                (!message.contains(key)).then(|| vec![kv.clone()]),
+                "{key}: {message}"
+            );
+            lost += usize::from(found.is_none());
+            let is_changed = salvaged.iter().any(|one| one.key == kv.key && one != kv);
+            assert!(!is_changed || !answer.whole && report.contains(key), "{key}: {report}");
+        }
+        assert!(all.iter().filter(|kv| salvaged.contains(kv)).count() + 5 > all.len());
+    }
+    assert!((1..30).contains(&lost), "{lost} keys");
+}
+
+#[test]
+fn the_index_answers_as_the_snapshot_does() {
+    let pair = Pair::new(12_000, (0, 900));
+    let (path, all) = (pair.file(&pair.bytes), read(&pair.plain, Which::default()).unwrap());
+    let some = all.iter().step_by(997).chain(all.last());
+    let keys = some.flat_map(|kv| [12, 30, kv.key.len()].map(|len| kv.key[..len].to_vec()));
+    for key in keys.chain([vec![], vec![0], vec![0xff]]) {
+        let wanted: Vec<_> = all.iter().filter(|kv| kv.key.starts_with(&key)).cloned().collect();
+        assert!(read(&path, Which::Prefix(key.clone())).unwrap() == wanted);
+        let exact = wanted.into_iter().find(|kv| kv.key == key);
+        assert_eq!(read(&path, Which::Key(key)).unwrap().pop(), exact);
+    }
+}
+
+#[test]
+fn one_key_needs_one_chunk_and_one_block() {
+    struct Counting(Vec<u8>, AtomicU64);
+    impl ReadAt for Counting {
+        fn size(&self) -> u64 {
+            self.0.size()
+        }
+        fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+            self.1.fetch_add(buffer.len() as u64, Ordering::Relaxed);
+            self.0.read_into(offset, buffer)
+        }
+    }
+    let file = Counting(Pair::new(12_000, (500, 900)).bytes, AtomicU64::new(0));
+    let container = Container::open(&file).unwrap().unwrap();
+    let mut records = Vec::new();
+    let first = |entry: &Entry<'_>| {
+        records.push(entry.record.clone());
+        false
+    };
+    assert!(container.keys(b"/registry/p", first).unwrap());
+    assert_eq!(container.pieces(&records, |_| Some(())).unwrap(), Some(vec![()]));
+    assert!(file.size() > 5 << 20 && file.1.load(Ordering::Relaxed) < 1 << 20);
+}
+
+#[test]
+fn another_reader_of_the_seekable_format_finds_any_offset() {
+    let pair = Pair::new(100, (1000, 50_000));
+    let plain = fs::read(&pair.plain).unwrap();
+    for offset in [0, 4097, 1 << 20, plain.len() - 1] {
+        let mut decoder = zeekstd::Decoder::new(Cursor::new(&pair.bytes)).unwrap();
+        decoder.set_offset(offset as u64).unwrap();
+        let mut rest = Vec::new();
+        decoder.read_to_end(&mut rest).unwrap();
+        assert!(rest == plain[offset..], "offset {offset}");
+    }
+}
+
+#[test]
+fn a_false_manifest_or_index_with_right_checksums_is_found() {
+    let pair = Pair::new(20, (5, 40));
+    let mut facts =
+        Container::open(&pair.bytes).unwrap().unwrap().manifest().unwrap().facts.clone();
+    facts.total_key += 1;
+    let (plain, mut forged) = (fs::read(&pair.plain).unwrap(), Vec::new());
+    let contents = Contents::File { bytes: &plain, sha256: Some(Digest([0; 32])) };
+    let keys =
+        [Entry { key: b"a", record: 5..u64::MAX }, Entry { key: b"b", record: 1 << 40..1 << 40 }];
+    container::write(contents, &facts, &keys, 1, &mut forged, &Silent).unwrap();
+    let path = pair.file(&forged);
+    let codes: Vec<_> = verified(&path).findings.iter().map(|finding| finding.code).collect();
+    assert_eq!(codes, [Code::ManifestDiffers; 3]);
+    assert!(
+        keys.iter().all(|entry| read(&path, Which::Key(entry.key.to_vec())).unwrap().is_empty())
+    );
+}

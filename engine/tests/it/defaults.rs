@@ -1,0 +1,27 @@
+//! The rule for defaults: an API server adds some when it reads an object.
+
+use serde_json::Value;
+
+/// Removes what an API server adds when it reads an object, because we show the stored object.
+pub fn without_defaults(mut shown: Value, stored: &Value) -> Value {
+    match shown["kind"].as_str() {
+        Some("PersistentVolumeClaim") if stored["status"].get("phase").is_none() => {
+            assert_eq!(shown["status"]["phase"], "Pending");
+            shown["status"].as_object_mut().unwrap().remove("phase");
+        }
+        Some("StatefulSet") => {
+            let templates = shown["spec"]["volumeClaimTemplates"].as_array_mut();
+            for template in templates.into_iter().flatten() {
+                let fields = template.as_object_mut().unwrap();
+                assert_eq!(fields.remove("apiVersion").unwrap(), "v1");
+                assert_eq!(fields.remove("kind").unwrap(), "PersistentVolumeClaim");
+            }
+        }
+        Some("Job") if stored["metadata"].get("labels").is_none() => {
+            let labels = shown["metadata"].as_object_mut().unwrap().remove("labels");
+            assert_eq!(labels.as_ref(), stored["spec"]["template"]["metadata"].get("labels"));
+        }
+        _ => {}
+    }
+    shown
+}
