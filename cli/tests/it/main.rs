@@ -3,6 +3,7 @@
 
 mod benching;
 mod beside;
+mod bridged;
 mod clock;
 mod crashed;
 mod dependencies;

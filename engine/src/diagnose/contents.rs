@@ -72,6 +72,10 @@ pub(super) fn contents(
         if own.is_some_and(|own| conf.learners.contains(&own.0)) {
             found.note(Code::Learner, "this member is a learner: it may be behind the voters");
         }
+        // The lost entries may have changed the membership.
+        if report.broken.as_ref().is_some_and(|broken| broken.missing > 0) || raft.is_empty() {
+            return Ok(());
+        }
         let place = || Place::Record { bucket: bucket::MEMBERS, key: Vec::new() };
         for zombie in listed.difference(&raft) {
             let message = format!(

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     bolt,
-    finding::{Code, Finding, Place},
+    finding::{Code, Finding, Place, Severity},
     replay::membership::proven,
     schema::{
         Store, bucket,
@@ -26,6 +26,7 @@ pub(super) fn membership(
     let proven = proven(&raft.log(), &raft.snapfiles(), report.applied_to());
     let conf = report.conf();
     let (mut learners, mut voters, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut has_other_peer = false;
     for member in members::members(store)?.records {
         let by_log = proven.as_ref().and_then(|all| all.iter().find(|one| one.id == member.id));
         let (votes, learns) = match by_log {
@@ -36,7 +37,14 @@ pub(super) fn membership(
         match by_log {
             _ if votes && member.is_learner => learners.push(shown),
             _ if learns && !member.is_learner => voters.push(shown),
-            Some(by_log) if differs(by_log, &member) => others.push(shown),
+            Some(by_log) if differs(by_log, &member) => {
+                has_other_peer |= by_log.peer_urls != member.peer_urls;
+                others.push(format!(
+                    "for {shown}, the db has {}, and the raft log has {}",
+                    attributes(&member),
+                    attributes(by_log)
+                ));
+            }
             _ => {}
         }
     }
@@ -66,11 +74,15 @@ pub(super) fn membership(
     }
     // Releases that lost a promotion also lost names and URLs.
     if !others.is_empty() && learners.is_empty() {
-        let message = format!(
-            "the name or the URLs of {} in the db are not those in the raft log",
-            others.join(" and ")
+        // From 3.6 on, a server looks for its peers at the URLs in the db.
+        let (verdict, severity) = match has_other_peer {
+            true => (Verdict::Recoverable, Severity::Warning),
+            false => (Verdict::Healthy, Severity::Note),
+        };
+        found.add(
+            verdict,
+            Finding::new(severity, Code::MemberAttributes, place(), others.join("; ")),
         );
-        found.add(Verdict::Healthy, Finding::note(Code::MemberAttributes, place(), message));
     }
     Ok(())
 }
@@ -81,6 +93,11 @@ fn differs(by_log: &Member, member: &Member) -> bool {
     let name = !by_log.name.is_empty() && by_log.name != member.name;
     let clients = !by_log.client_urls.is_empty() && by_log.client_urls != member.client_urls;
     name || clients || by_log.peer_urls != member.peer_urls
+}
+
+fn attributes(member: &Member) -> String {
+    let Member { name, peer_urls, client_urls, .. } = member;
+    format!("the name {name:?}, peer URLs {peer_urls:?} and client URLs {client_urls:?}")
 }
 
 fn display_name(member: &Member) -> String {

@@ -8,7 +8,7 @@ use crate::pb::wire::WireError;
 #[non_exhaustive]
 pub enum Error {
     /// The frame does not hold a record.
-    #[error("record at offset {offset:#x}: not a record")]
+    #[error("not a record")]
     Envelope {
         /// Offset of the record's length word.
         offset: u64,
@@ -16,7 +16,7 @@ pub enum Error {
         source: WireError,
     },
     /// The checksum of the record does not match the data up to it.
-    #[error("record at offset {offset:#x}: stored checksum {stored:08x}, computed {computed:08x}")]
+    #[error("record with stored checksum {stored:08x}, computed {computed:08x}")]
     Checksum {
         /// Offset of the record's length word.
         offset: u64,
@@ -26,7 +26,7 @@ pub enum Error {
         computed: u32,
     },
     /// The data of the record is not a message of its kind.
-    #[error("{kind} record at offset {offset:#x}: data cannot be decoded")]
+    #[error("the data of the {kind} record cannot be decoded")]
     Message {
         /// Offset of the record's length word.
         offset: u64,
@@ -36,7 +36,7 @@ pub enum Error {
         source: prost::DecodeError,
     },
     /// The type of the record is wrong: its checksum is right, and its data has the form of another kind.
-    #[error("record at offset {offset:#x}: its type is {stated}, but its data is {}", article(*kind))]
+    #[error("a record's type is {stated}, but its data is {}", article(*kind))]
     WrongKind {
         /// Offset of the record's length word.
         offset: u64,
@@ -46,13 +46,13 @@ pub enum Error {
         kind: Kind,
     },
     /// A field before the data is wrong, or the checksum itself. The data is proven.
-    #[error("record at offset {offset:#x}: its checksum is wrong, but its data is intact")]
+    #[error("a record's checksum is wrong, but its data is intact")]
     Front {
         /// Offset of the record's length word.
         offset: u64,
     },
     /// The record has a kind that etcd does not use.
-    #[error("record at offset {offset:#x}: unknown kind {kind}")]
+    #[error("record of unknown kind {kind}")]
     UnknownKind {
         /// Offset of the record's length word.
         offset: u64,

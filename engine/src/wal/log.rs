@@ -90,7 +90,7 @@ pub struct Log<'a> {
     pub behind: Option<Behind<'a>>,
     /// The kind of the damaged record at the end, if it is the last record that was written.
     pub last_damaged: Option<Kind>,
-    /// Whether [`Log::rejoined`] added the records after the end.
+    /// Whether [`Log::rejoined`] or [`Log::bridged`] added the records after the end.
     pub is_rejoined: bool,
 }
 
@@ -310,6 +310,22 @@ impl<'a> Log<'a> {
         self.stretches.extend(behind.stretches);
         self.is_rejoined = true;
         self
+    }
+
+    /// Like [`Log::rejoined`], for a member whose state has the entries up to `applied`. If the state reaches across a gap,
+    /// because the db contains the lost entries, this also adds the entries after the gap.
+    #[must_use]
+    pub fn bridged(self, applied: u64) -> Self {
+        let mut log = self.rejoined();
+        let is_reached =
+            |behind: &mut Behind<'_>| behind.first_index().is_some_and(|first| first <= applied);
+        let Some(behind) = log.behind.take_if(is_reached) else { return log };
+        log.metadata = log.metadata.or(behind.metadata);
+        log.snapshots.extend(behind.snapshots.into_iter().filter(|one| one.index() <= applied));
+        log.entries.extend(behind.entries.into_iter().filter(|one| one.entry.index <= applied));
+        log.hard_state = behind.hard_state.unwrap_or(log.hard_state);
+        log.is_rejoined = true;
+        log
     }
 
     /// Whether the entry `index` was written after the place where this log ends, although its files continue.

@@ -183,8 +183,8 @@ impl Held {
     ) -> Result<Option<Self>, Error> {
         let mut last = BTreeMap::new();
         let mut entries = BTreeSet::new();
-        let behind = log.entries_behind(from.saturating_sub(1)).unwrap_or_default();
-        for logged in behind.iter().filter(|logged| logged.entry.index <= to) {
+        let all = log.effective();
+        for logged in all.iter().filter(|logged| (from..=to).contains(&logged.entry.index)) {
             entries.insert(logged.entry.index);
             if let Some(request) = logged.request() {
                 last.extend(request.writes().map(|write| match write {

@@ -180,7 +180,7 @@ impl LogFacts {
                 proposer.add(entry.index, sender);
             }
         }
-        let damaged = matches!(log.end, LogEnd::Damaged(..));
+        let damaged = matches!(log.end, LogEnd::Damaged(..)) || log.is_rejoined;
         let from_start = log.segments.first().is_some_and(|first| first.sequence == 0)
             && log.behind.is_none()
             && !damaged;

@@ -11,6 +11,7 @@ use super::{
     LogFacts, Position, StateFacts, Survey, Task, judge,
 };
 use crate::{
+    archive,
     bolt::{self, ReadError},
     clock::Clock,
     datadir::{self, MemberFiles, Nearby},
@@ -24,9 +25,9 @@ use crate::{
     limits::Limits,
     member::{self, DbState, NotReplayed, Opened, Options, ReceivedDb},
     mvcc::{Error, KeySpace, View},
-    pb::etcdserverpb::AlarmType,
+    pb::etcdserverpb::{AlarmType, Metadata},
     progress::Progress,
-    replay::{Base, BootError, Line, membership::proven},
+    replay::{Base, BootError, Line, Report, membership::proven},
     schema::{
         MetaRecords, Store, auth,
         members::{Member, members, removed},
@@ -70,7 +71,7 @@ impl Examined {
     pub fn unreadable(path: &Path, problem: String) -> Self {
         let facts = Facts {
             path: path.to_path_buf(),
-            is_file: path.is_file(),
+            is_file: archive::is_file(path),
             member: None,
             cluster: None,
             log: None,
@@ -319,7 +320,14 @@ fn examine(
             Diagnosis { verdict: Verdict::SalvageOnly, findings, ways: Vec::new() }
         }
     };
-    let metadata = opened.wal().and_then(|wal| wal.metadata);
+    if let Some(checked) = opened.unpacked().map(|unpacked| &unpacked.checked) {
+        if checked.has_loss {
+            // What the lost pages do to the database is only a consequence.
+            judged =
+                Diagnosis { verdict: Verdict::SalvageOnly, findings: Vec::new(), ways: Vec::new() };
+        }
+        judged.findings.extend_from_slice(&checked.findings);
+    }
     let sound = judged.verdict < Verdict::SalvageOnly;
     let clock = match &store {
         Some(_) if sound => Clock::read(opened, progress).map_err(AgainstError::KeySpace)?,
@@ -327,32 +335,8 @@ fn examine(
     };
     judged.findings.extend_from_slice(clock.findings());
     finding::sort(&mut judged.findings);
-    let by_db = store.as_ref().filter(|_| sound).map(|store| last_entry_and_members(store, opened));
-    let by_db = by_db.transpose().map_err(|error| AgainstError::KeySpace(error.into()))?.flatten();
-    let log = opened.raft_files().filter(|_| metadata.is_some()).map(|raft| {
-        let db = by_db.as_ref().map(|(db, _)| *db).unwrap_or_default();
-        let entries = raft.log();
-        let mut log = LogFacts::of(&entries, &raft.snapfiles(), db);
-        // If the log does not fit a sound db, one of them was changed, or the log has lost its end.
-        let meets = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
-        log.whole &= meets && !judged.findings.iter().any(|it| it.code == Code::NextSegmentMissing);
-        log.restored = opened.wal().and_then(|wal| wal.restored);
-        log.dependent = log.restored.map_or(0, |restored| entries.dependent_after(restored));
-        // From 3.7 on, a server takes the membership from its db.
-        if opened.report().is_some_and(|report| report.line >= Line::V3_7) {
-            log.starts_at = log.starts_at.max(db.index);
-        }
-        let lacks_entries = log.tip() > log.last() || log.lacks_beginning();
-        if let Some((_, conf)) = by_db.as_ref().filter(|_| lacks_entries) {
-            log.conf_by_db(conf);
-        }
-        log
-    });
-    let log = log.or_else(|| {
-        let alone = opened.files().is_some_and(|files| files.segments.is_empty());
-        let (db, conf) = by_db.filter(|(db, _)| alone && db.index > 0)?;
-        Some(LogFacts::of_db(db, conf))
-    });
+    let (metadata, log) = log_facts(opened, store.as_ref().filter(|_| sound), &judged)
+        .map_err(|error| AgainstError::KeySpace(error.into()))?;
     let keys = verification.as_ref().and_then(|found| found.live_keys);
     let state = match &store {
         Some(store) if sound => Some(state(store, opened, keys, &clock)?),
@@ -381,6 +365,38 @@ fn examine(
     Ok((facts, verification, clock))
 }
 
+/// The owner of a log, and the facts by which it is compared. They cover everything that the member's state has, whatever
+/// the log has lost: otherwise a member that is behind could be chosen. `store` is the state, if that is sound.
+fn log_facts(
+    opened: &Opened,
+    store: Option<&Store<'_>>,
+    judged: &Diagnosis,
+) -> Result<(Option<Metadata>, Option<LogFacts>), bolt::Error> {
+    let Some(raft) = opened.raft_files() else { return Ok((None, None)) };
+    let by_db = store.map(|store| last_entry_and_members(store, opened)).transpose()?.flatten();
+    let entries = raft.log().bridged(opened.report().map_or(0, Report::applied_to));
+    if entries.metadata.is_none() && (entries.entries.is_empty() || by_db.is_none()) {
+        let by_db = by_db.filter(|(db, _)| db.index > 0);
+        return Ok((None, by_db.map(|(db, conf)| LogFacts::of_db(db, conf))));
+    }
+    let db = by_db.as_ref().map(|(db, _)| *db).unwrap_or_default();
+    let mut log = LogFacts::of(&entries, &raft.snapfiles(), db);
+    // If the log does not fit a sound db, one of them was changed, or the log has lost its end.
+    let meets = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
+    log.whole &= meets && !judged.findings.iter().any(|it| it.code == Code::NextSegmentMissing);
+    log.restored = opened.wal().and_then(|wal| wal.restored);
+    log.dependent = log.restored.map_or(0, |restored| entries.dependent_after(restored));
+    // From 3.7 on, a server takes the membership from its db.
+    if opened.report().is_some_and(|report| report.line >= Line::V3_7) {
+        log.starts_at = log.starts_at.max(db.index);
+    }
+    let lacks_entries = log.tip() > log.last() || log.lacks_beginning();
+    if let Some((_, conf)) = by_db.as_ref().filter(|_| lacks_entries) {
+        log.conf_by_db(conf);
+    }
+    Ok((entries.metadata, Some(log)))
+}
+
 /// The last entry in a member's sound db, and the members in it. Returns `None` if the db and the log have different
 /// histories.
 fn last_entry_and_members(
@@ -395,6 +411,8 @@ fn last_entry_and_members(
     let index = match (opened.report(), opened.not_replayed().and_then(NotReplayed::boot)) {
         (Some(report), _) => report.consistent_index,
         (None, Some(BootError::LogBehind { .. } | BootError::NoLog { .. })) => by_db,
+        // A log without entries contradicts nothing.
+        (None, _) if opened.wal().is_some_and(|wal| wal.last_index.is_none()) => by_db,
         (None, _) => return Ok(None),
     };
     // The shown state can contain more than the db file, and its term belongs to its own last entry.
@@ -477,7 +495,7 @@ fn modified(files: &MemberFiles) -> Option<u64> {
     Some(newest.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
-/// Determines the cluster of each db without a log from its members, because member ids are unique to a cluster.
+/// Determines the cluster of each dir whose log does not name it from its members, because member ids are unique to a cluster.
 fn assign(facts: &mut [Facts]) {
     let known = |facts: &[Facts]| {
         let logged = facts.iter().filter(|one| one.cluster.is_some());
@@ -495,7 +513,7 @@ fn assign(facts: &mut [Facts]) {
     let named: Vec<u64> = facts.iter().filter_map(|one| Some(one.member?.0)).collect();
     let mut alone = Vec::new();
     for (place, one) in facts.iter_mut().enumerate() {
-        let Some(log) = one.log.as_ref().filter(|log| log.from_db) else { continue };
+        let Some(log) = one.log.as_ref().filter(|_| one.cluster.is_none()) else { continue };
         let voters = &log.conf.voters;
         let shared = logged.iter().find(|(_, ids)| ids.iter().any(|id| voters.contains(id)));
         match shared {

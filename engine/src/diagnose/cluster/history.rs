@@ -53,7 +53,8 @@ pub fn relate(a: &Facts, b: &Facts) -> Option<Relation> {
     Some(match known.iter().copied().rev().find(agrees) {
         Some(to) => {
             let differ_from = known.into_iter().find(|index| *index > to && differs(index));
-            Relation::Same { to, differ_from }
+            // A log may have lost entries that both know to be committed.
+            Relation::Same { to: to.max(committed), differ_from }
         }
         None if known.iter().any(differs) => {
             Relation::Same { to: committed, differ_from: Some(lowest) }

@@ -253,6 +253,9 @@ fn reason(gathered: &Gathered<'_>) -> Option<String> {
 
 fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
     let Kinship::Histories { groups, partings } = &gathered.survey.kinship else { return };
+    let is_restored = |place: usize| {
+        gathered.facts.get(place).and_then(|one| one.log.as_ref()?.restored).is_some()
+    };
     for parting in partings {
         let (one, other) = (gathered.path(parting.one), gathered.path(parting.other));
         let how = match parting.at {
@@ -264,7 +267,17 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                     counted(difference.count, "key differs", "keys differ"),
                     key_list(difference.count, &difference.keys)
                 ),
-                None => "their revisions, raft indexes or members contradict each other".to_owned(),
+                None => match [parting.one, parting.other].map(is_restored) {
+                    [true, false] => format!(
+                        "a restore began a new log for {one}, so they part at the restored snapshot"
+                    ),
+                    [false, true] => format!(
+                        "a restore began a new log for {other}, so they part at the restored snapshot"
+                    ),
+                    _ => {
+                        "their revisions, raft indexes or members contradict each other".to_owned()
+                    }
+                },
             },
         };
         let message = format!(
@@ -299,11 +312,16 @@ fn contents(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
         return;
     }
     let right = gathered.contents.right();
+    let mut named = Vec::new();
     for Differing { one, other, difference } in &gathered.contents.differences {
         let which = match right {
             Some(right) if right.contains(one) != right.contains(other) => {
                 let (wrong, right_one) =
                     if right.contains(one) { (other, one) } else { (one, other) };
+                if named.contains(wrong) {
+                    continue;
+                }
+                named.push(*wrong);
                 let (wrong, right_one) = (gathered.path(*wrong), gathered.path(*right_one));
                 if gathered.contents.has_majority() {
                     format!(

@@ -263,7 +263,8 @@ fn nothing_chosen(gathered: &Gathered<'_>, steps: &mut Vec<Step>) {
         since_restore(gathered, number, one, &mut *steps);
         let foreign_host = one.has(Code::BigEndian);
         // An intact path needs no salvage, and salvage cannot read big-endian files.
-        if one.verdict() != Some(Verdict::SalvageOnly) || foreign_host {
+        let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss) && steps.is_empty();
+        if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way || foreign_host {
             continue;
         }
         let out = one.path.file_name().map(PathBuf::from).unwrap_or_else(|| "member".into());

@@ -371,9 +371,13 @@ impl Survey {
         };
         if let Kinship::Histories { partings, .. } = &self.kinship {
             for Parting { one, other, at } in partings {
-                if let Some(at) = at {
-                    add(*one, *other, *at);
-                    add(*other, *one, *at);
+                // Without a common beginning, each may lack all that clients wrote to the other.
+                let first = |place: usize| {
+                    let log = facts.get(place)?.log.as_ref().filter(|log| !log.marks.is_empty())?;
+                    Some(log.first.max(log.restored.map_or(0, |last| last.saturating_add(1))))
+                };
+                for (place, lacking) in [(*one, *other), (*other, *one)] {
+                    at.or_else(|| first(place)).inspect(|from| add(place, lacking, *from));
                 }
             }
         }
