@@ -70,6 +70,14 @@ impl<'k> ObjectKey<'k> {
         is_whole.then_some(Self { group, resource, namespace, name })
     }
 
+    /// Parses `key` if it only differs in the name from `own`, the key of this object. This is faster than
+    /// [`ObjectKey::parse`].
+    pub(crate) fn neighbour(&self, own: &[u8], key: &'k [u8]) -> Option<Self> {
+        let name = key.strip_prefix(own.get(..own.len().checked_sub(self.name.len())?)?)?;
+        let is_whole = !name.is_empty() && memchr::memchr(b'/', name).is_none();
+        Some(Self { name: std::str::from_utf8(name).ok().filter(|_| is_whole)?, ..*self })
+    }
+
     /// Divides sorted keys below an API server's prefix into runs, each with its first object. All objects of a run have
     /// the same resource. Reads only a few keys of each run, so some of the others may not be objects.
     pub fn runs<'v>(
@@ -148,6 +156,29 @@ mod tests {
     fn parsed(key: &str) -> Option<[&str; 4]> {
         let key = ObjectKey::parse("/registry", key.as_bytes())?;
         Some([key.group, key.resource, key.namespace, key.name])
+    }
+
+    #[test]
+    fn a_neighbour_is_the_object_that_its_key_names() {
+        let keys = [
+            "pods/a/b",
+            "pods/a/c",
+            "pods/a/",
+            "pods/a",
+            "pods/a/b/c",
+            "services/specs",
+            "services/specs/a",
+        ];
+        let keys = keys.map(|key| format!("/registry/{key}").into_bytes());
+        let parse = |key| ObjectKey::parse("/registry", key);
+        let mut found = 0;
+        for (own, key) in keys.iter().flat_map(|own| keys.iter().map(move |key| (own, key))) {
+            if let Some(neighbour) = parse(own).and_then(|object| object.neighbour(own, key)) {
+                assert_eq!(Some(neighbour), parse(key));
+                found += 1;
+            }
+        }
+        assert_eq!(found, 7);
     }
 
     #[test]

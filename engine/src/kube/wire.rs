@@ -1,5 +1,7 @@
 //! Reads protobuf's wire format: fields with a number and a value, but without names.
 
+use std::num::NonZero;
+
 use super::Error;
 
 /// Reads the fields of a message, which is a part of a value. Errors contain the offset in the whole value.
@@ -28,9 +30,9 @@ pub(super) enum Stored<'a> {
     Bytes(Reader<'a>),
 }
 
-const INTEGER: u64 = 0;
+pub(super) const INTEGER: u64 = 0;
 const FIXED64: u64 = 1;
-const BYTES: u64 = 2;
+pub(super) const BYTES: u64 = 2;
 const FIXED32: u64 = 5;
 
 impl<'a> Reader<'a> {
@@ -74,20 +76,6 @@ impl<'a> Reader<'a> {
         Ok(Some(Field { number, stored }))
     }
 
-    /// Like [`Reader::next`], but only for integers and bytes, and without a reason: returns `None` for anything else.
-    /// Inlined, this keeps the field in registers.
-    #[inline(always)]
-    pub(super) fn next_usual(&mut self) -> Option<Field<'a>> {
-        let key = self.short_integer().filter(|key| *key >> 3 != 0)?;
-        let value = self.short_integer().or_else(|| self.long_integer().ok())?;
-        let stored = match key & 7 {
-            INTEGER => Stored::Integer(value),
-            BYTES => Stored::Bytes(self.take(value)?),
-            _ => return None,
-        };
-        Some(Field { number: (key >> 3) as u32, stored })
-    }
-
     /// Splits off the next `length` bytes.
     #[inline(always)]
     fn take(&mut self, length: u64) -> Option<Self> {
@@ -103,36 +91,13 @@ impl<'a> Reader<'a> {
         Ok(*number)
     }
 
-    /// Reads a varint: groups of seven bits, the lowest first.
+    /// Reads a varint.
     #[inline]
     pub(super) fn integer(&mut self) -> Result<u64, Error> {
-        self.short_integer().map_or_else(|| self.long_integer(), Ok)
-    }
-
-    /// Reads a varint of one or two bytes, as most are.
-    #[inline(always)]
-    fn short_integer(&mut self) -> Option<u64> {
-        let (value, rest) = match self.rest {
-            [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
-            [low, high @ ..0x80, rest @ ..] => {
-                (u64::from(low & 0x7f) | u64::from(*high) << 7, rest)
-            }
-            _ => return None,
-        };
+        let (value, rest) =
+            varint(self.rest).ok_or_else(|| self.damaged("a number without an end"))?;
         self.rest = rest;
-        Some(value)
-    }
-
-    fn long_integer(&mut self) -> Result<u64, Error> {
-        let mut value = 0_u64;
-        for (at, byte) in self.rest.iter().take(10).enumerate() {
-            value |= u64::from(byte & 0x7f) << (7 * at);
-            if *byte < 0x80 {
-                self.rest = self.rest.get(at + 1..).unwrap_or_default();
-                return Ok(value);
-            }
-        }
-        Err(self.damaged("a number without an end"))
+        Ok(value)
     }
 
     /// Creates an error at the next byte.
@@ -141,4 +106,32 @@ impl<'a> Reader<'a> {
         let offset = self.end.saturating_sub(self.rest.len());
         Error::Damaged { format: "protobuf", offset, found: found.into() }
     }
+}
+
+/// Splits off a varint: groups of seven bits, the lowest first. Most have one or two bytes.
+#[inline(always)]
+pub(super) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    match bytes {
+        [low @ ..0x80, rest @ ..] => Some((u64::from(*low), rest)),
+        [low, high @ ..0x80, rest @ ..] => {
+            Some((u64::from(low & 0x7f) | u64::from(*high) << 7, rest))
+        }
+        _ => {
+            let (value, length) = long_varint(bytes)?;
+            Some((value, bytes.get(length.get()..)?))
+        }
+    }
+}
+
+/// Returns a varint and its length. The result fits into two registers, so the callers need no stack for it.
+#[inline(never)]
+fn long_varint(bytes: &[u8]) -> Option<(u64, NonZero<usize>)> {
+    let mut value = 0_u64;
+    for (at, byte) in bytes.iter().take(10).enumerate() {
+        value |= u64::from(byte & 0x7f) << (7 * at);
+        if *byte < 0x80 {
+            return Some((value, NonZero::new(at + 1)?));
+        }
+    }
+    None
 }

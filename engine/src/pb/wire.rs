@@ -83,7 +83,39 @@ impl<'a> KeyValueRef<'a> {
     ///
     /// # Errors
     /// If `bytes` is not a valid message.
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
+        Self::decode_usual(bytes).map_or_else(|| Self::decode_any(bytes), Ok)
+    }
+
+    /// Decodes a put without a lease, with the fields in etcd's order. Most records are like this.
+    #[inline]
+    fn decode_usual(mut rest: &'a [u8]) -> Option<Self> {
+        /// Splits off a key of one byte and an integer of up to five.
+        #[inline(always)]
+        fn number(rest: &mut &[u8], key: u8) -> Option<i64> {
+            rest.split_off_first().filter(|first| **first == key)?;
+            let mut value = 0;
+            for shift in [0, 7, 14, 21, 28] {
+                let byte = *rest.split_off_first()?;
+                value |= i64::from(byte & 0x7f) << shift;
+                if byte < 0x80 {
+                    return Some(value);
+                }
+            }
+            None
+        }
+        let length = number(&mut rest, 1 << 3 | BYTES)?;
+        let key = rest.split_off(..usize::try_from(length).ok()?)?;
+        let create_revision = number(&mut rest, 2 << 3 | VARINT)?;
+        let mod_revision = number(&mut rest, 3 << 3 | VARINT)?;
+        let version = number(&mut rest, 4 << 3 | VARINT)?;
+        let length = number(&mut rest, 5 << 3 | BYTES)?;
+        let put = Self { key, create_revision, mod_revision, version, value: rest, lease: 0 };
+        (usize::try_from(length) == Ok(rest.len())).then_some(put)
+    }
+
+    fn decode_any(bytes: &'a [u8]) -> Result<Self, WireError> {
         let mut fields = Fields::new(bytes);
         let mut message = Self::default();
         while let Some(key) = fields.key()? {

@@ -1,5 +1,7 @@
 //! Prints the objects of an input as `kubectl get` would.
 
+mod ahead;
+
 use std::{
     collections::BTreeMap,
     io::{self, BufWriter, Write},
@@ -28,9 +30,7 @@ use crate::{
         },
     },
     mvcc::View,
-    pb::wire::KeyValueRef,
     progress::Progress,
-    source::prefetch,
     time::Time,
 };
 
@@ -293,24 +293,29 @@ impl Selection<'_> {
         print: &mut dyn FnMut(Shown) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut kept = Vec::new();
-        let batches = runs.iter().flat_map(|run| {
-            run.keys.chunks(BATCH).map(move |keys| Run { prefix: run.prefix, keys })
-        });
-        for Run { prefix, keys } in batches {
+        // The rows of pods are short and quickly made, so the threads take more of them at a time.
+        let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
+        let batches =
+            runs.iter().flat_map(|run| run.keys.chunks(batch).map(move |keys| (run.prefix, keys)));
+        for (prefix, keys) in batches {
             let records = view.encoded(keys);
-            let choose = |(at, key): (usize, &&[u8])| {
-                records.get(at + AHEAD).inspect(|soon| prefetch_ends(soon));
-                self.choose(view, prefix, key, records.get(at).copied().unwrap_or_default())
-            };
+            let choose = |(keys, records)| self.choose_all(view, Run { prefix, keys }, records);
             // Hostile files have a resource for each key, and waking another thread takes longer than one object.
-            let chosen: Vec<_> = match keys {
-                [only] => vec![choose((0, only))],
-                _ => keys.par_iter().enumerate().map(choose).collect(),
+            let chosen: Vec<_> = if keys.len() <= share {
+                vec![choose((keys, records))]
+            } else {
+                keys.par_chunks(share)
+                    .zip(records.par_chunks(share))
+                    .with_max_len(4)
+                    .map(choose)
+                    .collect()
             };
-            for one in chosen.into_iter().filter_map(Result::transpose) {
-                match one? {
-                    Chosen::Shown(shown) => print(shown)?,
-                    Chosen::Object(object) => kept.push(object),
+            for share in chosen {
+                for one in share? {
+                    match one {
+                        Chosen::Shown(shown) => print(shown)?,
+                        Chosen::Object(object) => kept.push(object),
+                    }
                 }
             }
         }
@@ -322,34 +327,61 @@ impl Selection<'_> {
         Ok(())
     }
 
-    fn choose(
+    /// Returns whether only some parts of each record are read.
+    fn scouts(&self) -> bool {
+        self.is_plain && self.form.wants_scout()
+    }
+
+    /// Returns the objects of a run that match the selectors. `records` has the record of each key.
+    fn choose_all(
         &self,
         view: &View<'_>,
-        prefix: &str,
-        etcd_key: &[u8],
-        record: &[u8],
-    ) -> Result<Option<Chosen>, Error> {
-        let key = ObjectKey::parse(prefix, etcd_key);
-        let key = key.filter(|key| self.question.is_in(self.asked, key));
-        let Some(key) = key else { return Ok(None) };
-        let stored = match KeyValueRef::decode(record) {
-            Ok(kv) => Some(kube_read::Stored {
-                key,
-                etcd_key,
-                value: kv.value,
-                revision: kv.mod_revision,
-            }),
-            // The file has changed. The lookup fails with the place of the record.
-            Err(_) => kube_read::stored(view, etcd_key, key)?,
-        };
-        let Some(stored) = stored else { return Ok(None) };
+        run: Run<'_>,
+        records: &[&[u8]],
+    ) -> Result<Vec<Chosen>, Error> {
+        let mut all = Vec::new();
+        let mut last: Option<Stored<'_>> = None;
+        let scouts = self.scouts() && self.question.options.namespace.is_none();
+        for (&etcd_key, record) in run.keys.iter().zip(ahead::decoded(records, scouts)) {
+            let key = last.and_then(|(own, last)| last.neighbour(own, etcd_key));
+            let Some(key) = key.or_else(|| ObjectKey::parse(run.prefix, etcd_key)) else {
+                continue;
+            };
+            last = Some((etcd_key, key));
+            if !self.question.is_in(self.asked, &key) {
+                continue;
+            }
+            let stored = match record {
+                Some(kv) => Some(kube_read::Stored {
+                    key,
+                    etcd_key,
+                    value: kv.value,
+                    revision: kv.mod_revision,
+                }),
+                // The file has changed. The lookup fails with the place of the record.
+                None => kube_read::stored(view, etcd_key, key)?,
+            };
+            let Some(stored) = stored else { continue };
+            let chosen = self.choose(&stored)?;
+            if let Some(Chosen::Shown(Shown::Piece(rows))) = all.last_mut()
+                && let Some(Chosen::Shown(Shown::Piece(row))) = &chosen
+                && rows.append(row)
+            {
+                continue;
+            }
+            all.extend(chosen);
+        }
+        Ok(all)
+    }
+
+    fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
         if self.is_plain
             && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
         {
             return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
         }
         let configuration = self.question.configuration.as_ref();
-        let mut object = match decode(&stored, configuration, self.decoded.as_ref()) {
+        let mut object = match decode(stored, configuration, self.decoded.as_ref()) {
             Ok(object) => object,
             Err(error) => {
                 let word = match error {
@@ -357,7 +389,7 @@ impl Selection<'_> {
                     kube::Error::Encrypted { .. } | kube::Error::Refused(_) => "<encrypted>",
                     _ => "<damaged>",
                 };
-                let piece = self.form.unreadable(key.namespace, key.name, word);
+                let piece = self.form.unreadable(stored.key.namespace, stored.key.name, word);
                 return Ok(Some(Chosen::Shown(Shown::Not(error.to_string(), piece))));
             }
         };
@@ -383,16 +415,6 @@ impl Selection<'_> {
             None => Chosen::Shown(Shown::Piece(self.form.piece(json).map_err(refused)?)),
         }))
     }
-}
-
-/// How many objects ahead a record is requested from memory.
-const AHEAD: usize = 2;
-
-/// Requests the parts of a record that a table reads: the metadata at its start, and the status at its end. Records are
-/// spread over the whole file, so the processor cannot predict them.
-fn prefetch_ends(record: &[u8]) {
-    const STEP: usize = 128;
-    record.chunks(STEP).take(5).chain(record.rchunks(STEP).take(14)).for_each(prefetch);
 }
 
 /// An object that matches the selectors.

@@ -30,5 +30,6 @@ pub use printer::{Form, Format, Piece, Printer};
 pub use resources::{Named, Resource, Resources};
 pub use selector::LabelSelector;
 pub use sort::sort_by;
+pub(crate) use table::Scout;
 pub use table::{Layout, Options as TableOptions};
 pub use yaml::yaml_document;

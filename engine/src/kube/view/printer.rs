@@ -51,7 +51,24 @@ pub struct Piece(Content);
 #[derive(Clone, Debug, PartialEq)]
 enum Content {
     Text(String),
+    /// Rows of a table, and their number.
+    Rows(String, u64),
     Object(Value),
+}
+
+impl Piece {
+    /// Appends `next` if both are rows of a table, and returns whether they are. This moves work from the printer to the
+    /// threads that format objects.
+    pub(crate) fn append(&mut self, next: &Self) -> bool {
+        let (Content::Rows(rows, count), Content::Rows(more, added)) = (&mut self.0, &next.0)
+        else {
+            return false;
+        };
+        rows.push('\n');
+        rows.push_str(more);
+        *count += added;
+        true
+    }
 }
 
 impl Format {
@@ -147,7 +164,7 @@ impl Form<'_> {
                 return Ok(Piece(Content::Object(object)));
             }
         };
-        Ok(Piece(Content::Text(text)))
+        Ok(self.text(text))
     }
 
     /// Formats an object as it is stored, if this is possible without an [`Object`](crate::kube::Object). That is much
@@ -159,7 +176,19 @@ impl Form<'_> {
             }
             (_, rows) => rows.as_ref()?.of_stored(value)?,
         };
-        Some(Piece(Content::Text(text)))
+        Some(self.text(text))
+    }
+
+    /// Returns whether [`Form::stored_piece`] only reads the parts that a `Scout` finds.
+    pub(crate) fn wants_scout(&self) -> bool {
+        self.rows.as_ref().is_some_and(Rows::reads_stored)
+    }
+
+    fn text(&self, text: String) -> Piece {
+        Piece(match self.format {
+            Format::Table(_) | Format::Columns(_) => Content::Rows(text, 1),
+            _ => Content::Text(text),
+        })
     }
 
     fn place(&self) -> Place {
@@ -173,7 +202,7 @@ impl Form<'_> {
             (Format::Name, _) => format!("{}/{name}\n", self.kind),
             (_, rows) => rows.as_ref()?.of_unreadable(namespace, name, why),
         };
-        Some(Piece(Content::Text(text)))
+        Some(self.text(text))
     }
 }
 
@@ -227,15 +256,17 @@ impl<'f, W: Write> Printer<'f, W> {
                 self.kept.push(object);
                 String::new()
             }
+            Content::Rows(rows, count) => {
+                self.header.take().iter().for_each(|header| self.table.line(header));
+                self.table.take(rows);
+                self.count += count;
+                return Ok(());
+            }
             Content::Text(text) => text,
         };
         let is_first = self.count == 0;
         self.count += 1;
         match self.format {
-            Format::Table(_) | Format::Columns(_) => {
-                self.header.take().iter().for_each(|header| self.table.line(header));
-                self.table.line(&text);
-            }
             Format::Json if self.is_single => writeln!(self.out, "{text}")?,
             Format::Json => {
                 let begin = if is_first { LIST_BEGIN } else { "," };

@@ -12,7 +12,7 @@ const PADDING: usize = 3;
 /// would make every line as long.
 const MOST: usize = 4096;
 /// Number of bytes that are formatted at a time.
-const PART: usize = 1 << 18;
+const PART: usize = 1 << 13;
 
 /// Lines of cells that are aligned together.
 ///
@@ -20,20 +20,32 @@ const PART: usize = 1 << 18;
 /// lines is never narrower.
 #[derive(Clone, Debug, Default)]
 pub struct Layout {
-    /// The lines, with tabs between their cells.
-    text: String,
+    /// The lines, with tabs between their cells, in parts that can be formatted in parallel.
+    parts: Vec<String>,
 }
 
 impl Layout {
     /// Adds one or more lines. A tab ends a cell, and a line feed ends a line.
     pub fn line(&mut self, cells: &str) {
-        self.text.push_str(cells);
-        self.text.push('\n');
+        self.take(cells.to_owned());
+    }
+
+    /// Like [`Layout::line`], but does not copy a long text.
+    pub(in super::super) fn take(&mut self, mut cells: String) {
+        cells.push('\n');
+        match self.parts.last_mut() {
+            Some(last) if last.len() + cells.len() <= PART => last.push_str(&cells),
+            _ => self.parts.push(cells),
+        }
+    }
+
+    fn lines(&self) -> impl Iterator<Item = &[u8]> {
+        self.parts.iter().flat_map(|part| lines(part.as_bytes()))
     }
 
     /// Returns whether there are no lines.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty()
+        self.parts.is_empty()
     }
 
     /// Writes all lines.
@@ -41,16 +53,21 @@ impl Layout {
     /// # Errors
     /// If `out` cannot be written.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
-        let parts = parts(self.text.as_bytes());
+        let parts: Vec<&[u8]> = self.parts.iter().flat_map(|part| parts(part.as_bytes())).collect();
         let Some(widths) = common_widths(&parts) else { return self.write_runs(out) };
         if let [only] = parts.as_slice() {
             return out.write_all(&aligned(only, &widths));
         }
-        // The text can be as long as all objects, so only a few parts are formatted at a time.
-        for parts in parts.chunks(2 * rayon::current_num_threads().max(1)) {
-            let formatted: Vec<Vec<u8>> =
-                parts.par_iter().map(|part| aligned(part, &widths)).collect();
-            formatted.iter().try_for_each(|part| out.write_all(part))?;
+        // The text can be as long as all objects, so only a few parts are formatted while the previous ones are written.
+        let mut formatted: Vec<Vec<u8>> = Vec::new();
+        for parts in parts.chunks(32 * rayon::current_num_threads().max(1)).chain([&[][..]]) {
+            let before = std::mem::take(&mut formatted);
+            rayon::in_place_scope(|scope| {
+                scope.spawn(|_| {
+                    formatted = parts.par_iter().map(|part| aligned(part, &widths)).collect()
+                });
+                before.iter().try_for_each(|part| out.write_all(part))
+            })?;
         }
         Ok(())
     }
@@ -61,13 +78,16 @@ impl Layout {
         let mut run = vec![0; widths.len()];
         let mut open = 0;
         let mut line = Line::default();
-        for cells in lines(self.text.as_bytes()) {
-            let mut cells = cells.split(is_end).peekable();
+        for cells in self.lines() {
+            let mut cells = split(cells).peekable();
             let mut column = 0;
             while let Some(cell) = cells.next() {
                 if cells.peek().is_some() {
                     let width = widths.get(column).and_then(|runs| runs.get(run[column]));
-                    line.cell(cell, width.copied().unwrap_or_default());
+                    line.cell(
+                        cell,
+                        width.copied().unwrap_or_default().saturating_sub(characters(cell)),
+                    );
                     column += 1;
                 } else {
                     line.end(cell);
@@ -86,9 +106,9 @@ impl Layout {
     fn widths(&self) -> Vec<Vec<usize>> {
         let mut widths: Vec<Vec<usize>> = Vec::new();
         let mut open = 0;
-        for line in lines(self.text.as_bytes()) {
+        for line in self.lines() {
             let columns = line.iter().filter(|byte| is_end(byte)).count();
-            for (column, cell) in line.split(is_end).take(columns).enumerate() {
+            for (column, cell) in split(line).take(columns).enumerate() {
                 if column == widths.len() {
                     widths.push(Vec::new());
                 }
@@ -108,6 +128,40 @@ impl Layout {
 /// Returns whether a byte ends a cell in `tabwriter`.
 fn is_end(byte: &u8) -> bool {
     matches!(byte, b'\t' | 0xb)
+}
+
+/// Returns the position of the first control character. Cells are too short for `memchr`, so this looks at eight
+/// bytes at a time.
+#[inline]
+pub(super) fn first_control(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, rest) = text.as_chunks();
+    for (at, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        // Subtracting a space sets the highest bit of the first byte that is smaller.
+        let found = word.wrapping_sub(ONES * u64::from(b' ')) & !word & (ONES << 7);
+        if found != 0 {
+            return Some(8 * at + found.trailing_zeros() as usize / 8);
+        }
+    }
+    rest.iter().position(|byte| *byte < b' ').map(|at| 8 * words.len() + at)
+}
+
+/// Splits a line into its cells.
+fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(line);
+    std::iter::from_fn(move || {
+        let line = rest.take()?;
+        let mut end = 0;
+        while let Some(at) = first_control(line.get(end..)?) {
+            end += at + 1;
+            if is_end(line.get(end - 1)?) {
+                rest = line.get(end..);
+                return line.get(..end - 1);
+            }
+        }
+        Some(line)
+    })
 }
 
 /// Returns the width of a column that only has this cell.
@@ -152,9 +206,12 @@ fn common_widths(parts: &[&[u8]]) -> Option<Vec<usize>> {
     let widths_of = |part: &&[u8]| {
         let mut widths = vec![LEAST; columns];
         for line in lines(part) {
-            let mut cells = line.split(is_end);
+            let mut cells = split(line);
             for (known, cell) in widths.iter_mut().zip(&mut cells) {
-                *known = width(cell).max(*known);
+                // A cell has no more characters than bytes, so few cells need to be counted.
+                if cell.len() + PADDING > *known {
+                    *known = width(cell).max(*known);
+                }
             }
             // Only the last cell is left.
             if cells.next().is_none() || cells.next().is_some() {
@@ -175,10 +232,14 @@ fn common_widths(parts: &[&[u8]]) -> Option<Vec<usize>> {
 /// Formats lines that all have a cell for each width, and another one.
 fn aligned(part: &[u8], widths: &[usize]) -> Vec<u8> {
     let mut line = Line { text: Vec::with_capacity(2 * part.len()), padding: 0 };
+    let is_ascii = part.is_ascii();
     for cells in lines(part) {
-        let mut cells = cells.split(is_end);
+        let mut cells = split(cells);
         for (width, cell) in widths.iter().zip(&mut cells) {
-            line.cell(cell, *width);
+            line.cell(
+                cell,
+                width.saturating_sub(if is_ascii { cell.len() } else { characters(cell) }),
+            );
         }
         line.end(cells.next().unwrap_or_default());
     }
@@ -194,12 +255,16 @@ struct Line {
 }
 
 impl Line {
-    /// Appends a cell, and spaces up to the width of its column.
-    fn cell(&mut self, cell: &[u8], width: usize) {
-        let space = width.saturating_sub(characters(cell)).min(MOST - self.padding);
+    /// Appends a cell, and this many spaces.
+    #[inline]
+    fn cell(&mut self, cell: &[u8], space: usize) {
+        let space = space.min(MOST - self.padding);
         self.padding += space;
         self.text.extend_from_slice(cell);
-        self.text.resize(self.text.len() + space, b' ');
+        // Copying a constant length needs no call, and is enough for most cells.
+        let end = self.text.len() + space;
+        self.text.extend_from_slice(&[b' '; 32]);
+        self.text.resize(end, b' ');
     }
 
     /// Appends the last cell.
@@ -220,6 +285,15 @@ mod tests {
         let mut out = Vec::new();
         layout.write(&mut out).unwrap();
         String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn every_byte_at_every_place_ends_a_cell_only_if_it_is_a_tab() {
+        for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..21).map(move |at| (byte, at))) {
+            let mut line = *b"a \xc3\xa4 \x01 bcdefg\t hijkl!";
+            line[at] = byte;
+            assert!(split(&line).eq(line.split(is_end)), "{line:?}");
+        }
     }
 
     #[test]
@@ -246,7 +320,7 @@ mod tests {
         let text: Vec<String> = (0..40_000).map(line).collect();
         let mut layout = Layout::default();
         text.iter().for_each(|line| layout.line(line));
-        assert!(parts(layout.text.as_bytes()).len() > 2);
+        assert!(layout.parts.len() > 2);
         let (mut fast, mut slow) = (Vec::new(), Vec::new());
         layout.write(&mut fast).unwrap();
         layout.write_runs(&mut slow).unwrap();

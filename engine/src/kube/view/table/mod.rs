@@ -17,6 +17,7 @@ mod storage;
 mod workloads;
 
 pub use layout::Layout;
+pub(crate) use pods::Scout;
 pub use rows::{Options, Rows};
 
 use rows::{Kind, name};

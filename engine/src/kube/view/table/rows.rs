@@ -8,6 +8,7 @@ use super::{
     super::{age::Now, lookup::Lookup, resources::Resource},
     access, cluster, custom, devices,
     labels::labels,
+    layout::first_control,
     network,
     pods::{self, Pod},
     scaler, storage, workloads,
@@ -73,7 +74,7 @@ impl Rows {
     /// Returns the header line, or `None` if it is not wanted.
     pub fn header(&self) -> Option<String> {
         let own = self.columns.iter().map(|(name, _)| name.to_uppercase().into());
-        let row = self.row("NAMESPACE", own, || "LABELS".to_owned());
+        let row = self.row("NAMESPACE", &own.collect::<Vec<_>>(), || "LABELS".to_owned());
         self.options.headers.then_some(row)
     }
 
@@ -97,20 +98,24 @@ impl Rows {
         };
         let mut cells: Vec<Cow<'_, str>> = cells.into_iter().map(Cow::Owned).collect();
         self.add_prefix(&mut cells);
-        self.row(object.text("metadata.namespace"), cells, || labels(object, "metadata.labels"))
+        self.row(object.text("metadata.namespace"), &cells, || labels(object, "metadata.labels"))
     }
 
     /// Formats the row of an object as it is stored. This is much faster than to decode the object first, but only
     /// possible for usual pods. Returns `None` for everything else.
     pub fn of_stored(&self, value: &[u8]) -> Option<String> {
-        let is_pod = self.kind == "Pod" && matches!(self.cells, Cells::BuiltIn(_));
-        if !is_pod || self.options.labels {
+        if !self.reads_stored() {
             return None;
         }
         let pod = Pod::stored(value)?;
         let mut cells = pod.cells(Now(self.options.now));
         self.add_prefix(&mut cells);
-        Some(self.row(pod.namespace, cells, String::new))
+        Some(self.row(pod.namespace, &cells, String::new))
+    }
+
+    /// Returns whether [`Rows::of_stored`] can format any object.
+    pub(in super::super) fn reads_stored(&self) -> bool {
+        self.kind == "Pod" && matches!(self.cells, Cells::BuiltIn(_)) && !self.options.labels
     }
 
     /// Puts the kind before the name, if the output has several kinds.
@@ -133,19 +138,14 @@ impl Rows {
                 *cell = text;
             }
         }
-        self.row(namespace, cells, String::new)
+        self.row(namespace, &cells, String::new)
     }
 
     fn name_column(&self) -> Option<usize> {
         self.columns.iter().position(|(name, _)| name == "Name")
     }
 
-    fn row<'c>(
-        &self,
-        namespace: &str,
-        own: impl IntoIterator<Item = Cow<'c, str>>,
-        labels: impl Fn() -> String,
-    ) -> String {
+    fn row(&self, namespace: &str, own: &[Cow<'_, str>], labels: impl Fn() -> String) -> String {
         let mut row = String::with_capacity(112);
         let mut push = |cell: &str| {
             push_clean(&mut row, cell);
@@ -154,8 +154,8 @@ impl Rows {
         if self.namespace {
             push(namespace);
         }
-        let own = own.into_iter().zip(&self.columns).filter(|(_, (_, shown))| *shown);
-        own.for_each(|(cell, _)| push(&cell));
+        let own = own.iter().zip(&self.columns).filter(|(_, (_, shown))| *shown);
+        own.for_each(|(cell, _)| push(cell));
         if self.options.labels {
             push(&labels());
         }
@@ -200,7 +200,7 @@ pub(super) fn name(object: &Value) -> String {
 
 /// Appends a cell like kubectl: its first line, without control characters.
 fn push_clean(row: &mut String, cell: &str) {
-    if !cell.bytes().any(|byte| byte < b' ') {
+    if first_control(cell.as_bytes()).is_none() {
         return row.push_str(cell);
     }
     let first = cell.split(['\u{c}', '\n', '\r']).next().unwrap_or_default();

@@ -6,10 +6,13 @@
 mod fields;
 mod json;
 mod row;
+mod scout;
 mod stored;
+mod usual;
 
 pub(super) use fields::Pod;
 pub(super) use json::FIELDS;
+pub(crate) use scout::Scout;
 
 use std::borrow::Cow;
 

@@ -25,7 +25,7 @@ impl<'a> Pod<'a> {
         let or_none = |text: &'a str| Cow::Borrowed(if text.is_empty() { NONE } else { text });
         [
             self.name.into(),
-            format!("{}/{}", found.ready, found.total).into(),
+            fraction(found.ready, found.total),
             self.shown_status(found.reason),
             restarts,
             now.of(self.created).into(),
@@ -75,7 +75,16 @@ impl<'a> Pod<'a> {
             self.conditions.iter().rev().map(|one| (one.kind, one.status)).collect();
         let open =
             self.readiness_gates.iter().filter(|gate| conditions.get(*gate) == Some(&"True"));
-        format!("{}/{}", open.count(), self.readiness_gates.len()).into()
+        fraction(open.count(), self.readiness_gates.len())
+    }
+}
+
+/// Formats `part/all`. Nearly every row has a small fraction, which needs no allocation.
+fn fraction(part: usize, all: usize) -> Cow<'static, str> {
+    const WHOLE: [&str; 5] = ["0/0", "1/1", "2/2", "3/3", "4/4"];
+    match WHOLE.get(all) {
+        Some(whole) if part == all => Cow::Borrowed(whole),
+        _ => format!("{part}/{all}").into(),
     }
 }
 
@@ -112,7 +121,8 @@ impl<'a> Containers<'a> {
             reason: pod.own_status().into(),
         };
         let mut of_sidecars = Restarts::default();
-        let is_initializing = found.initialize(pod, &mut of_sidecars);
+        let is_initializing =
+            !pod.init_statuses.is_empty() && found.initialize(pod, &mut of_sidecars);
         if !is_initializing || pod.is("Initialized") {
             found.restarts = of_sidecars;
             found.run(pod);

@@ -7,101 +7,8 @@ use super::{
     super::super::age::Stamp,
     Pod,
     fields::{Condition, End, InitContainer, State, Status},
+    usual::{MAGIC, each},
 };
-use crate::{
-    kube::wire::{Reader, Stored},
-    time::Time,
-};
-
-/// The prefix of every object in protobuf.
-const MAGIC: &[u8] = b"k8s\0";
-/// The first second of the year 10000, which RFC 3339 cannot represent.
-const TOO_LATE: i64 = 253_402_300_800;
-
-/// A stored field.
-struct Field<'a> {
-    stored: Stored<'a>,
-    /// Whether the previous field had the same number.
-    is_repeated: bool,
-}
-
-/// Calls `take` with the number of each field in a message. Returns `None` if the message is damaged, its fields are not
-/// sorted, or `take` returns `None`.
-#[inline]
-fn each<'a>(
-    mut message: Reader<'a>,
-    mut take: impl FnMut(u32, Field<'a>) -> Option<()>,
-) -> Option<()> {
-    let mut before = 0;
-    while !message.bytes().is_empty() {
-        let field = message.next_usual()?;
-        if field.number < before {
-            return None;
-        }
-        let is_repeated = field.number == before;
-        before = field.number;
-        take(field.number, Field { stored: field.stored, is_repeated })?;
-    }
-    Some(())
-}
-
-impl<'a> Field<'a> {
-    /// Returns the value of a field that is not a list.
-    fn only(self) -> Option<Stored<'a>> {
-        (!self.is_repeated).then_some(self.stored)
-    }
-
-    fn message(self) -> Option<Reader<'a>> {
-        message(self.only()?)
-    }
-
-    fn text(self) -> Option<&'a str> {
-        // Most texts of a status are one of these, and comparing is faster than validating.
-        Some(match self.message()?.bytes() {
-            b"" => "",
-            b"True" => "True",
-            b"Ready" => "Ready",
-            b"Initialized" => "Initialized",
-            b"PodScheduled" => "PodScheduled",
-            b"ContainersReady" => "ContainersReady",
-            other => std::str::from_utf8(other).ok()?,
-        })
-    }
-
-    fn integer(self) -> Option<i64> {
-        match self.only()? {
-            Stored::Integer(number) => Some(number.cast_signed()),
-            _ => None,
-        }
-    }
-
-    fn stamp(self) -> Option<Stamp> {
-        let mut stamp = Stamp::Unset;
-        each(self.message()?, |number, field| {
-            match (number, field.integer()?) {
-                (1, seconds @ 0..TOO_LATE) => stamp = Stamp::At(Time::from_seconds(seconds)),
-                // Kubernetes stores whole seconds.
-                (2, 0) => {}
-                _ => return None,
-            }
-            Some(())
-        })?;
-        Some(stamp)
-    }
-
-    /// Adds an item to a list.
-    fn push<T>(self, list: &mut Vec<T>, read: fn(Reader<'a>) -> Option<T>) -> Option<()> {
-        list.push(read(message(self.stored)?)?);
-        Some(())
-    }
-}
-
-fn message(stored: Stored<'_>) -> Option<Reader<'_>> {
-    match stored {
-        Stored::Bytes(message) => Some(message),
-        _ => None,
-    }
-}
 
 impl<'a> Pod<'a> {
     /// Reads a stored value. Returns `None` if it is not a pod in protobuf, or has anything unusual.
@@ -109,36 +16,35 @@ impl<'a> Pod<'a> {
         // Most pods have five conditions.
         let mut pod = Self { conditions: Vec::with_capacity(8), ..Self::default() };
         let mut is_pod = false;
-        value.strip_prefix(MAGIC)?;
-        each(Reader::new(value, MAGIC.len()), |number, field| match number {
+        each!(value.strip_prefix(MAGIC)?, 4, |number, field| match number {
             1 => {
-                let (mut version, mut kind) = ("", "");
-                each(field.message()?, |number, field| {
+                let (mut version, mut kind) = (None, None);
+                each!(field.message()?, 2, |number, field| {
                     match number {
-                        1 => version = field.text()?,
-                        2 => kind = field.text()?,
+                        1 => version = Some(field.message()?),
+                        2 => kind = Some(field.message()?),
                         _ => return None,
                     }
                     Some(())
                 })?;
-                is_pod = (version, kind) == ("v1", "Pod");
+                is_pod = version == Some(b"v1") && kind == Some(b"Pod");
                 is_pod.then_some(())
             }
-            2 => each(field.message()?, |number, field| match number {
+            2 => each!(field.message()?, 3, |number, field| match number {
                 1 => pod.metadata(field.message()?),
                 2 => pod.spec(field.message()?),
                 3 => pod.status(field.message()?),
                 _ => None,
             }),
             // The encoding and the content type, which are empty.
-            3 | 4 => field.text()?.is_empty().then_some(()),
+            3 | 4 => field.message()?.is_empty().then_some(()),
             _ => None,
         })?;
         is_pod.then_some(pod)
     }
 
-    fn metadata(&mut self, metadata: Reader<'a>) -> Option<()> {
-        each(metadata, |number, field| {
+    fn metadata(&mut self, metadata: &'a [u8]) -> Option<()> {
+        each!(metadata, 17, move |number, field| {
             match number {
                 1 => self.name = field.text()?,
                 3 => self.namespace = field.text()?,
@@ -153,15 +59,15 @@ impl<'a> Pod<'a> {
         })
     }
 
-    fn spec(&mut self, spec: Reader<'a>) -> Option<()> {
-        each(spec, |number, field| {
+    fn spec(&mut self, spec: &'a [u8]) -> Option<()> {
+        each!(spec, 31, move |number, field| {
             match number {
                 2 => {
-                    message(field.stored)?;
+                    field.bytes?;
                     self.containers += 1;
                 }
                 10 => self.node = field.text()?,
-                20 => field.push(&mut self.init_containers, InitContainer::stored)?,
+                20 => field.push(&mut self.init_containers, InitContainer::read)?,
                 28 => field.push(&mut self.readiness_gates, first_text)?,
                 _ => {}
             }
@@ -169,16 +75,16 @@ impl<'a> Pod<'a> {
         })
     }
 
-    fn status(&mut self, status: Reader<'a>) -> Option<()> {
-        each(status, |number, field| {
+    fn status(&mut self, status: &'a [u8]) -> Option<()> {
+        each!(status, 18, move |number, field| {
             match number {
                 1 => self.phase = field.text()?,
-                2 => field.push(&mut self.conditions, Condition::stored)?,
+                2 => field.push(&mut self.conditions, Condition::read)?,
                 4 => self.reason = field.text()?,
-                8 => field.push(&mut self.statuses, Status::stored)?,
-                10 => field.push(&mut self.init_statuses, Status::stored)?,
+                8 => field.push(&mut self.statuses, Status::read)?,
+                10 => field.push(&mut self.init_statuses, Status::read)?,
                 11 => self.nominated_node = field.text()?,
-                12 if !field.is_repeated => self.ip = first_text(field.message()?)?,
+                12 if !field.is_repeated => first_text(&mut self.ip, field.message()?)?,
                 _ => {}
             }
             Some(())
@@ -186,103 +92,92 @@ impl<'a> Pod<'a> {
     }
 }
 
-/// Returns the text in field 1.
-fn first_text(message: Reader<'_>) -> Option<&str> {
-    let mut text = "";
-    each(message, |number, field| {
+/// Reads the text in field 1.
+fn first_text<'a>(text: &mut &'a str, message: &'a [u8]) -> Option<()> {
+    each!(message, 1, move |number, field| {
         if number == 1 {
-            text = field.text()?;
+            *text = field.text()?;
         }
         Some(())
-    })?;
-    Some(text)
+    })
 }
 
 impl<'a> InitContainer<'a> {
-    fn stored(container: Reader<'a>) -> Option<Self> {
-        let mut read = Self::default();
-        each(container, |number, field| {
+    fn read(&mut self, container: &'a [u8]) -> Option<()> {
+        each!(container, 0, move |number, field| {
             match number {
-                1 => read.name = field.text()?,
-                24 => read.is_sidecar = field.text()? == "Always",
+                1 => self.name = field.text()?,
+                24 => self.is_sidecar = field.text()? == "Always",
                 _ => {}
             }
             Some(())
-        })?;
-        Some(read)
+        })
     }
 }
 
 impl<'a> Condition<'a> {
-    fn stored(condition: Reader<'a>) -> Option<Self> {
-        let mut read = Self::default();
-        each(condition, |number, field| {
+    fn read(&mut self, condition: &'a [u8]) -> Option<()> {
+        each!(condition, 7, move |number, field| {
             match number {
-                1 => read.kind = field.text()?,
-                2 => read.status = field.text()?,
-                5 => read.reason = field.text()?,
+                1 => self.kind = field.text()?,
+                2 => self.status = field.text()?,
+                5 => self.reason = field.text()?,
                 _ => {}
             }
             Some(())
-        })?;
-        Some(read)
+        })
     }
 }
 
 impl<'a> Status<'a> {
-    fn stored(status: Reader<'a>) -> Option<Self> {
-        let mut read = Self::default();
-        each(status, |number, field| {
+    fn read(&mut self, status: &'a [u8]) -> Option<()> {
+        each!(status, 14, move |number, field| {
             match number {
-                1 => read.name = field.text()?,
-                2 => read.state = State::stored(field.message()?)?,
+                1 => self.name = field.text()?,
+                2 => self.state.read(field.message()?)?,
                 3 => {
-                    let last = State::stored(field.message()?)?;
-                    read.last_end = last.end.map_or(Stamp::Unset, |end| end.finished);
+                    let mut last = State::default();
+                    last.read(field.message()?)?;
+                    self.last_end = last.end.map_or(Stamp::Unset, |end| end.finished);
                 }
-                4 => read.is_ready = field.integer()? != 0,
-                5 => read.restarts = field.integer()?,
-                9 => read.is_started = field.integer()? != 0,
+                4 => self.is_ready = field.integer()? != 0,
+                5 => self.restarts = field.integer()?,
+                9 => self.is_started = field.integer()? != 0,
                 _ => {}
             }
             Some(())
-        })?;
-        Some(read)
+        })
     }
 }
 
 impl<'a> State<'a> {
-    fn stored(state: Reader<'a>) -> Option<Self> {
-        let mut read = Self::default();
-        each(state, |number, field| {
+    fn read(&mut self, state: &'a [u8]) -> Option<()> {
+        each!(state, 3, move |number, field| {
             match number {
-                1 => read.waiting = first_text(field.message()?)?,
+                1 => first_text(&mut self.waiting, field.message()?)?,
                 2 => {
                     field.message()?;
-                    read.is_running = true;
+                    self.is_running = true;
                 }
-                3 => read.end = Some(End::stored(field.message()?)?),
+                3 => self.end.get_or_insert_default().read(field.message()?)?,
                 _ => {}
             }
             Some(())
-        })?;
-        Some(read)
+        })
     }
 }
 
 impl<'a> End<'a> {
-    fn stored(end: Reader<'a>) -> Option<Self> {
-        let mut read = Self::default();
-        each(end, |number, field| {
+    fn read(&mut self, end: &'a [u8]) -> Option<()> {
+        each!(end, 0, move |number, field| {
             match number {
-                1 => read.exit_code = field.integer()?,
-                2 => read.signal = field.integer()?,
-                3 => read.reason = field.text()?,
-                6 => read.finished = field.stamp()?,
+                1 => self.exit_code = field.integer()?,
+                2 => self.signal = field.integer()?,
+                3 => self.reason = field.text()?,
+                6 => self.finished = field.stamp()?,
                 _ => {}
             }
             Some(())
-        })?;
-        Some(read)
+        })
     }
 }
