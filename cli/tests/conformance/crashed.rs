@@ -27,15 +27,17 @@ pub fn trials(suite: &mut Suite) {
         let tag = line.tag();
         suite.add(
             format!("crashed::every_kind_of_request_is_replayed_as_{tag}_does"),
-            Needs::lines(&[line]),
+            Needs::lines(&[line, Line::V37]),
             move |dir| every_kind(line, dir),
         );
-        suite.add(format!("crashed::at_random_moments_{tag}"), Needs::lines(&[line]), move |dir| {
-            at_random_moments(line, dir)
-        });
+        suite.add(
+            format!("crashed::at_random_moments_{tag}"),
+            Needs::lines(&[line, Line::V37]),
+            move |dir| at_random_moments(line, dir),
+        );
         suite.add(
             format!("crashed::fixture_crashed_{tag}_is_what_the_server_serves"),
-            Needs::lines(&[line]).and_fixtures(),
+            Needs::lines(&[line, Line::V37]).and_fixtures(),
             move |dir| fixture(&format!("crashed-{tag}"), line, dir),
         );
     }
