@@ -76,7 +76,7 @@ impl FromArgMatches for Connection {
 }
 
 impl Connection {
-    /// Whether a flag or a variable says that a server is meant.
+    /// Whether a flag or a variable refers to a server.
     pub fn is_given(&self) -> bool {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         !self.given.is_empty() || is_set("ETCDCTL_ENDPOINTS") || is_set("ETCDCTL_DISCOVERY_SRV")

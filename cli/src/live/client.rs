@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
     jobs::receive::Sender,
@@ -43,12 +43,14 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const WINDOW: u32 = 8 << 20;
 /// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How often a server may close the connection without an answer.
+const GREETINGS: u32 = 3;
 /// How long a member that answers pings may take for a short answer. Servers give up after 7 seconds by default.
 const ANSWER: Duration = Duration::from_secs(15);
 /// The same for the next part of a snapshot. A defragmentation can delay the first one.
 const PART: Duration = Duration::from_secs(120);
 
-/// Why talking to a member failed. Other errors cannot be helped.
+/// Why talking to a member failed. After any other error, neither of these remedies helps.
 #[derive(Debug)]
 pub enum Failure {
     /// Other certificates may help. It has the address of the member and the reason.
@@ -82,29 +84,25 @@ impl Client {
         let silent = || {
             anyhow!("no answer within {:?}; --dial-timeout sets this limit", settings.dial_timeout)
         };
-        // The member may be starting.
+        let mut greetings = 0;
+        // The member may be starting, or a proxy may have dropped the connection.
         loop {
             let error = match timeout_at(deadline, endpoint.dial()).await.map_err(|_| silent())? {
                 Ok(stream) => {
+                    greetings += 1;
                     let greeted =
                         Self::greet(endpoint, stream, trust.as_ref().zip(Some(name)), settings);
                     match timeout_at(deadline, greeted).await.map_err(|_| silent())? {
                         Ok(client) => return Ok(client),
-                        Err(error) => {
-                            return Err(refused(
-                                endpoint,
-                                trust.as_deref(),
-                                settings,
-                                name,
-                                &error,
-                            ));
-                        }
+                        Err(error) => refused(endpoint, trust.as_deref(), settings, name, &error),
                     }
                 }
-                Err(error) => error,
+                Err(error) => anyhow!(error).context("cannot connect"),
             };
-            if Instant::now() + 2 * PAUSE >= deadline {
-                return Err(error).context("cannot connect");
+            // A problem with a certificate stays.
+            let is_explained = trust.is_some() && error.is::<Failure>();
+            if is_explained || greetings == GREETINGS || Instant::now() + 2 * PAUSE >= deadline {
+                return Err(error);
             }
             sleep(PAUSE).await;
         }

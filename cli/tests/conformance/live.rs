@@ -36,6 +36,7 @@ pub fn trials(suite: &mut Suite) {
         );
     }
     suite.add("live::the_healthiest_member_is_asked", Needs::lines(&[Line::V36]), cluster);
+    suite.add("live::a_learner_is_named", Needs::lines(&[Line::V36]), learner);
 }
 
 /// Writes a value of `len` bytes, and returns its revision.
@@ -109,6 +110,9 @@ fn bad_network(line: Line, dir: &Path) -> Result<()> {
     let was_cut = AtomicBool::new(false);
     let once = proxy::start(&url, move |piece| !is_late(&piece) || was_cut.swap(true, SeqCst))?;
     ensure!(save(once, "")?.is_none(), "no second attempt");
+    let was_cut = AtomicBool::new(false);
+    let at_once = proxy::start(&url, move |_| was_cut.swap(true, SeqCst))?;
+    ensure!(save(at_once, "--dial-timeout 20s")?.is_none(), "no second connection");
     let changing = proxy::start(&url, |piece| {
         piece.bytes.chunks_mut(64).filter(|run| **run == [b'v'; 64]).for_each(|run| run[32] = b'w');
         true
@@ -159,4 +163,18 @@ fn cluster(dir: &Path) -> Result<()> {
     ensure!(of_follower["leaderRevision"] == revision, "{of_follower}");
     members.drain(1..).try_for_each(Member::sigkill)?;
     desk.expect(&format!("etcdsnap {any}"), 0, &["sender-behind", "cannot connect"]).map(drop)
+}
+
+fn learner(dir: &Path) -> Result<()> {
+    let (first_url, second_url, desk) = (free_url()?, free_url()?, Desk::new(dir));
+    let leader = Member::start(Spec::single(Line::V36, &dir.join("m1"), &first_url))?;
+    let added = json!({"peerURLs": [second_url], "isLearner": true});
+    leader.gateway().call("cluster/member/add", &added)?;
+    let mut second = Spec::single(Line::V36, &dir.join("m2"), &second_url);
+    second.name = "m2".into();
+    second.initial_cluster = format!("m1={first_url},m2={second_url}");
+    second.extra = vec!["--initial-cluster-state=existing".into()];
+    let learner = Member::spawn(second)?;
+    let save = format!("etcdsnap save a.db --dial-timeout 60s --endpoints {}", learner.client_url);
+    desk.expect(&save, 0, &["is a learner"]).map(drop)
 }
