@@ -362,7 +362,7 @@ fn of_open(error: &member::Error) -> ErrorKind {
 
 fn of_api(error: &api::Error) -> ErrorKind {
     match error {
-        api::Error::Moved(error) => of_open(error),
+        api::Error::Moved(error) | api::Error::Unpack(error) => of_open(error),
         api::Error::Damaged(error) => of_key_space(error),
         api::Error::Snapshot(error) => of_snapshot(error),
         _ => ErrorKind::Cannot,

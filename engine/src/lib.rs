@@ -117,6 +117,7 @@ pub mod member;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod mend;
 pub mod mvcc;
+mod outline;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod pb;
 pub mod progress;

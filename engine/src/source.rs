@@ -53,6 +53,8 @@ struct Opened {
     path: PathBuf,
     /// Whether the file was opened by `path`. If the caller passed in an open file, `path` is only a label.
     by_path: bool,
+    /// Whether only this process can reach the file, so that every change is intended.
+    is_private: bool,
     seen: Seen,
 }
 
@@ -284,7 +286,13 @@ impl Source {
         {
             return Err(Error::Fault { path: opened.path.clone(), offset });
         }
-        opened.check()
+        if opened.is_private { Ok(()) } else { opened.check() }
+    }
+
+    /// Declares that only this process can reach the file. [`Source::check`] then accepts changes.
+    pub(crate) fn private(mut self) -> Self {
+        self.file.iter_mut().for_each(|opened| opened.is_private = true);
+        self
     }
 }
 
@@ -340,13 +348,13 @@ impl Opened {
         let metadata = file.metadata().map_err(open_error)?;
         expect_bytes(path, &metadata)?;
         let seen = Seen::new(&file, &metadata).map_err(open_error)?;
-        Ok(Self { file, path: path.to_path_buf(), by_path, seen })
+        Ok(Self { file, path: path.to_path_buf(), by_path, is_private: false, seen })
     }
 
     fn try_clone(&self) -> Result<Self, Error> {
         let file = self.file.try_clone();
         let file = file.map_err(|source| Error::Open { path: self.path.clone(), source })?;
-        Ok(Self { file, path: self.path.clone(), by_path: self.by_path, seen: self.seen })
+        Ok(Self { file, path: self.path.clone(), ..*self })
     }
 
     fn read_whole(&self) -> Result<Vec<u8>, Error> {

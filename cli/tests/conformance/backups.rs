@@ -2,6 +2,7 @@
 //!
 //! Guards against a backup that only this program opens, and against a command that answers differently for it.
 
+use std::collections::HashMap;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -11,6 +12,7 @@ use crate::dataset::loaded;
 use crate::desk::Desk;
 use crate::facts::latest_hashkv;
 use crate::fixtures::Fixture;
+use crate::gateway::list;
 use crate::peers::{self, Line, Needs};
 use crate::restore_flags::RestoreFlags;
 use crate::restoring::done;
@@ -143,6 +145,7 @@ fn told_apart(dir: &Path) -> Result<()> {
         }
     }
     ensure!(!dir.join("r").exists(), "a damaged backup was restored");
+    salvaged(&desk)?;
     desk.expect("etcdsnap convert table.zst back.db", 1, &["seek table"])?;
     desk.ok("cmp back.db big.db")?;
     desk.expect("etcdsnap save s.db plain.age", 2, &["no recipient"])?;
@@ -161,6 +164,35 @@ fn told_apart(dir: &Path) -> Result<()> {
         &["interrupted"],
     )?;
     Ok(())
+}
+
+/// The blocks of an encrypted backup that pass authentication are saved, and nothing else.
+fn salvaged(desk: &Desk) -> Result<()> {
+    let records = |file: &str| {
+        let all = desk.json(&format!("get {file} '' --prefix"))?;
+        anyhow::Ok(
+            list(&all["kvs"])
+                .iter()
+                .map(|kv| (kv["mod_revision"].to_string(), kv.clone()))
+                .collect::<HashMap<_, _>>(),
+        )
+    };
+    let wanted = records("big.db")?;
+    for file in ["changed.age", "cut.age"] {
+        desk.expect(&format!("etcdsnap salvage {file} --identity key --output saved.db"), 1, &[])?;
+        let saved = records("saved.db")?;
+        let pairs: Vec<_> =
+            saved.iter().filter_map(|(at, kv)| wanted.get(at).zip(Some(kv))).collect();
+        ensure!(
+            pairs.len() > wanted.len() / 3 && pairs.iter().all(|(old, new)| old == new),
+            "{file}"
+        );
+    }
+    desk.ok("rm saved.db; age -R public big.db > raw.age")?;
+    desk.flip("raw.age", |len| len / 2)?;
+    desk.expect("etcdsnap salvage raw.age --identity key --output saved.db", 1, &["tampered"])?;
+    desk.expect("etcdsnap salvage good.age --identity key --output key", 2, &["never changed"])?;
+    desk.expect("etcdsnap redact good.age key --identity key", 2, &["never changed"]).map(drop)
 }
 
 /// A limit on the size of files makes writes fail as a full disk does.

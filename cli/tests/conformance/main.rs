@@ -53,6 +53,7 @@ mod guide;
 mod handbook;
 mod histories;
 mod hot_copies;
+mod in_place;
 mod inside;
 mod judge;
 mod killed;
@@ -172,6 +173,7 @@ fn main() {
     wire::trials(&mut suite);
     kube_objects::trials(&mut suite);
     backups::trials(&mut suite);
+    in_place::trials(&mut suite);
     shelf::trials(&mut suite);
     live::trials(&mut suite);
     live_flags::trials(&mut suite);

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -49,6 +50,13 @@ impl Serving {
     /// Returns its memory in bytes, without mapped files, or 0 if it has ended.
     pub fn memory(&self) -> u64 {
         anonymous(Pid::from_child(&self.child))
+    }
+
+    /// Returns the size of the unnamed files that it has open, in bytes.
+    pub fn unnamed_bytes(&self) -> Result<u64> {
+        let open = fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.flatten();
+        let files = open.filter_map(|entry| entry.path().metadata().ok());
+        Ok(files.filter(|file| file.nlink() == 0).map(|file| file.len()).sum())
     }
 
     /// Ends it with `signal`, and checks that it ends well.

@@ -85,6 +85,7 @@ fn in_server(name: &str, dir: &Path) -> Result<()> {
         ensure!(read.load(SeqCst) < most, "{command} transferred {read:?} bytes");
     }
     failing(&desk, &url)?;
+    overtaken(&desk, &url)?;
     let unfinished = desk.ok(&format!("{curl}?uploads="))?;
     ensure!(!unfinished.contains("refused.zst"), "the parts of a failed upload stay: {unfinished}");
     Ok(())
@@ -107,7 +108,32 @@ fn shelf(desk: &Desk, url: &str) -> Result<()> {
         listed.len() == 2 && listed.iter().all(|one| one["verified"].is_string()),
         "{listed:?}"
     );
-    Ok(())
+    desk.ok(&format!(
+        "mkdir tmp; export TMPDIR=$PWD/tmp
+        for words in 'compact small.db' 'redact small.db' 'salvage small.db --output'; do
+          object={url}/other/${{words%% *}}.db
+          etcdsnap $words $object --dry-run; etcdsnap $words here.db; etcdsnap $words $object | grep -F $object
+          cmp <(etcdsnap status $object) <(etcdsnap status here.db)
+        done
+        cmp <(etcdsnap get {url}/3.zst '' --prefix --rev 99) <(etcdsnap get big.db '' --prefix --rev 99); rmdir tmp"
+    ))?;
+    desk.expect(&format!("etcdsnap compact big.db {url}/other/compact.db"), 2, &["never replaced"])
+        .map(drop)
+}
+
+/// Another run creates the object right before the last request of a multipart upload.
+fn overtaken(desk: &Desk, url: &str) -> Result<()> {
+    let other = Desk { dir: desk.dir.clone(), variables: desk.variables.clone() };
+    let slow = proxy::start(url, move |piece| {
+        !piece.bytes.starts_with(b"POST /bucket/same.zst?uploadId")
+            || other.ok("etcdsnap convert small.db s3://bucket/same.zst").is_ok()
+    })?;
+    desk.expect(
+        &format!("AWS_ENDPOINT_URL={slow} etcdsnap save big.db s3://bucket/same.zst"),
+        2,
+        &[],
+    )?;
+    desk.ok("etcdsnap convert s3://bucket/same.zst - | cmp - small.db").map(drop)
 }
 
 /// A store that fails every n-th request, and one that refuses the second part of an upload.

@@ -5,8 +5,8 @@
 use etcdsnap_engine::{container::Container, progress::Silent};
 use libfuzzer_sys::fuzz_target;
 
-fn read(file: &Vec<u8>) {
-    let Ok(Some(container)) = Container::open(file) else { return };
+fn read(file: &[u8]) {
+    let Ok(Some(container)) = Container::open(std::sync::Arc::new(file.to_vec())) else { return };
     container.check(&Silent).expect("memory can be read");
     let mut records = Vec::new();
     let listed = container.keys(b"", |entry| {

@@ -81,6 +81,9 @@ pub enum Error {
     /// A file changed since it was opened, or could not be read.
     #[error("the file can no longer be trusted: {0}")]
     Moved(member::Error),
+    /// The request needs the pages of a compressed snapshot, which cannot be unpacked.
+    #[error(transparent)]
+    Unpack(member::Error),
     /// A page or record is damaged.
     #[error("the file is damaged: {0}")]
     Damaged(mvcc::Error),

@@ -37,13 +37,23 @@ impl Served {
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn status(&self) -> Result<StatusResponse, Error> {
-        self.read_whole(|whole| self.status_of(&whole))
+        let Some(outline) = self.opened.outline() else {
+            return self.read_whole(|whole| {
+                let sizes = [whole.store.db().size_bytes(), self.used_bytes(&whole)?];
+                self.status_of(&whole.store, sizes)
+            });
+        };
+        // API servers ask all the time, so this must not unpack the file. The sizes leave out what clients have written.
+        self.status_of(&self.store()?, [outline.meta.size_bytes(), outline.used_bytes])
     }
 
-    fn status_of(&self, whole: &Whole<'_>) -> Result<StatusResponse, Error> {
-        let (store, header) = (&whole.store, whole.header);
+    /// `sizes` are those of all pages and of the used ones, in bytes.
+    fn status_of(&self, store: &Store<'_>, sizes: [u64; 2]) -> Result<StatusResponse, Error> {
+        let [db_size, db_size_in_use] = sizes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+        let (header, index) =
+            self.read(|state| Ok((state.header(), state.changes.map(|changes| changes.index))))?;
         let (meta, _) = MetaRecords::read(store)?;
-        let index = meta.consistent_index.unwrap_or_default();
+        let index = index.or(meta.consistent_index).unwrap_or_default();
         let alarms = small::alarms(store)?.records;
         let errors = alarms.iter().map(|one| {
             let alarm = AlarmType::try_from(one.alarm).map_or("", |kind| match kind {
@@ -56,14 +66,14 @@ impl Served {
         let downgrade = meta.downgrade.filter(|downgrade| downgrade.enabled);
         Ok(StatusResponse {
             version: VERSION.to_owned(),
-            db_size: i64::try_from(store.db().size_bytes()).unwrap_or(i64::MAX),
+            db_size,
             // It is the only member that answers.
             leader: header.member_id,
             raft_index: index,
             raft_term: header.raft_term,
             raft_applied_index: index,
             errors: errors.collect(),
-            db_size_in_use: self.used_bytes(whole)?,
+            db_size_in_use,
             is_learner: false,
             storage_version: meta.storage_version.unwrap_or_default(),
             db_size_quota: QUOTA_BYTES,
@@ -75,13 +85,13 @@ impl Served {
         })
     }
 
-    fn used_bytes(&self, whole: &Whole<'_>) -> Result<i64, Error> {
+    fn used_bytes(&self, whole: &Whole<'_>) -> Result<u64, Error> {
         if let Some(known) = self.used_bytes.get().filter(|_| whole.is_file) {
             return Ok(*known);
         }
         let db = whole.store.db();
         let free = PageMap::read(db, &Silent)?.counts().free.saturating_mul(db.page_size());
-        let used = i64::try_from(db.size_bytes().saturating_sub(free)).unwrap_or(i64::MAX);
+        let used = db.size_bytes().saturating_sub(free);
         Ok(if whole.is_file { *self.used_bytes.get_or_init(|| used) } else { used })
     }
 

@@ -11,11 +11,13 @@ use super::{
 };
 use crate::{
     mvcc,
+    outline::Values,
     pb::{
         kvpb::RangeRequest,
         rpcpb::{EncodedKeyValue, RangeResponse},
         wire::KeyValueRef,
     },
+    progress::Silent,
     replay::kv::Interval,
 };
 
@@ -78,9 +80,9 @@ impl Served {
             let part = self.read(|state| {
                 let view = state.at(revision)?;
                 let keys = view.keys(Interval::new(&next.key, &next.range_end))?;
-                let (found, more) = read_keys(&keys, &next)?;
+                let (found, more) = read_keys(&keys, self.values(), &next)?;
                 let last = found.last().map(|kv| [kv.key, &[0]].concat());
-                Ok((encoded(found, &next), last.filter(|_| more)))
+                Ok((encoded(&found, self.values(), &next)?, last.filter(|_| more)))
             });
             let (kvs, after) = part?;
             left = left.saturating_sub(i64::try_from(kvs.len()).unwrap_or(i64::MAX));
@@ -120,14 +122,16 @@ pub(super) fn answer(state: State<'_>, request: &RangeRequest) -> Result<RangeRe
     if request.count_only {
         return Ok(response);
     }
-    let (found, more) = read_keys(&keys, request)?;
-    (response.kvs, response.more) = (encoded(found, request), more);
+    let values = state.served.values();
+    let (found, more) = read_keys(&keys, values, request)?;
+    (response.kvs, response.more) = (encoded(&found, values, request)?, more);
     Ok(response)
 }
 
 /// Reads the keys that a request asks for, in its order. Also returns whether the limit left out keys.
 fn read_keys<'s>(
     keys: &Found<'s>,
+    values: Values<'_>,
     request: &RangeRequest,
 ) -> Result<(Vec<KeyValueRef<'s>>, bool), mvcc::Error> {
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
@@ -144,18 +148,28 @@ fn read_keys<'s>(
             found.push(kv);
         }
     }
-    sort(&mut found, request);
+    if request.sort_target == BY_VALUE && values.are_compressed() {
+        let mut whole =
+            values.map(&found, |kv| kv.value, &Silent, |kv, value| (*kv, value.to_vec()))?;
+        sort(&mut whole, |(kv, value)| KeyValueRef { value, ..*kv }, request);
+        found = whole.into_iter().map(|(kv, _)| kv).collect();
+    } else {
+        sort(&mut found, |kv| *kv, request);
+    }
     let more = limit.is_some_and(|limit| found.len() > limit);
     found.truncate(limit.unwrap_or(usize::MAX));
     Ok((found, more))
 }
 
-fn encoded(found: Vec<KeyValueRef<'_>>, request: &RangeRequest) -> Vec<EncodedKeyValue> {
-    let encode = |kv: KeyValueRef<'_>| match request.keys_only {
-        true => KeyValueRef { value: &[], ..kv }.encode(),
-        false => kv.encode(),
-    };
-    found.into_iter().map(encode).collect()
+fn encoded(
+    found: &[KeyValueRef<'_>],
+    values: Values<'_>,
+    request: &RangeRequest,
+) -> Result<Vec<EncodedKeyValue>, mvcc::Error> {
+    match request.keys_only {
+        true => Ok(found.iter().map(|kv| KeyValueRef { value: &[], ..*kv }.encode()).collect()),
+        false => values.records(found, &Silent, |kv| kv.encode()),
+    }
 }
 
 /// Checks a request as etcd does before it looks at the store.
@@ -185,7 +199,7 @@ fn passes(request: &RangeRequest, kv: &KeyValueRef<'_>) -> bool {
 }
 
 /// Sorts `found`, which is in key order. Where etcd leaves the order open, keys stay in key order.
-fn sort(found: &mut [KeyValueRef<'_>], request: &RangeRequest) {
+fn sort<T>(found: &mut [T], record: impl Fn(&T) -> KeyValueRef<'_>, request: &RangeRequest) {
     let compare: fn(&KeyValueRef<'_>, &KeyValueRef<'_>) -> Ordering = match request.sort_target {
         BY_VERSION => |one, other| one.version.cmp(&other.version),
         BY_CREATE => |one, other| one.create_revision.cmp(&other.create_revision),
@@ -193,6 +207,7 @@ fn sort(found: &mut [KeyValueRef<'_>], request: &RangeRequest) {
         BY_VALUE => |one, other| one.value.cmp(other.value),
         _ => |one, other| one.key.cmp(other.key),
     };
+    let compare = |one: &T, other: &T| compare(&record(one), &record(other));
     match request.sort_order {
         DESCEND => found.sort_by(|one, other| compare(other, one)),
         _ if request.sort_target != BY_KEY => found.sort_by(compare),

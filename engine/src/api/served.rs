@@ -1,7 +1,7 @@
 //! The opened files, and what every request needs of them.
 
 use std::sync::{
-    Mutex, OnceLock, PoisonError, RwLock,
+    Arc, Mutex, OnceLock, PoisonError, RwLock,
     atomic::{AtomicI64, Ordering},
 };
 
@@ -12,7 +12,9 @@ use crate::{
     limits::Limits,
     member::Opened,
     mvcc::Versions,
+    outline::Values,
     pb::rpcpb::ResponseHeader,
+    progress::Silent,
     replay::{auth::Auth, patch_with},
     schema::{MetaRecords, Store, bucket, members},
     snapshot::Image,
@@ -21,7 +23,9 @@ use crate::{
 /// A store that is served from files.
 #[derive(Debug)]
 pub struct Served {
-    opened: Opened,
+    pub(super) opened: Opened,
+    /// If `opened` is an outline, the unpacked snapshot, once a request has needed its pages.
+    unpacked: Mutex<Option<Arc<Opened>>>,
     pub(super) versions: Versions,
     /// The header of a response, without the revision.
     header: ResponseHeader,
@@ -30,7 +34,7 @@ pub struct Served {
     /// Whether the file has later revisions than the ones that are served.
     is_past: bool,
     /// Size of the used pages in bytes. Determined when it is first asked for, because that reads every page header.
-    pub(super) used_bytes: OnceLock<i64>,
+    pub(super) used_bytes: OnceLock<u64>,
     /// What clients have written, if they may write.
     changes: Option<RwLock<Changes>>,
     /// The latest revision.
@@ -76,8 +80,19 @@ impl Served {
         let is_past = shown < newest;
         let revision = AtomicI64::new(shown);
         let (used_bytes, changes) = (OnceLock::new(), None);
-        let auth = None;
-        Ok(Self { opened, versions, header, shown, is_past, used_bytes, changes, revision, auth })
+        let (auth, unpacked) = (None, Mutex::default());
+        Ok(Self {
+            opened,
+            unpacked,
+            versions,
+            header,
+            shown,
+            is_past,
+            used_bytes,
+            changes,
+            revision,
+            auth,
+        })
     }
 
     /// Accepts writes. They are kept in memory, and the files never change.
@@ -123,6 +138,18 @@ impl Served {
 
     pub(super) fn keys(&self) -> Result<Option<Bucket<'_>>, bolt::Error> {
         self.store()?.bucket(bucket::KEY)
+    }
+
+    pub(super) fn values(&self) -> Values<'_> {
+        self.opened.values()
+    }
+
+    fn unpacked(&self) -> Result<Option<Arc<Opened>>, Error> {
+        let mut known = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.is_none() {
+            *known = self.opened.unpack(&Silent).map_err(Error::Unpack)?.map(Arc::new);
+        }
+        Ok(known.clone())
     }
 
     /// Answers a request that reads.
@@ -171,19 +198,22 @@ impl Served {
             let content = state.changes.and_then(Changes::content);
             Ok((content, state.header()))
         })?;
-        let store = self.store()?;
+        let unpacked = self.unpacked()?;
+        let opened = unpacked.as_deref().unwrap_or(&self.opened);
+        let settled = |answer| self.settled(opened.check_state().map_err(Error::Moved).and(answer));
+        let store = Store::new(opened.database()?);
         let Some(content) = content else {
-            return self.settled(read(Whole { store, header, is_file: true }));
+            return settled(read(Whole { store, header, is_file: true }));
         };
         if self.is_past {
             return Err(Error::PastSnapshot);
         }
-        let changed = self.opened.changed(&patch_with(store.db(), content)?);
+        let changed = opened.changed(&patch_with(store.db(), content)?);
         let changed = changed.map_err(Error::Moved)?;
         let db = Image::of_member(changed.bytes()).db(Limits::default())?;
         let answer = read(Whole { store: Store::new(db), header, is_file: false });
         changed.check().map_err(|source| Error::Moved(self.opened.moved(source)))?;
-        self.settled(answer)
+        settled(answer)
     }
 
     /// Returns `answer` if the file did not change since it was opened. Every answer passes through here.

@@ -110,7 +110,10 @@ impl Keys for View<'_> {
         let mut is_empty = true;
         for kv in self.keys(interval)?.records() {
             is_empty = false;
-            if !condition.holds_for(&kv?) {
+            let kv = kv?;
+            let field = if condition.compares_values() { kv.value } else { &[] };
+            let value = &self.state.served.values().get(field)?;
+            if !condition.holds_for(&KeyValueRef { value, ..kv }) {
                 return Ok(false);
             }
         }

@@ -139,13 +139,13 @@ impl State<'_> {
             true => (EventType::Delete, KeyValueRef { mod_revision: revision, ..kv }),
             false => (EventType::Put, kv),
         };
-        Ok(Event { r#type: kind as i32, kv: kv.encode(), prev_kv })
+        Ok(Event { r#type: kind as i32, kv: self.served.values().encode(kv)?, prev_kv })
     }
 
     /// The key as it was before `revision`, unless that is compacted.
     fn previous(&self, key: &[u8], revision: i64) -> Result<Option<Vec<u8>>, Error> {
         match self.at(revision.saturating_sub(1)) {
-            Ok(view) => Ok(view.get(key)?.map(|kv| kv.encode())),
+            Ok(view) => Ok(view.get(key)?.map(|kv| self.served.values().encode(kv)).transpose()?),
             Err(Error::Compacted) => Ok(None),
             Err(error) => Err(error),
         }

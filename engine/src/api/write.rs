@@ -14,6 +14,7 @@ use crate::{
         rpcpb::{DeleteRangeResponse, HeaderResponse, PutResponse, ResponseHeader},
         wire::KeyValueRef,
     },
+    progress::Silent,
     replay::{
         kv::{Interval, Keys as _},
         txn::check_put,
@@ -58,14 +59,16 @@ impl Transaction<'_> {
             return Err(Error::NoKey);
         }
         let kept = |keep: bool| old.as_ref().filter(|_| keep);
+        let values = self.served.values();
+        let value = values.get(kept(request.ignore_value).map_or(value, |old| old.value))?;
         let record = KeyValueRef {
             key,
-            value: kept(request.ignore_value).map_or(value, |old| old.value),
+            value: &value,
             lease: kept(request.ignore_lease).map_or(*lease, |old| old.lease),
             ..KeyValueRef::default()
         };
         let record = record.put_over(old.as_ref(), self.main);
-        let prev_kv = kept(request.prev_kv).map(KeyValueRef::encode);
+        let prev_kv = kept(request.prev_kv).map(|old| values.encode(*old)).transpose()?;
         let main = self.main;
         self.changes()?.add(main, false, record);
         Ok(PutResponse { header: revision_only(main), prev_kv })
@@ -74,14 +77,15 @@ impl Transaction<'_> {
     /// Deletes keys. The answer only has the revision in its header.
     pub fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
         let found = self.now()?.keys(Interval::new(&request.key, &request.range_end))?;
-        let (mut keys, mut prev_kvs) = (Vec::new(), Vec::new());
+        let (mut keys, mut previous) = (Vec::new(), Vec::new());
         for kv in found.records() {
             let kv = kv?;
             keys.push(kv.key.to_vec());
             if request.prev_kv {
-                prev_kvs.push(kv.encode());
+                previous.push(kv);
             }
         }
+        let prev_kvs = self.served.values().records(&previous, &Silent, |kv| kv.encode())?;
         let deleted = i64::try_from(keys.len()).unwrap_or(i64::MAX);
         self.delete_each(keys)?;
         Ok(DeleteRangeResponse {

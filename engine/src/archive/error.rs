@@ -28,6 +28,14 @@ pub enum Error {
         /// The error of the system call.
         source: io::Error,
     },
+    /// The snapshot cannot be written to the file system of the output.
+    #[error("unpack the snapshot to {}", directory.display())]
+    Unpack {
+        /// A directory on that file system.
+        directory: PathBuf,
+        /// The error of the system call.
+        source: io::Error,
+    },
     /// Not even the beginning of a compressed file can be read.
     #[error("the compressed file is truncated or damaged: {0}")]
     Undecodable(String),

@@ -10,11 +10,13 @@ use std::{
 
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
 
-use super::{Error, stream::Cursor};
+use super::{Error, open::BadBlock, stream::Cursor};
 use crate::{container::ReadAt, progress::Silent};
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
 const LONGEST_KEYS: u64 = 1 << 20;
+/// age authenticates each block of this many bytes on its own.
+const BLOCK_BYTES: u64 = 64 << 10;
 /// The cost of trying a passphrase, as a power of two. This is the value of the program `age`, and needs 256 MiB.
 const WORK_FACTOR: u8 = 18;
 /// The highest cost that the program `age` accepts. The library's own limit depends on how busy the machine is.
@@ -75,7 +77,12 @@ impl Identities {
         self.passphrase = Some(Arc::new(ask));
     }
 
-    pub(super) fn decrypt(&self, file: Arc<dyn ReadAt>) -> Result<Box<dyn ReadAt>, Error> {
+    pub(super) fn decrypt(
+        &self,
+        file: Arc<dyn ReadAt>,
+        bad_block: BadBlock,
+    ) -> Result<Arc<dyn ReadAt>, Error> {
+        let stored_bytes = file.size();
         let decryptor = Decryptor::new_buffered(BufReader::new(Cursor::new(file, &Silent)));
         let (keys, wrong) = match (&decryptor, &self.passphrase) {
             (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
@@ -95,8 +102,12 @@ impl Identities {
                 other => Error::Key(other.to_string()),
             })?;
         let size =
-            reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated))?;
-        Ok(Box::new(Decrypted { reader: Mutex::new(reader), size }))
+            match reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated)) {
+                // The content is shorter than the file, and zeros follow it.
+                Err(Error::Truncated) if bad_block == BadBlock::Zeroed => stored_bytes,
+                size => size?,
+            };
+        Ok(Arc::new(Decrypted { reader: Mutex::new(reader), size, bad_block }))
     }
 }
 
@@ -108,10 +119,11 @@ fn damage(error: io::Error, damage: Error) -> Error {
     }
 }
 
-/// The content of an encrypted file. age authenticates each block of 64 KiB on its own.
+/// The content of an encrypted file.
 struct Decrypted<R> {
     reader: Mutex<R>,
     size: u64,
+    bad_block: BadBlock,
 }
 
 impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
@@ -122,8 +134,17 @@ impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
     fn read_into(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
         let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
         while !buffer.is_empty() {
-            let read = reader.seek(SeekFrom::Start(offset)).and_then(|_| reader.read(buffer));
-            let len = read.map_err(|error| damage(error, Error::Tampered { offset }))?;
+            // A seek to the beginning of a block reads the end of the file, unless that block is already loaded.
+            let found = [offset | 1, offset]
+                .into_iter()
+                .try_for_each(|to| reader.seek(SeekFrom::Start(to)).map(drop));
+            let read = found.and_then(|()| reader.read(buffer));
+            let len = match read.map_err(|error| damage(error, Error::Tampered { offset })) {
+                Ok(0) | Err(Error::Tampered { .. }) if self.bad_block == BadBlock::Zeroed => {
+                    io::repeat(0).take(BLOCK_BYTES - offset % BLOCK_BYTES).read(buffer)?
+                }
+                len => len?,
+            };
             buffer = buffer.get_mut(len..).filter(|_| len > 0).ok_or(Error::Truncated)?;
             offset += len as u64;
         }

@@ -14,6 +14,7 @@ mod stream;
 
 pub use error::Error;
 pub use keys::{Identities, Recipients};
+pub(crate) use open::decompress;
 pub use open::{Archive, Unpacked, Unpacking, is_archive, is_file};
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    fs::File,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
@@ -31,9 +32,34 @@ pub struct Unpacking {
     pub stores: Option<Arc<dyn Stores>>,
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
+    bad_block: BadBlock,
+}
+
+/// What happens to an encrypted block that fails authentication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum BadBlock {
+    /// Reading it fails.
+    #[default]
+    Refused,
+    /// It reads as zeros.
+    Zeroed,
 }
 
 impl Unpacking {
+    /// The same for a caller that takes what is left of a damaged file.
+    pub(crate) fn salvaging(&self) -> Self {
+        Self { bad_block: BadBlock::Zeroed, ..self.clone() }
+    }
+
+    fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+        let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
+        // Only the checksums of a compressed snapshot tell the zeros from data.
+        if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
+            return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
+        }
+        Ok(content)
+    }
+
     fn standard_input(&self, progress: &dyn Progress) -> Result<&Spool, Error> {
         if let Some(known) = self.input.get() {
             return Ok(known);
@@ -43,7 +69,7 @@ impl Unpacking {
                 "standard input is a terminal, not a snapshot",
             )));
         }
-        let spool = copy(StandardInput, progress)?;
+        let spool = copy(StandardInput, None, progress)?;
         Ok(self.input.get_or_init(|| spool))
     }
 
@@ -63,7 +89,7 @@ impl Unpacking {
         Ok(match self.stores_for(path)? {
             Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),
             None if is_local(path) => Arc::new(Pieces::open(path)?),
-            None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.0, path)?),
+            None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.file, path)?),
         })
     }
 }
@@ -102,7 +128,7 @@ pub struct Archive {
     path: PathBuf,
     file: Arc<dyn ReadAt>,
     /// Its content, if it is encrypted.
-    decrypted: Option<Box<dyn ReadAt>>,
+    decrypted: Option<Arc<dyn ReadAt>>,
 }
 
 impl fmt::Debug for Archive {
@@ -111,7 +137,7 @@ impl fmt::Debug for Archive {
     }
 }
 
-/// An archive whose content is in a temporary file.
+/// An archive whose content was read.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Unpacked {
@@ -123,6 +149,16 @@ pub struct Unpacked {
     pub manifest: Option<Manifest>,
     /// Its damage. The temporary file has zeros in place of lost pages.
     pub checked: Checked,
+    /// The temporary file, if it is in the directory that the caller chose and can get a name there.
+    pub(crate) linkable: Option<File>,
+}
+
+impl Unpacked {
+    /// Describes a sound compressed snapshot that is read where it is.
+    pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
+        let (kind, manifest) = (Some(archive.kind()), container.manifest().cloned());
+        Self { archive, kind, manifest, checked: Checked::default(), linkable: None }
+    }
 }
 
 impl Archive {
@@ -139,13 +175,36 @@ impl Archive {
             Err(_) if is_local(path) => return Ok(None),
             file => file?,
         };
-        let is_encrypted = file.read(0..AGE.len() as u64)? == AGE;
-        let decrypted = is_encrypted.then(|| unpacking.identities.decrypt(Arc::clone(&file)));
-        Ok(Some(Self { path: path.to_path_buf(), file, decrypted: decrypted.transpose()? }))
+        Self::of(path, file, unpacking).map(Some)
     }
 
-    fn content(&self) -> &dyn ReadAt {
-        self.decrypted.as_deref().unwrap_or(&*self.file)
+    fn of(path: &Path, file: Arc<dyn ReadAt>, unpacking: &Unpacking) -> Result<Self, Error> {
+        let is_encrypted = file.read(0..AGE.len() as u64)? == AGE;
+        let decrypted = is_encrypted.then(|| unpacking.decrypt(&file));
+        Ok(Self { path: path.to_path_buf(), file, decrypted: decrypted.transpose()? })
+    }
+
+    /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that reads it several times.
+    /// It stays compressed and encrypted. Returns any other archive as it is.
+    pub(crate) fn downloaded(
+        self,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        if !is_url(&self.path) || self.container()?.is_none() {
+            return Ok(self);
+        }
+        progress.begin("read", self.file.size());
+        let spool = copy(Cursor::new(self.stored(), progress), None, progress)?;
+        Self::of(&self.path, Arc::new(Pieces::of_file(&spool.file, &self.path)?), unpacking)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn content(&self) -> &Arc<dyn ReadAt> {
+        self.decrypted.as_ref().unwrap_or(&self.file)
     }
 
     /// The bytes of the file as it is stored.
@@ -162,8 +221,8 @@ impl Archive {
     ///
     /// # Errors
     /// Those of [`Container::open`].
-    pub fn container(&self) -> Result<Option<Container<'_>>, Error> {
-        Ok(Container::open(self.content())?)
+    pub fn container(&self) -> Result<Option<Container>, Error> {
+        Ok(Container::open(Arc::clone(self.content()))?)
     }
 
     /// Checks that the file did not change since it was opened.
@@ -174,21 +233,22 @@ impl Archive {
         Ok(self.file.check()?)
     }
 
-    /// Unpacks the file to a temporary one. Returns `None` for a local file that is neither encrypted nor a
-    /// compressed database.
+    /// Unpacks the file to a temporary one, if possible in `directory`. Returns `None` for a local file that is neither
+    /// encrypted nor a compressed database.
     ///
     /// # Errors
     /// If the file cannot be read or decrypted or changes meanwhile, or if the temporary file cannot be written.
     pub fn unpack(
         self,
         unpacking: &Unpacking,
+        directory: Option<&Path>,
         access: Access,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Unpacked)>, Error> {
-        let (content, container) = (self.content(), self.container()?);
+        let (content, container) = (&**self.content(), self.container()?);
         let decompressed = match (&container, Compression::of(&content.read(0..4)?)) {
-            (Some(container), _) => Some(decompress(container, progress)?),
-            (None, Some(compression)) => compression.unpack(content, progress)?,
+            (Some(container), _) => Some(decompress(container, directory, progress)?),
+            (None, Some(compression)) => compression.unpack(content, directory, progress)?,
             (None, None) => None,
         };
         let kind = (decompressed.is_some() || self.decrypted.is_some()).then(|| self.kind());
@@ -197,22 +257,30 @@ impl Archive {
             None if kind.is_none() && is_local(&self.path) => return Ok(None),
             // Standard input is already in a temporary file.
             None if kind.is_none() && !is_url(&self.path) => {
-                (Spool(unpacking.standard_input(progress)?.0.try_clone()?), Checked::default())
+                (unpacking.standard_input(progress)?.try_clone()?, Checked::default())
             }
             None => {
                 progress.begin("unpack", content.size());
-                (copy(Cursor::new(content, progress), progress)?, Checked::default())
+                (copy(Cursor::new(content, progress), directory, progress)?, Checked::default())
             }
         };
         self.check()?;
         let manifest = container.and_then(|container| container.manifest().cloned());
         let source = spool.source(&self.path, access)?;
-        Ok(Some((source, Unpacked { archive: self, kind, manifest, checked })))
+        Ok(Some((
+            source,
+            Unpacked { archive: self, kind, manifest, checked, linkable: spool.into_linkable() },
+        )))
     }
 }
 
-fn decompress(container: &Container<'_>, progress: &dyn Progress) -> io::Result<(Spool, Checked)> {
-    let spool = Spool::new()?;
+/// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
+pub(crate) fn decompress(
+    container: &Container,
+    directory: Option<&Path>,
+    progress: &dyn Progress,
+) -> io::Result<(Spool, Checked)> {
+    let spool = Spool::within(directory)?;
     spool.require_space(container.plain_bytes())?;
     progress.begin("unpack", container.plain_bytes());
     let write = |offset, bytes: &[u8]| spool.write_at(offset, bytes);

@@ -2,19 +2,24 @@
 
 use std::{
     fs::File,
-    io::{self, Write},
+    io::{self, Seek, SeekFrom, Write},
+    num::NonZeroU64,
     os::unix::fs::FileExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
-use rustix::fs::{MemfdFlags, fstatvfs, memfd_create};
+use rustix::fs::{Advice, MemfdFlags, Mode, OFlags, fadvise, fstatvfs, memfd_create};
 
 use super::Error;
 use crate::source::{Access, Source};
 
-/// An unnamed temporary file. Its I/O errors contain an [`Error::Spool`].
+/// An unnamed temporary file. Its I/O errors contain an [`Error::Spool`] or an [`Error::Unpack`].
 #[derive(Debug)]
-pub struct Spool(pub(super) File);
+pub struct Spool {
+    pub(super) file: File,
+    /// The directory, if the caller chose it because the file will become its output.
+    chosen: Option<PathBuf>,
+}
 
 impl Spool {
     /// Creates the file in the system's temporary directory. If that is not writable, as on a node whose disk has failed,
@@ -25,23 +30,49 @@ impl Spool {
     pub fn new() -> io::Result<Self> {
         let in_memory = || memfd_create("snapshot", MemfdFlags::CLOEXEC).map(File::from);
         let file = tempfile::tempfile().or_else(|error| in_memory().map_err(|_| error));
-        file.map(Self).map_err(failed)
+        Ok(Self { file: file.map_err(|error| failed(None, error))?, chosen: None })
     }
 
-    /// Fails at once if this many `bytes` would fill the file system.
+    /// Creates a file that can later get a name on the file system of `directory`. Without one, or if its file system
+    /// cannot do that, this is [`Spool::new`].
+    pub(super) fn within(directory: Option<&Path>) -> io::Result<Self> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        match directory.map(|path| rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)) {
+            Some(Ok(file)) => Ok(Self { file: file.into(), chosen: directory.map(Into::into) }),
+            _ => Self::new(),
+        }
+    }
+
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self { file: self.file.try_clone()?, chosen: self.chosen.clone() })
+    }
+
+    /// Returns the file if it can get a name.
+    pub(super) fn into_linkable(self) -> Option<File> {
+        self.chosen.map(|_| self.file)
+    }
+
+    /// Fails at once if this many more `bytes` would fill the file system.
     pub(super) fn require_space(&self, bytes: u64) -> io::Result<()> {
         // A file in memory reports no blocks.
-        let space = fstatvfs(&self.0).ok().filter(|space| space.f_blocks > 0);
+        let space = fstatvfs(&self.file).ok().filter(|space| space.f_blocks > 0);
         match space.map(|space| space.f_bavail.saturating_mul(space.f_frsize)) {
-            Some(free) if free < bytes => Err(failed(io::Error::other(format!(
-                "it needs {bytes} bytes, and {free} are free"
-            )))),
+            Some(free) if free < bytes => {
+                Err(self
+                    .failed(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))))
+            }
             _ => Ok(()),
         }
     }
 
     pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset).map_err(failed)
+        self.file.write_all_at(bytes, offset).map_err(|error| self.failed(error))?;
+        if self.chosen.is_some() {
+            // Linux begins to write dirty pages after this advice, and keeps them. The final sync then has little to do.
+            let _ =
+                fadvise(&self.file, offset, NonZeroU64::new(bytes.len() as u64), Advice::DontNeed);
+        }
+        Ok(())
     }
 
     /// Maps or reads what was written. `label` names it in errors.
@@ -49,13 +80,17 @@ impl Spool {
     /// # Errors
     /// Those of [`Source::open_file`].
     pub fn source(&self, label: &Path, access: Access) -> Result<Source, Error> {
-        Ok(Source::open_file(&self.0, label, access)?)
+        Ok(Source::open_file(&self.file, label, access)?.private())
+    }
+
+    fn failed(&self, source: io::Error) -> io::Error {
+        failed(self.chosen.clone(), source)
     }
 }
 
 impl Write for Spool {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write_all(bytes).map(|()| bytes.len()).map_err(failed)
+        self.file.write_all(bytes).map(|()| bytes.len()).map_err(|error| self.failed(error))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -63,6 +98,15 @@ impl Write for Spool {
     }
 }
 
-fn failed(source: io::Error) -> io::Error {
-    Error::Spool { directory: std::env::temp_dir(), source }.into()
+impl Seek for Spool {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}
+
+fn failed(chosen: Option<PathBuf>, source: io::Error) -> io::Error {
+    match chosen {
+        Some(directory) => Error::Unpack { directory, source }.into(),
+        None => Error::Spool { directory: std::env::temp_dir(), source }.into(),
+    }
 }

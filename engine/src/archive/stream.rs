@@ -5,6 +5,7 @@ use std::io::{
     ErrorKind::{Interrupted, WouldBlock},
     Read, Seek, SeekFrom, Write as _,
 };
+use std::path::Path;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -19,6 +20,8 @@ use crate::{
 
 /// How many bytes are read and written at a time.
 const STEP: usize = 1 << 20;
+/// A large file is only unpacked as long as this many bytes are free.
+const LEFT_BYTES: u64 = 64 << 20;
 
 /// How a file is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,20 +47,24 @@ impl Compression {
         }
     }
 
-    /// Decompresses `file` as far as possible. Returns `None` if it does not hold exactly one database.
+    /// Decompresses `file` as far as possible, to [`Spool::within`] the `directory`. Returns `None` if it does not hold
+    /// exactly one database.
     pub fn unpack(
         self,
         file: &dyn ReadAt,
+        directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<Option<(Spool, Checked)>, Error> {
         progress.begin("unpack", file.size());
         let input = BufReader::with_capacity(STEP, Cursor::new(file, progress));
         match self {
-            Self::Zstd => database(&mut zstd::Decoder::with_buffer(input)?, progress),
+            Self::Zstd => database(&mut zstd::Decoder::with_buffer(input)?, directory, progress),
             #[cfg(feature = "deflate")]
-            Self::Gzip => database(&mut flate2::bufread::MultiGzDecoder::new(input), progress),
+            Self::Gzip => {
+                database(&mut flate2::bufread::MultiGzDecoder::new(input), directory, progress)
+            }
             #[cfg(feature = "deflate")]
-            Self::Zip => unzip(input, progress),
+            Self::Zip => unzip(input, directory, progress),
         }
     }
 }
@@ -65,6 +72,7 @@ impl Compression {
 #[cfg(feature = "deflate")]
 fn unzip(
     input: impl Read + Seek,
+    directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> Result<Option<(Spool, Checked)>, Error> {
     let mut zip = zip::ZipArchive::new(input).map_err(|error| match error {
@@ -75,7 +83,7 @@ fn unzip(
     let files: Vec<usize> = (0..MOST_ENTRIES).filter(is_file).collect();
     // Of several files, none is the right one: the db of a data dir, for example, needs its log.
     let (&[only], true) = (files.as_slice(), zip.len() <= MOST_ENTRIES) else { return Ok(None) };
-    zip.by_index(only).map_or(Ok(None), |mut file| database(&mut file, progress))
+    zip.by_index(only).map_or(Ok(None), |mut file| database(&mut file, directory, progress))
 }
 
 /// A zip archive with one file has an entry for it, and may have one for each directory above it.
@@ -84,9 +92,10 @@ const MOST_ENTRIES: usize = 32;
 
 fn database(
     decoder: &mut dyn Read,
+    directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> Result<Option<(Spool, Checked)>, Error> {
-    let (mut spool, mut step, mut done) = (Spool::new()?, Vec::with_capacity(STEP), 0);
+    let (spool, mut step, mut done) = (Spool::within(directory)?, Vec::with_capacity(STEP), 0);
     loop {
         progress.go_on()?;
         step.clear();
@@ -99,7 +108,9 @@ fn database(
         if done == 0 && !is_database(&step) {
             return damage.map_or(Ok(None), |damage| Err(Error::Undecodable(damage.to_string())));
         }
-        spool.write_all(&step)?;
+        // The length is not known beforehand, and other programs need the rest of the disk.
+        spool.require_space(done.min(LEFT_BYTES))?;
+        spool.write_at(done, &step)?;
         done += step.len() as u64;
         if let Some(damage) = damage {
             let done = counted(done, "byte", "bytes");
@@ -120,8 +131,12 @@ pub fn is_database(head: &[u8]) -> bool {
 }
 
 /// Copies everything from `input` to a temporary file.
-pub(super) fn copy(mut input: impl Read, progress: &dyn Progress) -> Result<Spool, Error> {
-    let (mut spool, mut step) = (Spool::new()?, vec![0; STEP]);
+pub(super) fn copy(
+    mut input: impl Read,
+    directory: Option<&Path>,
+    progress: &dyn Progress,
+) -> Result<Spool, Error> {
+    let (mut spool, mut step) = (Spool::within(directory)?, vec![0; STEP]);
     loop {
         progress.go_on()?;
         match input.read(&mut step) {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::Error;
+use super::{Error, open::BadBlock};
 use crate::container::ReadAt;
 
 /// The keys that decrypt files. There are none without the feature `age`.
@@ -15,7 +15,11 @@ pub struct Identities {
 }
 
 impl Identities {
-    pub(super) fn decrypt(&self, _: Arc<dyn ReadAt>) -> Result<Box<dyn ReadAt>, Error> {
+    pub(super) fn decrypt(
+        &self,
+        _: Arc<dyn ReadAt>,
+        _: BadBlock,
+    ) -> Result<Arc<dyn ReadAt>, Error> {
         Err(Error::NoIdentity)
     }
 }

@@ -13,9 +13,10 @@ use crate::{
     finding::{Code, Finding, Place},
     member::{Opened, WalFacts},
     mvcc::{
-        Error, KeySpace,
+        Error, KeySpace, Record,
         log::{Span, changes},
     },
+    outline::Values,
     progress::Progress,
     schema::Store,
     time::Time,
@@ -55,19 +56,7 @@ impl Clock {
             // The log is complete, so one of these processes proposed every revision.
             records.evidence.not_before(0, first, Source::Server);
         }
-        changes(
-            &space,
-            &Span::default(),
-            progress,
-            |records| {
-                let found = records.map(|record| Ok(Found::of(&record?, floor)));
-                found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
-            },
-            |found| {
-                found.iter().for_each(|one| records.take(one));
-                Ok::<_, Error>(())
-            },
-        )?;
+        each_found(&space, opened.values(), floor, progress, |found| records.take(found))?;
         let Records { mut evidence, nodes, revisions, newest: last, .. } = records;
         let made = entries.made(&revisions);
         entries.add_to(&mut evidence, &made, last);
@@ -136,6 +125,39 @@ impl Clock {
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
+}
+
+/// Passes what the records say to `take`, in the order of revisions.
+fn each_found<'a>(
+    space: &KeySpace<'a>,
+    values: Values<'_>,
+    floor: i64,
+    progress: &dyn Progress,
+    mut take: impl FnMut(&Found<'a>),
+) -> Result<(), Error> {
+    if values.are_compressed() {
+        let items = space.bucket().into_iter().flat_map(|bucket| bucket.items());
+        for batch in values.batches(items.map(|item| Record::decode(&item?)), |_| 0) {
+            let read = |record: &Record<'a>, value: &[u8]| Found::of(record, value, floor);
+            let found = values.map(&batch?, |record| record.kv.value, progress, read)?;
+            found.iter().flatten().for_each(&mut take);
+        }
+        return Ok(());
+    }
+    changes(
+        space,
+        &Span::default(),
+        progress,
+        |records| {
+            let found =
+                records.map(|record| record.map(|one| Found::of(&one, one.kv.value, floor)));
+            found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        },
+        |found| {
+            found.iter().for_each(&mut take);
+            Ok(())
+        },
+    )
 }
 
 fn findings(bounds: &Settled, nodes: &Nodes) -> Vec<Finding> {

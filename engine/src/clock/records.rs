@@ -37,11 +37,11 @@ pub(super) struct Found<'a> {
 }
 
 impl<'a> Found<'a> {
-    /// Extracts the data of `record`. Returns `None` if it has no times and is not newer than `floor`.
-    pub(super) fn of(record: &Record<'a>, floor: i64) -> Option<Self> {
+    /// Extracts the data of `record`, which has this `value`. Returns `None` if it has no times and is not newer than `floor`.
+    pub(super) fn of(record: &Record<'a>, value: &[u8], floor: i64) -> Option<Self> {
         let (main, kv, deletes) = (record.key.revision.main, &record.kv, record.key.tombstone);
-        let (stamps, node) = times(kv.key, kv.value);
-        let put = || (!deletes).then(|| digest(kv.value, kv.lease));
+        let (stamps, node) = times(kv.key, value);
+        let put = || (!deletes).then(|| digest(value, kv.lease));
         let before = (!deletes && kv.version == 1).then_some(0);
         let wrote = (main > floor).then(|| Wrote { key: kv.key, put: put(), before });
         if stamps == Stamps::default() && kv.lease == 0 && wrote.is_none() {

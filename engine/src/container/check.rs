@@ -37,7 +37,7 @@ struct Damaged<'c> {
 /// Takes decompressed bytes and their offset in the snapshot.
 type Take<'t> = &'t (dyn Fn(u64, &[u8]) -> io::Result<()> + Sync);
 
-impl Container<'_> {
+impl Container {
     /// Compares every byte of the file with its checksum. This only decompresses damaged chunks.
     ///
     /// # Errors
@@ -65,7 +65,7 @@ impl Container<'_> {
             if take.is_none() && self.matches(number, &self.file.read(chunk.stored.clone())?) {
                 return Ok(None);
             }
-            let plain = self.decompress(number, chunk)?;
+            let plain = self.decompress(number, chunk, Vec::new())?;
             take.map_or(Ok(()), |take| take(chunk.plain.start, &plain.bytes))?;
             Ok(plain.lost.map(|lost| Damaged { number, chunk, lost, keys: 0, names: Vec::new() }))
         };

@@ -11,10 +11,12 @@ mod index;
 mod layout;
 mod manifest;
 mod read;
+mod window;
 mod write;
 
 pub use check::Checked;
 pub use index::Entry;
 pub use manifest::{Facts, Manifest};
 pub use read::{Container, ReadAt};
+pub(crate) use window::Window;
 pub use write::{Contents, DEFAULT_LEVEL, Written, write};

@@ -1,6 +1,10 @@
 //! Reads a compressed snapshot at random.
 
-use std::{fmt, io, ops::Range, sync::OnceLock};
+use std::{
+    fmt, io,
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use rayon::prelude::*;
 
@@ -9,6 +13,7 @@ use super::{
     frames::{Chunk, Frames},
     index,
     layout::{FORMAT, HEADER, HEADER_BYTES, Section},
+    window::Recent,
 };
 use crate::raw::Raw;
 
@@ -57,8 +62,9 @@ impl ReadAt for Vec<u8> {
 }
 
 /// An opened compressed snapshot. Any of its parts may be damaged; methods fail only if the file cannot be read.
-pub struct Container<'f> {
-    pub(super) file: &'f dyn ReadAt,
+pub struct Container {
+    pub(super) file: Arc<dyn ReadAt>,
+    pub(super) recent: Recent,
     pub(super) frames: Frames,
     pub(super) has_header: bool,
     pub(super) has_table: bool,
@@ -68,7 +74,7 @@ pub struct Container<'f> {
     page_sums: OnceLock<Option<Vec<u8>>>,
 }
 
-impl fmt::Debug for Container<'_> {
+impl fmt::Debug for Container {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Container").field("manifest", &self.manifest).finish_non_exhaustive()
     }
@@ -82,12 +88,13 @@ pub(super) struct Plain {
     pub lost: Option<Vec<Range<u64>>>,
 }
 
-impl<'f> Container<'f> {
+impl Container {
     /// Opens `file`. Returns `None` if neither its beginning nor its end is that of a compressed snapshot.
     ///
     /// # Errors
     /// If the file cannot be read, or has a later version of the format.
-    pub fn open(file: &'f dyn ReadAt) -> io::Result<Option<Self>> {
+    pub fn open(shared: Arc<dyn ReadAt>) -> io::Result<Option<Self>> {
+        let file = &*shared;
         let head = file.read(0..HEADER_BYTES)?;
         let has_header = !head.is_empty() && HEADER.concat().starts_with(&head);
         let with = |frames: Frames, has_table| {
@@ -96,7 +103,8 @@ impl<'f> Container<'f> {
             let chunk_sums = section(file, &frames, Section::ChunkSums)?;
             let page_sums = OnceLock::new();
             io::Result::Ok(Self {
-                file,
+                file: Arc::clone(&shared),
+                recent: Recent::default(),
                 frames,
                 has_header,
                 has_table,
@@ -146,12 +154,17 @@ impl<'f> Container<'f> {
         self.chunk_sums.as_ref().is_none_or(|sums| has_sum(sums, number as u64, stored))
     }
 
-    /// Decompresses a chunk. Of a damaged one, it keeps the pages that match their checksums.
-    pub(super) fn decompress(&self, number: usize, chunk: &Chunk) -> io::Result<Plain> {
+    /// Decompresses a chunk into `bytes`. Of a damaged one, it keeps the pages that match their checksums.
+    pub(super) fn decompress(
+        &self,
+        number: usize,
+        chunk: &Chunk,
+        mut bytes: Vec<u8>,
+    ) -> io::Result<Plain> {
         let stored = self.file.read(chunk.stored.clone())?;
-        let mut bytes = vec![0; (chunk.plain.end - chunk.plain.start) as usize];
+        bytes.resize((chunk.plain.end - chunk.plain.start) as usize, 0);
         // After an error, the buffer has what zstd could decompress before it.
-        let filled = zstd::bulk::decompress_to_buffer(&stored, &mut bytes).ok();
+        let filled = zstd::bulk::decompress_to_buffer(&stored, bytes.as_mut_slice()).ok();
         if filled == Some(bytes.len()) && self.matches(number, &stored) {
             return Ok(Plain { bytes, lost: None });
         }
@@ -187,7 +200,7 @@ impl<'f> Container<'f> {
         if let Some(known) = self.page_sums.get() {
             return Ok(known.as_deref());
         }
-        let sums = section(self.file, &self.frames, Section::PageSums)?;
+        let sums = section(&*self.file, &self.frames, Section::PageSums)?;
         Ok(self.page_sums.get_or_init(|| sums).as_deref())
     }
 
@@ -197,7 +210,7 @@ impl<'f> Container<'f> {
     /// # Errors
     /// If the file cannot be read.
     pub fn keys(&self, from: &[u8], mut each: impl FnMut(&Entry<'_>) -> bool) -> io::Result<bool> {
-        let directory = section(self.file, &self.frames, Section::Directory)?;
+        let directory = section(&*self.file, &self.frames, Section::Directory)?;
         let (firsts, blocks) = (directory.as_deref().and_then(index::decode), self.frames.blocks());
         let Some(firsts) = firsts.filter(|firsts| firsts.len() == blocks.len()) else {
             return Ok(false);
@@ -215,46 +228,6 @@ impl<'f> Container<'f> {
             }
         }
         Ok(true)
-    }
-
-    /// Calls `decode` with each of these `ranges` of the snapshot, and returns the results in the same order. Ranges that
-    /// begin in the same chunk share its decompression. Returns `None` if a byte is lost or `decode` returns `None`.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
-    pub fn pieces<T: Send>(
-        &self,
-        ranges: &[Range<u64>],
-        decode: impl Fn(&[u8]) -> Option<T> + Sync,
-    ) -> io::Result<Option<Vec<T>>> {
-        let chunks = &self.frames.chunks;
-        let first = |range: &Range<u64>| chunks.partition_point(|one| one.plain.end <= range.start);
-        let mut sorted: Vec<_> = (0..).zip(ranges).map(|(at, one)| (first(one), at, one)).collect();
-        sorted.sort_unstable_by_key(|(chunk, ..)| *chunk);
-        let read = |group: &[(usize, usize, &Range<u64>)]| {
-            let first = group.first().map_or(0, |(chunk, ..)| *chunk);
-            let end = group.iter().map(|(.., range)| range.end).max().unwrap_or_default();
-            let (mut bytes, mut lost) = (Vec::new(), Vec::new());
-            let needed = chunks.iter().enumerate().skip(first);
-            for (number, chunk) in needed.take_while(|(_, chunk)| chunk.plain.start < end) {
-                let plain = self.decompress(number, chunk)?;
-                bytes.extend(plain.bytes);
-                lost.extend(plain.lost.into_iter().flatten());
-            }
-            let piece = |(_, at, range): &(usize, usize, &Range<u64>)| {
-                let start = chunks.get(first).filter(|_| !overlaps(&lost, range))?.plain.start;
-                let within = |offset: u64| usize::try_from(offset.checked_sub(start)?).ok();
-                Some((*at, decode(bytes.get(within(range.start)?..within(range.end)?)?)?))
-            };
-            Ok(group.iter().map(piece).collect::<Option<Vec<_>>>())
-        };
-        let groups = sorted.par_chunk_by(|one, next| one.0 == next.0).map(read);
-        let groups: Option<Vec<_>> = groups.collect::<io::Result<_>>()?;
-        Ok(groups.map(|groups| {
-            let mut pieces: Vec<_> = groups.into_iter().flatten().collect();
-            pieces.sort_unstable_by_key(|(at, _)| *at);
-            pieces.into_iter().map(|(_, piece)| piece).collect()
-        }))
     }
 }
 

@@ -163,7 +163,7 @@ pub(super) fn ask_container<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: impl FnOnce(&Container<'_>, &Facts, Kind) -> std::io::Result<Option<T>>,
+    question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
     if options.asks_for_log() {
         return Ok(None);

@@ -6,7 +6,7 @@ use super::{Answered, Input, ask};
 use crate::{
     clock::{Bounds, Clock},
     error::{Cause, Error},
-    member::Options,
+    member::{Options, Unpack},
     mvcc::KeySpace,
     progress::Progress,
     time::Time,
@@ -36,7 +36,7 @@ pub fn at(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    ask(path, reading, progress, |input| choose(input, time, progress))
+    ask(path, &reading.needing(Unpack::Records), progress, |input| choose(input, time, progress))
 }
 
 fn choose(input: &Input, time: Time, progress: &dyn Progress) -> Result<At, Error> {

@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::{
     Input, Output, Planned, Removed, StateRead,
     writing::{
-        findings, refuse_dry_stream, scratch, sources, target, verified, write_while_verifying,
+        file_or_object, findings, refuse_dry_stream, scratch, sources, target, verified,
+        write_while_verifying,
     },
 };
 use crate::{
@@ -84,6 +85,18 @@ pub struct Compacted {
 /// If the input is damaged, cannot be read or changes meanwhile, if the revision is compacted or in the future, or if
 /// `out` cannot be written.
 pub fn compact(
+    path: &Path,
+    out: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Compacted, Error> {
+    let write = |out: &Path| compact_here(path, out, options, progress);
+    file_or_object(out, &options.reading.unpacking, progress, write, |done| {
+        (&mut done.output, Some(&mut done.planned))
+    })
+}
+
+fn compact_here(
     path: &Path,
     out: &Path,
     options: &Options,

@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     finding::{Code, Finding, Severity},
     ids::{ClusterId, MemberId},
-    member::Options,
+    member::{Options, Unpack},
     mvcc::{KeyIndex, KeySpace, Scan},
     progress::Progress,
     schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
@@ -135,7 +135,7 @@ pub fn info(
     progress: &dyn Progress,
 ) -> Result<Answered<Info>, Error> {
     let question = |input: &Input| gather(input, reading, progress);
-    ask_about_few(path, reading, progress, question, |_| false)
+    ask_about_few(path, &reading.needing(Unpack::Records), progress, question, |_| false)
 }
 
 fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<Info, Error> {
@@ -161,12 +161,13 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         .collect::<Result<_, _>>()?;
     let committed = input.committed();
     let v2 = input.v2();
+    let file = input.outline().map_or(db.meta(), |outline| &outline.meta);
     Ok(Info {
         kind: input.kind(),
         path: input.located().path.clone(),
         manifest: input.manifest().cloned(),
-        page_size: db.meta().page_size,
-        txid: db.meta().txid.0,
+        page_size: file.page_size,
+        txid: file.txid.0,
         revision: space.last_record(),
         last_write: clock.written(space.last_record()),
         compact_revision: space.compact_revision(),
@@ -187,10 +188,12 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         starts: clock.starts().to_vec(),
         written_by: input.report().map(|report| report.line.to_string()),
         total_key: index.live_keys(),
-        total_size: db.size_bytes(),
+        total_size: file.size_bytes(),
         file_size: input.file_size(),
         trailer: match input.image().trailer() {
             Trailer::Present(_) => "present",
+            // An outline has no digest of its own.
+            Trailer::Absent if input.is_snapshot() => "present",
             Trailer::Absent => "absent",
             Trailer::Odd { .. } => "odd",
         },

@@ -11,13 +11,13 @@ use super::{
 use crate::{
     container::{Container, Facts},
     error::Error,
-    member,
+    member::{self, Unpack},
     mvcc::View,
     pb::wire::KeyValueRef,
     progress::Progress,
 };
 
-/// If the keys and values of an answer have more bytes, a compressed snapshot is unpacked instead of read by its index.
+/// If the keys and values of an answer have more bytes, a compressed snapshot is read by its outline instead of its index.
 const INDEXED_BYTES: u64 = 64 << 20;
 
 /// Selects the keys.
@@ -135,20 +135,21 @@ pub fn keys<T, S: Sink<T>>(
         return Ok(Answered { answer: Long { head, sink }, committed, state });
     }
     let question = |input: &Input| list(input, options, progress, &render, &begin);
+    let reading = options.reading.needing(Unpack::Records);
     match options.which {
         // If the key is absent, a damaged record may have hidden it, so all records must be verified.
         Which::Key(_) => {
             let is_absent = |answer: &Long<Head, S>| answer.head.count == 0;
-            ask_about_few(path, &options.reading, progress, question, is_absent)
+            ask_about_few(path, &reading, progress, question, is_absent)
         }
-        Which::Prefix(_) => ask(path, &options.reading, progress, question),
+        Which::Prefix(_) => ask(path, &reading, progress, question),
     }
 }
 
 /// Reads only the chunks that hold the keys. Returns `None` if the index cannot answer: the revision is an earlier one,
 /// the answer is too long, or a part that it needs is damaged.
 fn by_index(
-    container: &Container<'_>,
+    container: &Container,
     facts: &Facts,
     options: &Options,
 ) -> io::Result<Option<(Head, Vec<KeyValue>)>> {
@@ -207,9 +208,19 @@ fn list<T, S: Sink<T>>(
     };
     let head = options.head(space.current_revision(), keys.len());
     let mut sink = begin(&head);
-    for key in keys.iter().take(options.listed()) {
-        if let Some(record) = view.get(key)? {
-            sink.push(render(KeyValue::of(&record.kv, !options.keys_only))).map_err(full)?;
+    let values = input.values();
+    let records = keys.iter().take(options.listed()).filter_map(|key| view.get(key).transpose());
+    let records = records.map(|record| record.map(|record| record.kv));
+    let mut push = |kv| sink.push(render(kv)).map_err(full);
+    if options.keys_only {
+        for kv in records {
+            let kv = kv?;
+            push(KeyValue { value_bytes: values.len_bytes(kv.value), ..KeyValue::of(&kv, false) })?;
+        }
+    } else {
+        for batch in values.batches(records, |kv| kv.key.len() + values.len_bytes(kv.value)) {
+            let found = values.records(&batch?, progress, |kv| KeyValue::of(&kv, true))?;
+            found.into_iter().try_for_each(&mut push)?;
         }
     }
     Ok(Long { head, sink })

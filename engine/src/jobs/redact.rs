@@ -4,7 +4,10 @@ use std::{ops::Range, path::Path};
 
 use serde::{Serialize, Serializer};
 
-use super::{Input, Output, Planned, writing::file_target};
+use super::{
+    Input, Output, Planned,
+    writing::{file_or_object, file_target, sources},
+};
 use crate::{
     archive::Unpacking,
     datadir::Kind,
@@ -88,14 +91,19 @@ pub fn redact(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Redacted, Error> {
-    let target = file_target(&[path], out, progress)?;
     let reading = member::Options {
         no_wal: true,
         unpacking: options.unpacking.clone(),
         ..member::Options::new(options.access)
     };
-    Input::work_on(path, &reading, progress, |input| {
-        redact_input(input, out, &target, options, progress)
+    let write = |out: &Path| {
+        let target = file_target(&sources(path, &reading), out, progress)?;
+        Input::work_on(path, &reading, progress, |input| {
+            redact_input(input, out, &target, options, progress)
+        })
+    };
+    file_or_object(out, &options.unpacking, progress, write, |done| {
+        (&mut done.output, Some(&mut done.planned))
     })
 }
 

@@ -6,13 +6,16 @@ use serde::{Serialize, Serializer};
 
 use super::{
     Input, Planned, Removed, StateRead, json,
-    writing::{restore_error, restore_plan, scratch, sources, verified, write_while_verifying},
+    writing::{
+        existing_above, restore_error, restore_plan, scratch, sources, verified,
+        write_while_verifying,
+    },
 };
 use crate::{
     error::{Cause, Error},
     finding::Finding,
     ids::{ClusterId, MemberId},
-    member::{self, Committed},
+    member::{self, Committed, Unpack},
     mvcc::{LeaseOrphans, Orphan},
     progress::Progress,
     restore::{self, Member, Outcome, Plan, Prepared, Target, warnings},
@@ -124,7 +127,10 @@ pub struct OrphanLeases {
 /// lists what is damaged.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
     let plan = restore_plan(&sources(path, &options.reading), &options.plan, progress)?;
-    Input::work_on(path, &options.reading, progress, |input| {
+    // An archive is unpacked next to the first db, and becomes that db.
+    let first_db = plan.first_db().filter(|_| plan.is_copy() && !options.dry_run);
+    let directory = first_db.map(|db| existing_above(&db).to_path_buf());
+    Input::work_on(path, &options.reading.needing(Unpack::Pages(directory)), progress, |input| {
         restore_input(input, &plan, options, progress)
     })
 }
@@ -144,6 +150,8 @@ fn restore_input(
     let v2 = input.v2();
     let origin = input.raft_identity(&options.reading).map(|identity| identity.cluster);
     let restoring = Restoring { input, plan, options, progress };
+    // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
+    let (committed, verified) = (input.committed(), restoring.covered());
     let (outcome, verification) = restoring.run()?;
     let findings = warnings(&store, plan, &outcome, origin)?;
     let start = restore::start(plan, &options.plan, &outcome, &old);
@@ -164,9 +172,9 @@ fn restore_input(
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
         entries_replayed: state.entries_applied().unwrap_or_default(),
-        committed: input.committed(),
+        committed,
         v2,
-        verified: restoring.covered(),
+        verified,
         removed,
         orphan_leases: orphan_leases(plan, outcome.cut.orphans),
         planned: Planned::new(outcome.files, outcome.space),
@@ -209,11 +217,13 @@ impl Restoring<'_> {
         let data_dir = plan.targets().last().filter(|_| !options.dry_run);
         let scratch = data_dir.and_then(|data_dir| scratch(Some(data_dir)));
         let verify = || verified(input, &self.image(), scratch.as_ref(), progress);
+        let unpacked = input.unpacked().and_then(|unpacked| unpacked.linkable.as_ref());
         // An unmodified copy can be written while the input is being verified. Changing the contents requires a
         // verified input.
-        let before = (!plan.is_copy() || options.dry_run).then(verify).transpose()?;
+        let before =
+            (!plan.is_copy() || options.dry_run || unpacked.is_some()).then(verify).transpose()?;
         let prepared = match Prepared::new(plan, &db, progress) {
-            Ok(prepared) => prepared,
+            Ok(prepared) => prepared.adopting(unpacked),
             Err(error) => {
                 // The verification describes the damage in more detail.
                 if before.is_none() {

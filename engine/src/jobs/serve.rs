@@ -8,12 +8,12 @@ use super::{
     Answered, Input, Output,
     ask::{named, not_negative},
     input::refused,
-    writing::{file_target, sources},
+    writing::{file_or_object, file_target, new_object, sources},
 };
 use crate::{
     api::{self, Served},
     error::Error,
-    member,
+    member::{self, Unpack},
     mvcc::Versions,
     progress::Progress,
     snapshot::Digest,
@@ -64,7 +64,9 @@ pub fn serve(
     progress: &dyn Progress,
 ) -> Result<Answered<Served>, Error> {
     not_negative(options.revision)?;
-    if let Some(out) = &options.save {
+    if let Some(out) = &options.save
+        && new_object(out, &options.reading.unpacking)?.is_none()
+    {
         file_target(&sources(path, &options.reading), out, progress)?;
     }
     let index = |input: &Input| {
@@ -74,7 +76,9 @@ pub fn serve(
         let versions = Versions::build(&space, options.scratch.then_some(shown), progress)?;
         Ok((versions, shown, space.current_revision()))
     };
-    let indexed = member::with(path, &options.reading, progress, index);
+    // Saving needs the pages. If there is no space for them, that must show before clients write anything.
+    let unpack = if options.save.is_some() { Unpack::Pages(None) } else { Unpack::Records };
+    let indexed = member::with(path, &options.reading.needing(unpack), progress, index);
     let (input, indexed) = indexed.map_err(|error| refused(path, error))?;
     let (versions, shown, newest) = indexed.map_err(|error| named(&input, error))?;
     let Answered { committed, state, .. } = Answered::of(&input, ());
@@ -101,10 +105,15 @@ pub fn save(
     out: &Path,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    let target = file_target(&sources(path, &options.reading), out, progress)?;
-    let output = Output::new(&target, false);
-    let (revision, staged) =
-        served.save(out, progress).map_err(|error| Error::new(error).at(out))?;
-    let saved = staged.publish(progress)?;
-    Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
+    let write = |out: &Path| {
+        let target = file_target(&sources(path, &options.reading), out, progress)?;
+        let output = Output::new(&target, false);
+        let (revision, staged) =
+            served.save(out, progress).map_err(|error| Error::new(error).at(out))?;
+        let saved = staged.publish(progress)?;
+        Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
+    };
+    file_or_object(out, &options.reading.unpacking, progress, write, |saved| {
+        (&mut saved.output, None)
+    })
 }

@@ -32,3 +32,4 @@ pub use crate::{
     replay::{Base, Commit},
     wal::LogEnd,
 };
+pub(crate) use open::Unpack;

@@ -16,6 +16,7 @@ use crate::{
     datadir::{Located, MemberFiles, is_blank, is_tar, locate},
     finding::{self, Finding, Purpose},
     limits::Limits,
+    outline::Outline,
     progress::Progress,
     replay::{self, Base, Boot, BootError, Commit, RaftFiles, ReadSnapfile, Until, empty_db},
     schema::{MetaRecords, NotEtcd, Program, Store, program},
@@ -51,6 +52,17 @@ pub struct Options {
     pub depth: Depth,
     /// Accept bbolt files of any program, to show their pages and buckets.
     pub any_program: bool,
+    /// What the job needs of an archive.
+    pub(crate) unpack: Unpack,
+}
+
+/// What a job needs of an archive.
+#[derive(Clone, Debug)]
+pub(crate) enum Unpack {
+    /// Its pages. If the job names a directory, it can make the unpacked file its output there.
+    Pages(Option<PathBuf>),
+    /// Only its records. The job must read every value of the key space through [`Opened::values`].
+    Records,
 }
 
 impl Default for Options {
@@ -73,12 +85,19 @@ impl Options {
             to: None,
             depth: Depth::All,
             any_program: false,
+            unpack: Unpack::Pages(None),
         }
     }
 
     /// The same access to files, without the options about a member's log.
     pub(crate) fn for_file(&self) -> Self {
         Self { unpacking: self.unpacking.clone(), ..Self::new(self.access) }
+    }
+
+    /// The same for a job that needs this of an archive. A log is only applied to pages, and changes them.
+    pub(crate) fn needing(&self, unpack: Unpack) -> Self {
+        let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
+        Self { unpack, ..self.clone() }
     }
 
     /// Whether one of the options needs a member's log.
@@ -127,32 +146,51 @@ fn open_file(
     if wal_dir.is_none() && options.asks_for_log() {
         return Err(Error::NoMember { path: located.path });
     }
-    let (source, unpacked) = unpack(&located.db, options, progress)?;
-    // Without some of its pages, a database may look like that of another program.
-    if !unpacked.as_ref().is_some_and(|unpacked| unpacked.checked.has_loss) {
-        require_etcd(&located.db, Image::split(source.bytes()), false, options)?;
-    }
-    let Some(wal_dir) = wal_dir else {
-        return Ok(Opened { unpacked, ..Opened::alone(located, source) });
+    let unpacked = open_archive(&located, options, progress);
+    let opened = match unpacked.map_err(|error| Error::of_archive(&located.db, error))? {
+        Some(opened) => opened,
+        None => Opened::alone(located.clone(), open_db(&located.db, options.access)?),
     };
-    let source = without_digest(&located.db, source)?;
-    Ok(Opened { unpacked, ..on_file(located, source, wal_dir, options, progress)? })
+    // Without some of its pages, a database may look like that of another program.
+    if !opened.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) {
+        require_etcd(&located.db, opened.image(), false, options)?;
+    }
+    let Some(wal_dir) = wal_dir else { return Ok(opened) };
+    let source = without_digest(&located.db, opened.source)?;
+    Ok(Opened {
+        unpacked: opened.unpacked,
+        ..on_file(located, source, wal_dir, options, progress)?
+    })
 }
 
-/// Opens a file, or its content if it is an archive.
-fn unpack(
-    path: &Path,
+/// Opens the content of an archive. Returns `None` if the file is not one.
+fn open_archive(
+    located: &Located,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<(Source, Option<Unpacked>), Error> {
-    let Options { unpacking, access, .. } = options;
-    let unpacked = Archive::open(path, unpacking, progress).and_then(|archive| {
-        archive.map_or(Ok(None), |one| one.unpack(unpacking, *access, progress))
-    });
-    match unpacked.map_err(|error| Error::of_archive(path, error))? {
-        Some((source, unpacked)) => Ok((source, Some(unpacked))),
-        None => Ok((open_db(path, *access)?, None)),
-    }
+) -> Result<Option<Opened>, archive::Error> {
+    let Options { unpacking, access, unpack, .. } = options;
+    let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
+        return Ok(None);
+    };
+    let opened = |source, unpacked, outline| Opened {
+        unpacked: Some(unpacked),
+        outline,
+        ..Opened::alone(located.clone(), source)
+    };
+    let directory = match unpack {
+        Unpack::Pages(directory) => directory.as_deref(),
+        Unpack::Records => {
+            archive = archive.downloaded(unpacking, progress)?;
+            if let Some((source, outline)) = Outline::read(&archive, *access, progress)? {
+                let unpacked = Unpacked::in_place(archive, &outline.container);
+                return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
+            }
+            None
+        }
+    };
+    let unpacked = archive.unpack(unpacking, directory, *access, progress)?;
+    Ok(unpacked.map(|(source, unpacked)| opened(source, unpacked, None)))
 }
 
 /// Applies the log in `wal_dir` to `file`, which must be a db without a digest.
@@ -229,7 +267,7 @@ fn with_log(
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { located, source, unused, raft: Some(raft), unpacked: None })
+    Ok(Opened { located, source, unused, raft: Some(raft), unpacked: None, outline: None })
 }
 
 /// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running

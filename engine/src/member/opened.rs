@@ -4,12 +4,14 @@ use std::{path::PathBuf, sync::OnceLock};
 
 use super::{Error, Lacking, NotReplayed};
 use crate::{
-    archive::Unpacked,
+    archive::{self, Unpacked},
     bolt::{self, Db, patch::Patched},
     datadir::{Kind, Located, MemberFiles},
     finding::Finding,
     limits::Limits,
+    outline::{Outline, Values},
     pb::etcdserverpb::Metadata,
+    progress::Progress,
     replay::{Base, RaftFiles, Report, Requests},
     schema::{
         MetaRecords,
@@ -32,6 +34,8 @@ pub struct Opened {
     pub(super) raft: Option<Raft>,
     /// The archive that held the file, if any.
     pub(super) unpacked: Option<Unpacked>,
+    /// Set if `source` is only the outline of a compressed snapshot.
+    pub(super) outline: Option<Box<Outline>>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -151,7 +155,7 @@ impl AsRef<Opened> for Opened {
 impl Opened {
     /// A file without a log.
     pub(crate) fn alone(located: Located, source: Source) -> Self {
-        Self { located, source, unused: None, raft: None, unpacked: None }
+        Self { located, source, unused: None, raft: None, unpacked: None, outline: None }
     }
 
     /// The files that belong to the path.
@@ -169,12 +173,36 @@ impl Opened {
 
     /// Whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
-        self.located.member.is_none() && self.image().is_snapshot()
+        let of_file = || self.located.member.is_none() && self.image().is_snapshot();
+        self.outline().map_or_else(of_file, Outline::has_digest)
     }
 
     /// The archive that held the file, and its damage.
     pub fn unpacked(&self) -> Option<&Unpacked> {
         self.unpacked.as_ref()
+    }
+
+    /// Describes the compressed snapshot if the database is only its outline.
+    pub(crate) fn outline(&self) -> Option<&Outline> {
+        self.outline.as_deref()
+    }
+
+    /// The values of the key space.
+    pub(crate) fn values(&self) -> Values<'_> {
+        Values::new(self.outline(), self.bytes())
+    }
+
+    /// Unpacks the compressed snapshot if the database is only its outline.
+    pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
+        let path = &self.located.db;
+        let unpack = |outline: &Outline| {
+            let (spool, checked) = archive::decompress(&outline.container, None, progress)?;
+            match checked.findings.into_iter().next() {
+                Some(finding) => Err(archive::Error::Undecodable(finding.message)),
+                None => Ok(Self::alone(self.located.clone(), spool.source(path, outline.access)?)),
+            }
+        };
+        self.outline().map(unpack).transpose().map_err(|error| Error::of_archive(path, error))
     }
 
     /// The database and its digest. For a member, the database with the log applied.
@@ -192,7 +220,11 @@ impl Opened {
 
     /// The size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
-        self.located.db.metadata().map_or(self.source.bytes().len() as u64, |file| file.len())
+        let unpacked = self.outline().map(|outline| outline.container.plain_bytes());
+        self.located
+            .db
+            .metadata()
+            .map_or(unpacked.unwrap_or(self.bytes().len() as u64), |file| file.len())
     }
 
     /// The database, whatever happened to the log.
@@ -323,7 +355,8 @@ impl Opened {
             Ok(())
         });
         let unused = self.unused.as_ref().map_or(Ok(()), Source::check);
-        self.source.check().and(unused).and(raft).map_err(|source| self.moved(source))
+        self.check_state()?;
+        unused.and(raft).map_err(|source| self.moved(source))
     }
 
     /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the log is not read
@@ -332,6 +365,12 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
-        self.source.check().map_err(|source| self.moved(source))
+        self.source.check().map_err(|source| self.moved(source))?;
+        // An outline still reads its archive.
+        let in_use = self.unpacked().filter(|_| self.outline.is_some());
+        in_use.map_or(Ok(()), |one| one.archive.check()).map_err(|error| match error {
+            archive::Error::Source(source) => self.moved(source),
+            error => Error::of_archive(&self.located.db, error),
+        })
     }
 }

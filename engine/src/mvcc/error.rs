@@ -25,6 +25,12 @@ pub enum Error {
         /// What is wrong with it.
         error: RecordError,
     },
+    /// A compressed snapshot was sound when it was opened, but a value cannot be read from it now.
+    #[error("a value cannot be read from the compressed snapshot: {reason}")]
+    Value {
+        /// The error of the file.
+        reason: String,
+    },
     /// The history of the revision was compacted.
     #[error(
         "required revision has been compacted: revision {revision}, available are {} to {current_revision}",
@@ -59,7 +65,10 @@ impl Error {
         match self {
             Error::Bolt(error) => error.is_damage(),
             Error::Record { .. } => true,
-            Error::Compacted { .. } | Error::Future { .. } | Error::Interrupted(_) => false,
+            Error::Compacted { .. }
+            | Error::Future { .. }
+            | Error::Interrupted(_)
+            | Error::Value { .. } => false,
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Read as _, Write as _},
+    os::fd::AsRawFd as _,
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
@@ -102,12 +103,16 @@ impl Prepared<'_, '_> {
     ) -> Result<Rewritten, Error> {
         let progress = site.progress;
         progress.begin("write", patched.offset);
-        let files = paths
-            .iter()
-            .map(|path| Ok((path, site.create(path, 0o600)?)))
-            .collect::<Result<Vec<_>, Error>>()?;
+        let mut files = Vec::new();
+        if let Some((file, path)) = self.adopted.zip(paths.first()) {
+            files.extend(site.link(file, path)?.map(|file| (path, file)));
+        }
+        let linked = files.len();
+        for path in paths.iter().skip(linked) {
+            files.push((path, site.create(path, 0o600)?));
+        }
         let mut copies = Vec::new();
-        for (path, file) in &files {
+        for (path, file) in files.iter().skip(linked) {
             progress.step(Step::Write, path);
             let bulk = Bulk::new(file, patched.offset).map_err(IoError::at("write", path))?;
             copies.push((path, bulk));
@@ -133,6 +138,8 @@ impl Prepared<'_, '_> {
             let at = |source| IoError::at("write", path)(source);
             let mut file = file;
             patched.write_pages(&mut file).map_err(at)?;
+            // A linked file may have had more bytes after its database.
+            file.set_len(written.size_bytes).map_err(at)?;
             progress.step(Step::Sync, path);
             file.sync_all().map_err(at)?;
             patched.write_metas(&mut file).map_err(at)?;
@@ -243,6 +250,21 @@ impl Site<'_> {
             .mode(mode)
             .open(path)
             .map_err(IoError::at("create", path))?;
+        self.owned(file, path)
+    }
+
+    /// Gives an unnamed `file` the name `path`. Returns `None` if the system refuses, as it does without `/proc`.
+    fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
+        use rustix::fs::{AtFlags, CWD, linkat};
+        self.directories(parent(path))?;
+        self.progress.step(Step::Create, path);
+        let file = file.try_clone().map_err(IoError::at("create", path))?;
+        let unnamed = format!("/proc/self/fd/{}", file.as_raw_fd());
+        let linked = linkat(CWD, unnamed, CWD, path, AtFlags::SYMLINK_FOLLOW);
+        linked.ok().map(|()| self.owned(file, path)).transpose()
+    }
+
+    fn owned(&self, file: File, path: &Path) -> Result<File, Error> {
         if let Some(owner) = self.owner {
             owner.take(&file).map_err(IoError::at("set the owner of", path))?;
         }

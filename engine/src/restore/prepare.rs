@@ -1,6 +1,6 @@
 //! Combines a plan with the input. The result describes everything that will be written.
 
-use std::path::PathBuf;
+use std::{fs::File, path::PathBuf};
 
 use super::{
     Error, Plan,
@@ -28,6 +28,8 @@ pub struct Prepared<'p, 'a> {
     pub(super) snapfile: (SnapfileName, Vec<u8>),
     /// The filesystem of each file, in the order of [`Prepared::files`].
     filesystems: Vec<Filesystem>,
+    /// An unnamed file with the bytes of `db`, which becomes the first member's db.
+    pub(super) adopted: Option<&'a File>,
 }
 
 /// Describes what a restore creates, or would create.
@@ -77,11 +79,21 @@ impl<'p, 'a> Prepared<'p, 'a> {
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let edited = db::edit(db, plan, progress)?;
         let snapfile = raft::snapfile(&plan.cluster);
-        let mut prepared = Self { plan, db: *db, edited, snapfile, filesystems: Vec::new() };
+        let mut prepared =
+            Self { plan, db: *db, edited, snapfile, filesystems: Vec::new(), adopted: None };
         let files = prepared.files();
         prepared.filesystems =
             files.iter().map(|file| Filesystem::of(&plan.layout.path(&file.seat))).collect();
         Ok(prepared)
+    }
+
+    /// Makes an unnamed `file` that holds the verified input the first member's db, instead of copying it. This changes its
+    /// meta pages and its end.
+    pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
+        if let Some(file) = file {
+            self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
+        }
+        Self { adopted: file, ..self }
     }
 
     /// Describes what will be created, with exact sizes. For a database that is rewritten, this needs a pass over the
@@ -150,6 +162,13 @@ impl<'p, 'a> Prepared<'p, 'a> {
             ]
         });
         files.collect()
+    }
+}
+
+impl Plan {
+    /// The path of the first member's db.
+    pub(crate) fn first_db(&self) -> Option<PathBuf> {
+        Some(self.layout.path(&self.members.first()?.seats.snap.below("db")))
     }
 }
 

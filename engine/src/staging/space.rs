@@ -38,6 +38,13 @@ impl Filesystem {
         let available = stat.map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize));
         Self { path, device, available }
     }
+
+    /// Takes into account that `file` is already a part of the output.
+    pub(crate) fn count_as_free(&mut self, file: &fs::File) {
+        let own = file.metadata().ok().filter(|metadata| metadata.dev() == self.device);
+        let bytes = own.map_or(0, |metadata| metadata.len());
+        self.available = self.available.map(|free| free.saturating_add(bytes));
+    }
 }
 
 /// How much space a file system needs and has.

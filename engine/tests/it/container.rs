@@ -5,12 +5,15 @@ use std::{
     fs,
     io::{self, Cursor, Read as _},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use etcdsnap_engine::{
     Error, ErrorKind,
-    container::{self, Container, Contents, Entry, ReadAt},
+    container::{self, Container, Contents, Entry, Facts, ReadAt},
     finding::{Code, Place},
     jobs::{
         convert,
@@ -50,6 +53,16 @@ impl Pair {
         path
     }
 
+    fn facts(&self) -> Facts {
+        Container::open(Arc::new(self.bytes.clone()))
+            .unwrap()
+            .unwrap()
+            .manifest()
+            .unwrap()
+            .facts
+            .clone()
+    }
+
     fn flipped(&self, at: usize) -> PathBuf {
         let mut bytes = self.bytes.clone();
         bytes[at] ^= 1 << (at % 8);
@@ -62,8 +75,12 @@ fn verified(path: &Path) -> Verified {
 }
 
 fn read(path: &Path, which: Which) -> Result<Vec<KeyValue>, Error> {
+    read_at(path, which, 0)
+}
+
+fn read_at(path: &Path, which: Which, revision: i64) -> Result<Vec<KeyValue>, Error> {
     let mut options = keys::Options::default();
-    options.which = which;
+    (options.which, options.revision) = (which, revision);
     Ok(keys::keys(path, &options, &Silent, |kv| kv, |_| Vec::new())?.answer.sink)
 }
 
@@ -159,8 +176,8 @@ fn one_key_needs_one_chunk_and_one_block() {
             self.0.read_into(offset, buffer)
         }
     }
-    let file = Counting(Pair::new(12_000, (500, 900)).bytes, AtomicU64::new(0));
-    let container = Container::open(&file).unwrap().unwrap();
+    let file = Arc::new(Counting(Pair::new(12_000, (500, 900)).bytes, AtomicU64::new(0)));
+    let container = Container::open(file.clone()).unwrap().unwrap();
     let mut records = Vec::new();
     let first = |entry: &Entry<'_>| {
         records.push(entry.record.clone());
@@ -187,8 +204,7 @@ fn another_reader_of_the_seekable_format_finds_any_offset() {
 #[test]
 fn a_false_manifest_or_index_with_right_checksums_is_found() {
     let pair = Pair::new(20, (5, 40));
-    let mut facts =
-        Container::open(&pair.bytes).unwrap().unwrap().manifest().unwrap().facts.clone();
+    let mut facts = pair.facts();
     facts.total_key += 1;
     let (plain, mut forged) = (fs::read(&pair.plain).unwrap(), Vec::new());
     let contents = Contents::File { bytes: &plain, sha256: Some(Digest([0; 32])) };
@@ -201,4 +217,33 @@ fn a_false_manifest_or_index_with_right_checksums_is_found() {
     assert!(
         keys.iter().all(|entry| read(&path, Which::Key(entry.key.to_vec())).unwrap().is_empty())
     );
+}
+
+#[test]
+fn an_earlier_revision_has_values_of_any_length() {
+    for (keys, value_bytes) in [(3000, (0, 3)), (300, (0, 20_000)), (4, (1 << 20, 3 << 20))] {
+        let (pair, revision) = (Pair::new(keys, value_bytes), 2 * keys as i64 - 1);
+        let read = |path: &Path| read_at(path, Which::default(), revision).unwrap();
+        assert!(read(&pair.file(&pair.bytes)) == read(&pair.plain));
+    }
+}
+
+#[test]
+fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
+    let pair = Pair::new(60, (5, 400));
+    let (facts, plain) = (pair.facts(), fs::read(&pair.plain).unwrap());
+    let read = |bytes: &[u8]| {
+        read_at(&pair.file(bytes), Which::default(), 100).map_err(|error| error.kind())
+    };
+    let sound = read(&plain);
+    // The header and the first elements of each page.
+    for at in (0..plain.len()).filter(|at| at % 4096 < 48) {
+        let (mut bytes, mut forged) = (plain.clone(), Vec::new());
+        bytes[at] ^= 1 << (at / 4096 % 8);
+        let contents = Contents::File { bytes: &bytes, sha256: None };
+        container::write(contents, &facts, &[], 1, &mut forged, &Silent).unwrap();
+        let found = read(&forged);
+        // An outline does not use the keys of branch pages, so it can be right although the file is refused.
+        assert!(found == sound || found == read(&bytes), "byte {at}");
+    }
 }

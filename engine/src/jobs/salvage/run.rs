@@ -14,7 +14,11 @@ use crate::{
     bolt::Db,
     bulk::Bulk,
     error::Error,
-    jobs::{Input, Planned, restore::data_dirs, writing::restore_error},
+    jobs::{
+        Input, Planned,
+        restore::data_dirs,
+        writing::{file_or_object, restore_error},
+    },
     limits::Limits,
     member,
     progress::Progress,
@@ -61,12 +65,30 @@ pub fn salvage(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Salvaged, Error> {
-    let sources: Vec<&Path> = std::iter::once(path).chain(options.wal_dir.as_deref()).collect();
+    let Destination::Db { path: out, owner } = destination else {
+        return salvage_here(path, destination, options, progress);
+    };
+    let write = |out: &Path| {
+        salvage_here(path, &Destination::Db { path: out.into(), owner: *owner }, options, progress)
+    };
+    file_or_object(out, &options.unpacking, progress, write, |done| {
+        (&mut done.output, Some(&mut done.planned))
+    })
+}
+
+fn salvage_here(
+    path: &Path,
+    destination: &Destination,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Salvaged, Error> {
+    let others = options.wal_dir.iter().chain(&options.unpacking.identities.files);
+    let sources: Vec<&Path> = std::iter::once(path).chain(others.map(AsRef::as_ref)).collect();
     let place = Place::find(&sources, destination, progress)?;
     // Open the db without the WAL, which is applied later to the saved db.
     let alone = member::Options {
         no_wal: true,
-        unpacking: options.unpacking.clone(),
+        unpacking: options.unpacking.salvaging(),
         ..member::Options::new(options.access)
     };
     Input::work_on(path, &alone, progress, |input| {

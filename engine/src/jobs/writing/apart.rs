@@ -43,7 +43,7 @@ fn member_of(path: &Path) -> Option<&Path> {
     path.parent()?.parent().filter(|_| path.ends_with("member/snap/db"))
 }
 
-/// Refuses an existing file that is not empty and does not begin with `beginning`. It is something else than the log or the
+/// Refuses an existing file that is not empty and does not begin with `beginning`. It is neither the log nor the
 /// metrics of an earlier run, such as a backup or a hard link to the input.
 ///
 /// # Errors

@@ -15,6 +15,7 @@ mod restoring;
 mod scratch;
 mod source;
 mod target;
+mod uploading;
 mod while_verifying;
 
 pub use apart::{apart, require_own};
@@ -24,9 +25,11 @@ pub use packing::{Packed, Packing};
 pub use planned::Planned;
 pub use removed::Removed;
 pub use restoring::{restore_error, restore_plan};
+pub(super) use scratch::existing_above;
 pub use scratch::{scratch, unnamed};
 pub use source::{findings, sources, verified};
 pub use target::{
     directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,
 };
+pub(super) use uploading::{file_or_object, new_object};
 pub use while_verifying::write_while_verifying;

@@ -6,11 +6,11 @@ use std::{
     path::Path,
 };
 
-use super::{Output, Planned, refuse_dry_stream, target};
+use super::{Output, Planned, new_object, refuse_dry_stream, target};
 use crate::{
     archive::{Stores, Unpacking},
     bulk::ReadBack,
-    error::{Cause, Error},
+    error::Error,
     jobs::{Input, input::of_archive},
     progress::Progress,
     snapshot,
@@ -46,12 +46,7 @@ impl<'o> Outlet<'o> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let read_back = ReadBack::Ends;
-        if let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? {
-            if stores.find(out).map_err(of_archive(out))?.is_some() {
-                let message =
-                    "the object exists, and objects are never replaced: choose another name";
-                return Err(Error::new(Cause::Option(message.into())).at(out));
-            }
+        if let Some(stores) = new_object(out, unpacking)? {
             let output = Output { dry_run, path: out.to_path_buf(), ..Output::default() };
             return Ok(Self { place: Place::Object(stores), output, read_back });
         }

@@ -9,10 +9,14 @@ use crate::staging::parent;
 /// # Errors
 /// If the system cannot create the file.
 pub fn unnamed(output: &Path) -> io::Result<File> {
+    tempfile::tempfile_in(existing_above(output))
+}
+
+/// The nearest existing directory above `output`.
+pub(crate) fn existing_above(output: &Path) -> &Path {
     let existing =
         parent(output).ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("."));
-    let existing = if existing.as_os_str().is_empty() { Path::new(".") } else { existing };
-    tempfile::tempfile_in(existing)
+    if existing.as_os_str().is_empty() { Path::new(".") } else { existing }
 }
 
 /// Creates an unnamed file for data that does not fit into memory, on the filesystem of `output` or in the system's

@@ -109,6 +109,11 @@ impl<'c> Condition<'c> {
         Self { wanted, result: CompareResult::try_from(compare.result).ok() }
     }
 
+    /// Whether the result depends on the value of a key.
+    pub(crate) fn compares_values(&self) -> bool {
+        matches!(self.wanted, Wanted::Value(_))
+    }
+
     /// Whether the condition holds for an existing key.
     pub fn holds_for(&self, kv: &KeyValueRef<'_>) -> bool {
         let numbers = [kv.version, kv.create_revision, kv.mod_revision, kv.lease];

@@ -1,5 +1,7 @@
 //! Gives the engine access to S3, Google Cloud Storage and Azure. Their usual variables configure them.
 
+mod create_only;
+
 use std::{
     collections::HashMap,
     io::{self, Write},
@@ -18,6 +20,8 @@ use object_store::{
     local::LocalFileSystem, path::Path as Key,
 };
 use tokio::{runtime::Runtime, task::JoinHandle};
+
+use self::create_only::CreateOnly;
 
 /// Length of the parts of an upload in bytes. S3 allows 10,000 parts.
 const PART: usize = 16 << 20;
@@ -47,7 +51,11 @@ impl Buckets {
         // This only fails if the ciphers are installed already.
         let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
         let store: Arc<dyn ObjectStore> = match scheme {
-            "s3" => Arc::new(AmazonS3Builder::from_env().with_url(&url).build()?),
+            "s3" => {
+                let builder =
+                    AmazonS3Builder::from_env().with_http_connector(CreateOnly::default());
+                Arc::new(builder.with_url(&url).build()?)
+            }
             "gs" => Arc::new(GoogleCloudStorageBuilder::from_env().with_url(&url).build()?),
             "az" => Arc::new(MicrosoftAzureBuilder::from_env().with_url(&url).build()?),
             _ if bucket.is_empty() => Arc::new(LocalFileSystem::new().with_fsync(true)),
@@ -176,7 +184,7 @@ impl Upload for Writing {
                 .map(drop);
         }
         self.send().and_then(|()| self.flush())?;
-        // The library cannot complete an upload only if the name is free, so look as late as possible.
+        // Only S3 itself refuses a name that is taken. For the other stores, look as late as possible.
         if object.head()?.is_some() {
             return Err(io::Error::other("somebody else has created the object meanwhile"));
         }

@@ -1,0 +1,74 @@
+//! Sends the output of a job that can only write a file to an object store.
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use super::{Output, Planned, report_remains};
+use crate::{
+    archive::{Stores, Unpacking},
+    error::{Cause, Error},
+    jobs::input::of_archive,
+    progress::Progress,
+    staging::{IoError, Stage},
+};
+
+/// How many bytes are sent between two looks for an interruption.
+const STEP: u64 = 4 << 20;
+
+/// Returns the stores if `out` is a URL.
+///
+/// # Errors
+/// If the object exists, or its store cannot be reached.
+pub(crate) fn new_object<'u>(
+    out: &Path,
+    unpacking: &'u Unpacking,
+) -> Result<Option<&'u dyn Stores>, Error> {
+    let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? else { return Ok(None) };
+    if stores.find(out).map_err(of_archive(out))?.is_some() {
+        let message = "the object exists, and objects are never replaced: choose another name";
+        return Err(Error::new(Cause::Option(message.into())).at(out));
+    }
+    Ok(Some(stores))
+}
+
+/// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then uploaded.
+/// `described` returns the parts of the answer that name the output.
+pub(crate) fn file_or_object<T>(
+    out: &Path,
+    unpacking: &Unpacking,
+    progress: &dyn Progress,
+    write: impl FnOnce(&Path) -> Result<T, Error>,
+    described: impl FnOnce(&mut T) -> (&mut Output, Option<&mut Planned>),
+) -> Result<T, Error> {
+    let Some(stores) = new_object(out, unpacking)? else { return write(out) };
+    let name = std::env::temp_dir().join("etcdsnap-upload");
+    report_remains(&name, progress);
+    let directory = Stage::directory(&name)?;
+    let path = directory.path().join("output");
+    let mut answer = write(&path)?;
+    let (output, planned) = described(&mut answer);
+    if !output.dry_run {
+        let file = File::open(&path).map_err(IoError::at("open", &path))?;
+        upload(&file, stores, out, progress).map_err(of_archive(out))?;
+    }
+    (output.path, output.file) = (out.to_path_buf(), None);
+    for (path, _) in planned.into_iter().flat_map(|planned| &mut planned.files) {
+        out.clone_into(path);
+    }
+    Ok(answer)
+}
+
+fn upload(file: &File, stores: &dyn Stores, out: &Path, progress: &dyn Progress) -> io::Result<()> {
+    progress.begin("write", file.metadata()?.len());
+    let mut upload = stores.create(out)?;
+    loop {
+        progress.go_on().map_err(io::Error::other)?;
+        match io::copy(&mut file.take(STEP), &mut upload)? {
+            0 => return upload.finish(),
+            bytes => progress.advance(bytes),
+        }
+    }
+}

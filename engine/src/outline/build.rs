@@ -1,0 +1,194 @@
+//! Creates the outline of a compressed snapshot.
+
+use std::{
+    io::Write as _,
+    ops::Range,
+    path::Path,
+    sync::{Mutex, PoisonError},
+};
+
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::{
+    buffer::Buffer,
+    tree::{Pages, Placed, Stop},
+    values::encode_place,
+};
+use crate::{
+    archive::{self, Archive},
+    bolt::{
+        Item, Leaf, TxId,
+        bucket::{Root, root_of},
+        meta::Meta,
+        write::{BucketOptions, Fill, Options, Writer},
+    },
+    container::Container,
+    content::Sum,
+    mvcc::Record,
+    pb::wire::KeyValueRef,
+    progress::Progress,
+    schema::bucket,
+    snapshot::TRAILER,
+    source::{Access, Source},
+};
+
+/// Each bucket can cost a pass over the file. etcd has ten.
+const MOST_BUCKETS: usize = 32;
+
+/// What an outline does not say about its snapshot, and the file that has the values.
+#[derive(Debug)]
+pub(crate) struct Outline {
+    pub container: Container,
+    /// The meta page of the snapshot.
+    pub meta: Meta,
+    /// Size of the snapshot's used pages in bytes.
+    pub used_bytes: u64,
+    /// How to read the snapshot if it must be unpacked after all.
+    pub access: Access,
+}
+
+impl Outline {
+    /// Checks the checksums of `archive`, and returns the database of its outline. Returns `None` unless it is a compressed
+    /// snapshot without any damage, whose content has the status hash in its manifest.
+    ///
+    /// # Errors
+    /// If the file cannot be read or decrypted, a temporary file cannot be written, or the work was interrupted.
+    pub fn read(
+        archive: &Archive,
+        access: Access,
+        progress: &dyn Progress,
+    ) -> Result<Option<(Source, Self)>, archive::Error> {
+        let Some(container) = archive.container()? else { return Ok(None) };
+        Stop::optional(Self::of(container, archive.path(), access, progress))
+    }
+
+    fn of(
+        container: Container,
+        label: &Path,
+        access: Access,
+        progress: &dyn Progress,
+    ) -> Result<(Source, Self), Stop> {
+        let facts = &container.manifest().ok_or(Stop::Doubt)?.facts;
+        Stop::unless(container.check(progress)?.findings.is_empty())?;
+        let pages = Pages::open(&container, facts.page_size, progress)?;
+        let after = container.plain_bytes() - pages.meta.size_bytes();
+        Stop::unless([0, TRAILER as u64].contains(&after))?;
+        let records = Records(Mutex::new((Buffer::new(), 0)));
+        let buckets = buckets(&pages, &records)?;
+        let sum = status_hash(&buckets);
+        Stop::unless((sum.crc.value(), sum.entries) == (facts.hash, facts.entries))?;
+        let (records, _) = records.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let records = records.into_source(label, access)?;
+        let source = write(&buckets, records.bytes(), progress)?.into_source(label, access)?;
+        records.check()?;
+        let (meta, used_bytes) = (pages.meta, pages.used_bytes());
+        Ok((source, Self { container, meta, used_bytes, access }))
+    }
+
+    /// Whether a digest follows the snapshot's database.
+    pub fn has_digest(&self) -> bool {
+        self.container.plain_bytes() > self.meta.size_bytes()
+    }
+}
+
+/// A bucket whose records are in [`Records`].
+struct ReadBucket {
+    name: Vec<u8>,
+    leaves: Vec<ReadLeaf>,
+}
+
+/// A leaf whose records are in [`Records`].
+struct ReadLeaf {
+    records: Range<usize>,
+    /// The status hash of the records with their real values.
+    sum: Sum,
+}
+
+/// The records of all leaves in the order in which they were read, and their length. Each key and each value follows its
+/// length.
+struct Records(Mutex<(Buffer, usize)>);
+
+impl Records {
+    fn add(&self, name: &[u8], leaf: Leaf<'_>, placed: Placed<'_>) -> Result<ReadLeaf, Stop> {
+        Stop::unless(leaf.packed()?.is_some())?;
+        let (mut bytes, mut sum) = (Vec::new(), Sum::default());
+        sum.add_leaf(&leaf)?;
+        for item in leaf.items() {
+            let item = item?;
+            let short = (name == bucket::KEY.as_bytes()).then(|| without_value(&item, placed));
+            for field in [item.key, short.transpose()?.as_deref().unwrap_or(item.value)] {
+                encode_varint(field.len() as u64, &mut bytes);
+                bytes.extend_from_slice(field);
+            }
+        }
+        let (buffer, len) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        buffer.write_all(&bytes)?;
+        *len += bytes.len();
+        Ok(ReadLeaf { records: *len - bytes.len()..*len, sum })
+    }
+}
+
+/// Encodes a record of the key space with the place of its value instead of the value.
+fn without_value(item: &Item<'_>, placed: Placed<'_>) -> Result<Vec<u8>, Stop> {
+    let kv = Record::decode(item).map_err(|_| Stop::Doubt)?.kv;
+    let value = match kv.value {
+        [] => Vec::new(),
+        value => encode_place(placed.offset_of(value), value.len()),
+    };
+    Ok(KeyValueRef { value: &value, ..kv }.encode())
+}
+
+fn buckets(pages: &Pages<'_>, records: &Records) -> Result<Vec<ReadBucket>, Stop> {
+    let named = pages.leaves(pages.meta.root, |leaf, placed| {
+        Stop::unless(leaf.unpacked().is_none() && leaf.count() <= MOST_BUCKETS)?;
+        let buckets = leaf.items().map(|item| {
+            let item = item?;
+            Stop::unless(item.is_bucket() && item.key.len() <= u8::MAX.into())?;
+            let (root, leaves) = match root_of(&item)?.0 {
+                Root::Page(root) => (Some(root), Vec::new()),
+                Root::Inline(leaf) => (None, vec![records.add(item.key, leaf, placed)?]),
+            };
+            Ok((root, ReadBucket { name: item.key.to_vec(), leaves }))
+        });
+        buckets.collect::<Result<Vec<_>, Stop>>()
+    })?;
+    Stop::unless(named.iter().flatten().count() <= MOST_BUCKETS)?;
+    let read = named.into_iter().flatten().map(|(root, mut bucket)| {
+        if let Some(root) = root {
+            bucket.leaves =
+                pages.leaves(root, |leaf, placed| records.add(&bucket.name, leaf, placed))?;
+        }
+        Ok(bucket)
+    });
+    read.collect()
+}
+
+fn status_hash(buckets: &[ReadBucket]) -> Sum {
+    let mut sum = Sum::default();
+    for bucket in buckets {
+        sum.crc.update(&bucket.name);
+        bucket.leaves.iter().for_each(|leaf| sum.join(&leaf.sum));
+    }
+    sum
+}
+
+/// Writes the database. The writer refuses keys that are out of order.
+fn write(buckets: &[ReadBucket], records: &[u8], progress: &dyn Progress) -> Result<Buffer, Stop> {
+    let mut writer = Writer::new(Buffer::new(), Options::default())?;
+    for ReadBucket { name, leaves } in buckets {
+        let mut bucket = writer.bucket(name, BucketOptions { fill: Fill::FULL, sequence: 0 })?;
+        for leaf in leaves {
+            progress.go_on()?;
+            let mut rest = records.get(leaf.records.clone()).ok_or(Stop::Doubt)?;
+            while !rest.is_empty() {
+                bucket.put(field(&mut rest)?, field(&mut rest)?)?;
+            }
+        }
+    }
+    Ok(writer.finish()?.seal(TxId(1))?.0)
+}
+
+fn field<'r>(rest: &mut &'r [u8]) -> Result<&'r [u8], Stop> {
+    let len = decode_varint(rest).ok().and_then(|len| usize::try_from(len).ok());
+    len.and_then(|len| rest.split_off(..len)).ok_or(Stop::Doubt)
+}

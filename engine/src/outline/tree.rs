@@ -1,0 +1,195 @@
+//! Reads the trees of a compressed snapshot, one level at a time.
+
+use std::{borrow::Cow, io};
+
+use crate::{
+    archive,
+    bolt::{
+        self, Leaf, PageId, layout,
+        meta::{self, Meta},
+        page::{Node, Page},
+        page_set::PageSet,
+        write::WriteError,
+    },
+    container::{Container, Window},
+    limits::Limits,
+    progress::Progress,
+    raw::Raw,
+};
+
+/// No longer page is read into memory. With etcd's default limit for requests, a page has less than 8 MiB.
+const LONGEST_PAGE_BYTES: u64 = 48 << 20;
+
+/// Why there is no outline.
+pub(super) enum Stop {
+    /// The snapshot is damaged, or etcd would not have written it.
+    Doubt,
+    /// A file cannot be read or written, or the caller stopped the work.
+    Failed(archive::Error),
+}
+
+impl Stop {
+    pub fn unless(holds: bool) -> Result<(), Self> {
+        holds.then_some(()).ok_or(Self::Doubt)
+    }
+
+    /// Turns a doubt into `None`.
+    pub fn optional<T>(result: Result<T, Self>) -> Result<Option<T>, archive::Error> {
+        match result {
+            Ok(found) => Ok(Some(found)),
+            Err(Self::Doubt) => Ok(None),
+            Err(Self::Failed(error)) => Err(error),
+        }
+    }
+}
+
+impl<E: Into<archive::Error>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl From<bolt::Error> for Stop {
+    fn from(_: bolt::Error) -> Self {
+        Self::Doubt
+    }
+}
+
+impl From<WriteError> for Stop {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Io { source, .. } => source.into(),
+            _ => Self::Doubt,
+        }
+    }
+}
+
+/// Bytes in memory, and their offset in the snapshot.
+#[derive(Clone, Copy)]
+pub(super) struct Placed<'b> {
+    pub bytes: &'b [u8],
+    pub offset: u64,
+}
+
+impl Placed<'_> {
+    /// The offset of a `part` of these bytes in the snapshot.
+    pub fn offset_of(&self, part: &[u8]) -> u64 {
+        self.offset + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64
+    }
+}
+
+/// The pages of a compressed snapshot.
+pub(super) struct Pages<'c> {
+    container: &'c Container,
+    pub meta: Meta,
+    /// The pages that something refers to. Each is read only once, so a hostile tree ends.
+    used: PageSet,
+    progress: &'c dyn Progress,
+}
+
+/// What a page of a tree holds.
+enum Content<T> {
+    Children(Box<[PageId]>),
+    Leaf(T),
+}
+
+impl<'c> Pages<'c> {
+    pub fn open(
+        container: &'c Container,
+        page_size: u32,
+        progress: &'c dyn Progress,
+    ) -> Result<Self, Stop> {
+        Stop::unless(layout::WRITTEN_PAGE_SIZES.contains(&page_size))?;
+        let head = 0..2 * u64::from(page_size);
+        let metas = container.pieces(&[head], |head| meta::choose(Raw::new(head)).ok())?;
+        let metas = metas.and_then(|mut metas| metas.pop()).ok_or(Stop::Doubt)?;
+        let meta = metas.active;
+        Stop::unless(metas.slots.iter().all(Result::is_ok))?;
+        Stop::unless(meta.size_bytes() <= container.plain_bytes())?;
+        progress.begin("read", meta.size_bytes());
+        let pages = Self { container, meta, used: PageSet::new(meta.high_water_mark.0), progress };
+        [PageId(0), PageId(1)]
+            .into_iter()
+            .chain(meta.freelist)
+            .try_for_each(|id| pages.claim(id))?;
+        pages.each(meta.freelist.as_slice(), |_, _| Ok(()))?;
+        Ok(pages)
+    }
+
+    /// The size of all pages that were read, in bytes.
+    pub fn used_bytes(&self) -> u64 {
+        self.used.len() * u64::from(self.meta.page_size)
+    }
+
+    /// Calls `read` with each leaf of the tree at `root`, and returns the results in the order of the keys.
+    pub fn leaves<T: Send>(
+        &self,
+        root: PageId,
+        read: impl Fn(Leaf<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
+    ) -> Result<Vec<T>, Stop> {
+        self.claim(root)?;
+        let mut level = vec![root];
+        for _ in 0..Limits::default().max_depth {
+            let contents = self.each(&level, |page, placed| match page.node()? {
+                Node::Leaf(leaf) => read(leaf, placed).map(Content::Leaf),
+                Node::Branch(branch) => {
+                    let children = branch.children().map(|child| {
+                        let id = child?.page;
+                        self.claim(id).map(|()| id)
+                    });
+                    children.collect::<Result<_, _>>().map(Content::Children)
+                }
+            })?;
+            level = Vec::new();
+            let leaves = contents.into_iter().filter_map(|content| match content {
+                Content::Leaf(leaf) => Some(leaf),
+                Content::Children(children) => {
+                    level.extend(children);
+                    None
+                }
+            });
+            let leaves: Vec<T> = leaves.collect();
+            if !leaves.is_empty() {
+                // bbolt keeps all leaves at the same depth.
+                return Stop::unless(level.is_empty()).map(|()| leaves);
+            }
+        }
+        Err(Stop::Doubt)
+    }
+
+    fn claim(&self, id: PageId) -> Result<(), Stop> {
+        Stop::unless(id < self.meta.high_water_mark && self.used.insert(id))
+    }
+
+    fn offset(&self, id: PageId) -> u64 {
+        id.0 * u64::from(self.meta.page_size)
+    }
+
+    /// Calls `read` with each of these claimed pages.
+    fn each<T: Send>(
+        &self,
+        ids: &[PageId],
+        read: impl Fn(Page<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
+    ) -> Result<Vec<T>, Stop> {
+        let read = |id, window: &Window<'_>| {
+            let bytes = self.bytes(id, window)?;
+            read(Page::alone(id, &bytes)?, Placed { bytes: &bytes, offset: self.offset(id) })
+        };
+        let results = self.container.visit(ids.iter().map(|id| self.offset(*id)), |at, window| {
+            Stop::optional(read(ids[at], window)).map_err(io::Error::from)
+        });
+        results?.ok_or(Stop::Doubt)
+    }
+
+    /// Reads a page with its overflow pages.
+    fn bytes<'w>(&self, id: PageId, window: &'w Window<'_>) -> Result<Cow<'w, [u8]>, Stop> {
+        self.progress.go_on()?;
+        let (start, page_size) = (self.offset(id), u64::from(self.meta.page_size));
+        let first = window.get(&(start..start + page_size))?.ok_or(Stop::Doubt)?;
+        let pages = Page::alone(id, &first)?.physical();
+        Stop::unless(pages * page_size <= LONGEST_PAGE_BYTES)?;
+        (1..pages).try_for_each(|overflow| self.claim(PageId(id.0 + overflow)))?;
+        self.progress.advance(pages * page_size);
+        window.get(&(start..start + pages * page_size))?.ok_or(Stop::Doubt)
+    }
+}
