@@ -5,6 +5,7 @@
 //! file. This module does not know what is in a database.
 
 mod error;
+mod hashing;
 #[cfg_attr(not(feature = "age"), path = "without_age.rs")]
 mod keys;
 mod open;

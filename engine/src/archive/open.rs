@@ -9,7 +9,9 @@ use std::{
 };
 
 use super::{
-    Error, Identities, Spool, Stores, is_url,
+    Error, Identities, Spool, Stores,
+    hashing::Hashing,
+    is_url,
     stores::ReadAhead,
     stream::{Compression, Cursor, StandardInput, copy},
 };
@@ -17,6 +19,7 @@ use crate::{
     container::{Checked, Container, Manifest, ReadAt},
     datadir::Kind,
     progress::Progress,
+    snapshot::{Hashed, TRAILER},
     source::{Access, Pieces, Source},
 };
 
@@ -151,13 +154,22 @@ pub struct Unpacked {
     pub checked: Checked,
     /// The temporary file, if it is in the directory that the caller chose and can get a name there.
     pub(crate) linkable: Option<File>,
+    /// The part of the temporary file that was hashed on the way.
+    pub(crate) hashed: Hashed,
 }
 
 impl Unpacked {
     /// Describes a sound compressed snapshot that is read where it is.
     pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
         let (kind, manifest) = (Some(archive.kind()), container.manifest().cloned());
-        Self { archive, kind, manifest, checked: Checked::default(), linkable: None }
+        Self {
+            archive,
+            kind,
+            manifest,
+            checked: Checked::default(),
+            linkable: None,
+            hashed: Hashed::default(),
+        }
     }
 }
 
@@ -246,8 +258,13 @@ impl Archive {
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Unpacked)>, Error> {
         let (content, container) = (&**self.content(), self.container()?);
+        let mut hashed = Hashed::default();
         let decompressed = match (&container, Compression::of(&content.read(0..4)?)) {
-            (Some(container), _) => Some(decompress(container, directory, progress)?),
+            (Some(container), _) => {
+                let (spool, checked);
+                (spool, checked, hashed) = decompress(container, directory, progress)?;
+                Some((spool, checked))
+            }
             (None, Some(compression)) => compression.unpack(content, directory, progress)?,
             (None, None) => None,
         };
@@ -269,7 +286,14 @@ impl Archive {
         let source = spool.source(&self.path, access)?;
         Ok(Some((
             source,
-            Unpacked { archive: self, kind, manifest, checked, linkable: spool.into_linkable() },
+            Unpacked {
+                archive: self,
+                kind,
+                manifest,
+                checked,
+                linkable: spool.into_linkable(),
+                hashed,
+            },
         )))
     }
 }
@@ -279,11 +303,18 @@ pub(crate) fn decompress(
     container: &Container,
     directory: Option<&Path>,
     progress: &dyn Progress,
-) -> io::Result<(Spool, Checked)> {
+) -> io::Result<(Spool, Checked, Hashed)> {
     let spool = Spool::within(directory)?;
     spool.require_space(container.plain_bytes())?;
     progress.begin("unpack", container.plain_bytes());
-    let write = |offset, bytes: &[u8]| spool.write_at(offset, bytes);
+    // Only a caller that keeps the file is sure to verify it.
+    let hashed_bytes =
+        directory.map_or(0, |_| container.plain_bytes().saturating_sub(TRAILER as u64));
+    let hashing = Hashing::new(&spool.file, hashed_bytes);
+    let write = |offset, bytes: &[u8]| {
+        spool.write_at(offset, bytes).and_then(|()| hashing.add(offset, bytes))
+    };
     let checked = container.check_chunks(0..container.chunks(), Some(&write), progress)?;
-    Ok((spool, checked))
+    let hashed = hashing.finish();
+    Ok((spool, checked, hashed))
 }

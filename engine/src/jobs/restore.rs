@@ -249,7 +249,7 @@ impl Restoring<'_> {
 
     /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.
     fn image(&self) -> Image<'_> {
-        let image = self.input.image();
+        let image = self.input.image().with_hashed(self.input.unpacked().map(|one| &one.hashed));
         if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
     }
 

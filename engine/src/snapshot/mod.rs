@@ -25,7 +25,7 @@ pub(crate) use save::{carried_digest, length};
 pub(crate) use save::{parts, write_file};
 pub(crate) use status::status_and_index;
 pub use status::{Status, status};
-pub(crate) use trailer::TRAILER;
 pub use trailer::{Digest, Image, Trailer};
+pub(crate) use trailer::{Hashed, TRAILER};
 pub use verify::{Check, Depth, Verification, verify};
 pub(crate) use verify::{verify_records, verify_with_scratch};

@@ -44,6 +44,29 @@ impl Serialize for Digest {
         serializer.collect_str(self)
     }
 }
+
+/// The SHA-256 of the beginning of a file, which can be continued.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hashed {
+    hasher: Sha256,
+    len_bytes: u64,
+}
+
+impl Hashed {
+    pub fn add(&mut self, bytes: &[u8]) {
+        self.hasher.update(bytes);
+        self.len_bytes += bytes.len() as u64;
+    }
+
+    pub fn len_bytes(&self) -> u64 {
+        self.len_bytes
+    }
+
+    pub fn digest(&self) -> Digest {
+        Digest(self.hasher.clone().finalize().into())
+    }
+}
+
 /// What follows the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trailer {
@@ -65,6 +88,8 @@ pub struct Image<'a> {
     trailer: Trailer,
     behind: u64,
     digest_part: Option<usize>,
+    /// The part of the database that is already hashed.
+    pub(super) hashed: Option<&'a Hashed>,
 }
 
 impl<'a> Image<'a> {
@@ -91,7 +116,13 @@ impl<'a> Image<'a> {
 
     /// Treats all of `database` as a database without a digest.
     pub fn without_trailer(database: &'a [u8]) -> Self {
-        Self { database, trailer: Trailer::Absent, behind: 0, digest_part: None }
+        Self { database, trailer: Trailer::Absent, behind: 0, digest_part: None, hashed: None }
+    }
+
+    /// Spares a verification the part of the file that is already `hashed`.
+    pub(crate) fn with_hashed(self, hashed: Option<&'a Hashed>) -> Self {
+        let hashed = hashed.filter(|hashed| hashed.len_bytes <= self.database.len() as u64);
+        Self { hashed, ..self }
     }
 
     fn by_length(bytes: &'a [u8]) -> Self {
@@ -123,6 +154,7 @@ impl<'a> Image<'a> {
             trailer: Trailer::Present(digest),
             behind: behind.len() as u64,
             digest_part: None,
+            hashed: None,
         })
     }
 

@@ -6,7 +6,6 @@ use std::{
 };
 
 use serde::Serialize;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     causes, marks,
@@ -99,7 +98,7 @@ pub fn verify_with_scratch(
     let db = image.db(limits)?;
     let (digests, structure) = rayon::join(
         || match image.trailer() {
-            Trailer::Present(stored) => digests(image.database(), stored, progress).map(Some),
+            Trailer::Present(stored) => digests(image, stored, progress).map(Some),
             Trailer::Absent | Trailer::Odd { .. } => Ok(None),
         },
         || structure(&db, scratch, progress),
@@ -115,21 +114,24 @@ pub fn verify_with_scratch(
     Ok(verification)
 }
 
-/// SHA-256 of `bytes`, without and with the `trailer` after them.
+/// SHA-256 of the database, without and with the `trailer` after it.
 fn digests(
-    bytes: &[u8],
+    image: &Image<'_>,
     trailer: Digest,
     progress: &dyn Progress,
 ) -> Result<(Digest, Digest), Interrupted> {
     const STEP: usize = 4 << 20;
-    let mut hasher = Sha256::new();
-    for step in bytes.chunks(STEP) {
+    let mut hashed = image.hashed.cloned().unwrap_or_default();
+    progress.advance(hashed.len_bytes());
+    let rest = image.database().get(hashed.len_bytes() as usize..).unwrap_or_default();
+    for step in rest.chunks(STEP) {
         progress.go_on()?;
-        hasher.update(step);
+        hashed.add(step);
         progress.advance(step.len() as u64);
     }
-    let whole = hasher.clone().chain_update(trailer.0);
-    Ok((Digest(hasher.finalize().into()), Digest(whole.finalize().into())))
+    let of_database = hashed.digest();
+    hashed.add(&trailer.0);
+    Ok((of_database, hashed.digest()))
 }
 
 fn trailer(

@@ -18,7 +18,7 @@ use etcdsnap_engine::{
     jobs::{
         convert,
         keys::{self, KeyValue, Which},
-        salvage,
+        restore, salvage,
         verify::{self, Verified},
     },
     progress::Silent,
@@ -246,4 +246,25 @@ fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
         // An outline does not use the keys of branch pages, so it can be right although the file is refused.
         assert!(found == sound || found == read(&bytes), "byte {at}");
     }
+}
+
+#[test]
+fn a_restore_checks_the_digest_behind_right_checksums() {
+    let pair = Pair::new(100, (1000, 50_000));
+    let (plain, data) = (fs::read(&pair.plain).unwrap(), pair.dir.path().join("data"));
+    let mut options = restore::Options::default();
+    options.plan =
+        etcdsnap_engine::restore::Options::one_member("m", "http://localhost:2380", &data);
+    // No other check reads the unused end of a page.
+    for (at, change, padding) in
+        [(4095, 1, 0), (plain.len() - 33, 1, 0), (4095, 1, 9000), (0, 0, 9000)]
+    {
+        let (mut bytes, mut forged) = ([plain.clone(), vec![0; padding]].concat(), Vec::new());
+        bytes[at] ^= change;
+        let contents = Contents::File { bytes: &bytes, sha256: None };
+        container::write(contents, &pair.facts(), &[], 1, &mut forged, &Silent).unwrap();
+        let restored = restore::restore(&pair.file(&forged), &options, &Silent);
+        assert_eq!((restored.is_ok(), data.exists()), (change == 0, change == 0), "byte {at}");
+    }
+    assert!(verified(&data).sound);
 }
