@@ -66,7 +66,9 @@ fn started(info: &Info) -> String {
 }
 
 fn render(format: Format, info: &Info) -> Result<String> {
-    let size = format!("{} of {}", output::bytes(info.total_size), output::bytes(info.file_size));
+    let word = if info.manifest.is_some() { "compressed to" } else { "of" };
+    let size =
+        format!("{} {word} {}", output::bytes(info.total_size), output::bytes(info.file_size));
     let compact_revision = match (info.compact_revision, format) {
         (..0, Format::Simple | Format::Table) => "never compacted".to_owned(),
         (revision, _) => revision.to_string(),

@@ -149,6 +149,11 @@ fn told_apart(dir: &Path) -> Result<()> {
     desk.expect("etcdsnap convert table.zst back.db", 1, &["seek table"])?;
     desk.ok("cmp back.db big.db")?;
     desk.expect("etcdsnap save s.db plain.age", 2, &["no recipient"])?;
+    for words in
+        ["compact s.db plain.age", "redact s.db plain.zst", "serve s.db --scratch --save plain.age"]
+    {
+        desk.expect(&format!("timeout 60 $PROGRAM {words}"), 2, &["would be neither"])?;
+    }
     desk.expect("etcdsnap doctor table.zst", 1, &["seek table"])?;
     for flag in ["--encrypt", "--identity"] {
         let refused = desk.run(&format!("etcdsnap save s.db x.age {flag} $(tail -1 key)"))?;

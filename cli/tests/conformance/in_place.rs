@@ -88,6 +88,8 @@ fn large(dir: &Path) -> Result<()> {
         desk.ok("etcdsnap restore s.zst --data-dir ours >&2; sed -n 's/wchar: //p' /proc/$$/io")?;
     ensure!(written.trim().parse::<u64>()? < size * 5 / 4, "restore wrote {written} bytes");
     desk.ok("etcdsnap restore s.db --data-dir plain; cmp {ours,plain}/member/snap/db")?;
+    let written = desk.ok("etcdsnap restore - --data-dir piped < s.db >&2; sed -n 's/wchar: //p' /proc/$$/io; cmp {piped,plain}/member/snap/db")?;
+    ensure!(written.trim().parse::<u64>()? < size * 5 / 4, "restore - wrote {written} bytes");
     let etcdctl = programs(Line::V37)?.etcdctl.display();
     let ask = |serving: &Serving, script: &str| {
         let url = &serving.url;

@@ -36,7 +36,11 @@ pub fn trials(suite: &mut Suite) {
         );
     }
     suite.add("live::the_healthiest_member_is_asked", Needs::lines(&[Line::V36]), cluster);
-    suite.add("live::a_learner_is_named", Needs::lines(&[Line::V36]), learner);
+    suite.add(
+        "live::a_learner_is_named_and_replaces_no_later_backup",
+        Needs::lines(&[Line::V36]),
+        learner,
+    );
 }
 
 /// Writes a value of `len` bytes, and returns its revision.
@@ -176,5 +180,9 @@ fn learner(dir: &Path) -> Result<()> {
     second.extra = vec!["--initial-cluster-state=existing".into()];
     let learner = Member::spawn(second)?;
     let save = format!("etcdsnap save a.db --dial-timeout 60s --endpoints {}", learner.client_url);
-    desk.expect(&save, 0, &["is a learner"]).map(drop)
+    desk.expect(&save, 0, &["is a learner"])?;
+    desk.ok("etcdsnap bench --make a.db --size 1MiB; cp a.db later.db")?;
+    desk.expect(&save, 2, &["later revision"])?;
+    desk.ok(&format!("cmp a.db later.db; etcdsnap save a.db --endpoints {}", leader.client_url))
+        .map(drop)
 }

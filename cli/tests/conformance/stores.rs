@@ -86,6 +86,7 @@ fn in_server(name: &str, dir: &Path) -> Result<()> {
     }
     failing(&desk, &url)?;
     overtaken(&desk, &url)?;
+    served(&desk)?;
     let unfinished = desk.ok(&format!("{curl}?uploads="))?;
     ensure!(!unfinished.contains("refused.zst"), "the parts of a failed upload stay: {unfinished}");
     Ok(())
@@ -119,6 +120,25 @@ fn shelf(desk: &Desk, url: &str) -> Result<()> {
     ))?;
     desk.expect(&format!("etcdsnap compact big.db {url}/other/compact.db"), 2, &["never replaced"])
         .map(drop)
+}
+
+/// What clients have written must survive an upload that fails.
+fn served(desk: &Desk) -> Result<()> {
+    let serve = "$PROGRAM serve small.db --listen 127.0.0.1:0 --scratch --save";
+    desk.expect(&format!("timeout 60 {serve} s3://missing/a.db"), 2, &["NoSuchBucket"])?;
+    let script = |name: &str, meanwhile: &str| {
+        format!(
+            "TMPDIR=$PWD {serve} s3://bucket/{name} > {name}.log &
+        until test -s {name}.log; do kill -0 $!; sleep 0.1; done; {meanwhile}; kill $!; wait $!"
+        )
+    };
+    desk.ok(&script("a.db", "true"))?;
+    desk.expect(
+        &script("b.db", "etcdsnap save small.db s3://bucket/b.db"),
+        2,
+        &["snapshot.db instead"],
+    )?;
+    desk.ok("etcdsnap diff s3://bucket/a.db etcdsnap-saved-*/snapshot.db").map(drop)
 }
 
 /// Another run creates the object right before the last request of a multipart upload.

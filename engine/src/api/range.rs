@@ -148,15 +148,24 @@ fn read_keys<'s>(
             found.push(kv);
         }
     }
+    let more = limit.is_some_and(|limit| found.len() > limit);
     if request.sort_target == BY_VALUE && values.are_compressed() {
-        let mut whole =
-            values.map(&found, |kv| kv.value, &Silent, |kv, value| (*kv, value.to_vec()))?;
-        sort(&mut whole, |(kv, value)| KeyValueRef { value, ..*kv }, request);
+        // Only the values of one batch and those of the answer are in memory.
+        let (all, mut whole) = (found.into_iter().map(Ok::<_, mvcc::Error>), Vec::new());
+        for batch in values.batches(all, |kv| values.len_bytes(kv.value)) {
+            whole.extend(values.map(
+                &batch?,
+                |kv| kv.value,
+                &Silent,
+                |kv, value| (*kv, value.to_vec()),
+            )?);
+            sort(&mut whole, |(kv, value)| KeyValueRef { value, ..*kv }, request);
+            whole.truncate(limit.unwrap_or(usize::MAX));
+        }
         found = whole.into_iter().map(|(kv, _)| kv).collect();
     } else {
         sort(&mut found, |kv| *kv, request);
     }
-    let more = limit.is_some_and(|limit| found.len() > limit);
     found.truncate(limit.unwrap_or(usize::MAX));
     Ok((found, more))
 }

@@ -80,6 +80,11 @@ impl<'s> View<'s> {
         Ok(Found { past: self.past, places, changed: changed.unwrap_or_default() })
     }
 
+    /// The record of `key`, or `None` if the key does not exist.
+    pub fn record(&self, key: &[u8]) -> Result<Option<KeyValueRef<'s>>, mvcc::Error> {
+        self.keys(Interval::new(key, &[]))?.records().next().transpose()
+    }
+
     /// The keys that are attached to a lease for which `is_wanted` returns true, in order.
     pub fn leased(&self, is_wanted: impl Fn(i64) -> bool) -> Result<Vec<Vec<u8>>, mvcc::Error> {
         let is_wanted = |lease| lease != 0 && is_wanted(lease);
@@ -103,7 +108,7 @@ impl<'s> View<'s> {
 
 impl Keys for View<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<KeyValueRef<'_>>, mvcc::Error> {
-        self.keys(Interval::new(key, &[]))?.records().next().transpose()
+        self.record(key)
     }
 
     fn all(&self, interval: Interval<'_>, condition: &Condition<'_>) -> Result<bool, mvcc::Error> {

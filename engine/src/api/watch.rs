@@ -2,8 +2,6 @@
 //!
 //! Source: etcd `server/storage/mvcc/watchable_store.go` (`syncWatchers`) and `server/etcdserver/api/v3rpc/watch.go`.
 
-use prost::Message as _;
-
 use super::{Error, Served, state::State};
 use crate::{
     mvcc::Record,
@@ -11,7 +9,8 @@ use crate::{
         rpcpb::{Event, EventType, FilterType, WatchCreateRequest},
         wire::KeyValueRef,
     },
-    replay::kv::{Interval, Keys as _},
+    progress::Silent,
+    replay::kv::Interval,
 };
 
 /// Most revisions in one response, as in etcd.
@@ -97,7 +96,7 @@ impl Served {
     }
 }
 
-impl State<'_> {
+impl<'s> State<'s> {
     fn events(&self, watched: &Watched, from: i64) -> Result<Batch, Error> {
         let in_file = self.served.versions.changes(self.served.keys()?, from);
         let in_file =
@@ -106,6 +105,8 @@ impl State<'_> {
         let next = self.revision().saturating_add(1);
         let mut batch = Batch { events: Vec::new(), next, is_last: true };
         let (mut revisions, mut bytes, mut last) = (0_usize, 0_usize, from);
+        // The records of all events, in order. Reading their values together is much faster if they are compressed.
+        let (values, mut records) = (self.served.values(), Vec::new());
         for (read, record) in in_file.chain(since).enumerate() {
             let record = record?;
             let revision = record.key.revision.main;
@@ -123,14 +124,33 @@ impl State<'_> {
                 revisions += 1;
             }
             last = revision;
-            let event = self.event(watched, &record)?;
-            bytes = bytes.saturating_add(event.encoded_len());
-            batch.events.push(event);
+            let (kind, kv, previous) = self.event(watched, &record)?;
+            for kv in std::iter::once(kv).chain(previous) {
+                bytes = bytes.saturating_add(kv.key.len() + values.len_bytes(kv.value));
+                records.push(kv);
+            }
+            batch.events.push(Event {
+                r#type: kind as i32,
+                kv: Vec::new(),
+                prev_kv: previous.map(|_| Vec::new()),
+            });
+        }
+        let fields = batch
+            .events
+            .iter_mut()
+            .flat_map(|event| std::iter::once(&mut event.kv).chain(&mut event.prev_kv));
+        for (field, encoded) in fields.zip(values.records(&records, &Silent, |kv| kv.encode())?) {
+            *field = encoded;
         }
         Ok(batch)
     }
 
-    fn event(&self, watched: &Watched, record: &Record<'_>) -> Result<Event, Error> {
+    /// Returns the kind of an event, its record, and the previous record if the watch asks for it.
+    fn event(
+        &self,
+        watched: &Watched,
+        record: &Record<'s>,
+    ) -> Result<(EventType, KeyValueRef<'s>, Option<KeyValueRef<'s>>), Error> {
         let (kv, revision) = (record.kv, record.key.revision.main);
         let is_new = !record.key.tombstone && kv.create_revision == kv.mod_revision;
         let prev_kv =
@@ -139,13 +159,13 @@ impl State<'_> {
             true => (EventType::Delete, KeyValueRef { mod_revision: revision, ..kv }),
             false => (EventType::Put, kv),
         };
-        Ok(Event { r#type: kind as i32, kv: self.served.values().encode(kv)?, prev_kv })
+        Ok((kind, kv, prev_kv))
     }
 
     /// The key as it was before `revision`, unless that is compacted.
-    fn previous(&self, key: &[u8], revision: i64) -> Result<Option<Vec<u8>>, Error> {
+    fn previous(&self, key: &[u8], revision: i64) -> Result<Option<KeyValueRef<'s>>, Error> {
         match self.at(revision.saturating_sub(1)) {
-            Ok(view) => Ok(view.get(key)?.map(|kv| self.served.values().encode(kv)).transpose()?),
+            Ok(view) => Ok(view.record(key)?),
             Err(Error::Compacted) => Ok(None),
             Err(error) => Err(error),
         }

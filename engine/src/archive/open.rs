@@ -54,6 +54,21 @@ impl Unpacking {
         Self { bad_block: BadBlock::Zeroed, ..self.clone() }
     }
 
+    /// The same for a caller that makes `path` its output in `directory`. If that is standard input and nobody has read
+    /// it yet, its copy goes there. The original options do not share this copy, because it will change.
+    pub(crate) fn keeping(
+        &self,
+        path: &Path,
+        directory: Option<&Path>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        if path != Path::new("-") || directory.is_none() || self.input.get().is_some() {
+            return Ok(self.clone());
+        }
+        let input = Arc::new(read_standard_input(directory, progress)?.into());
+        Ok(Self { input, ..self.clone() })
+    }
+
     fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
         // Only the checksums of a compressed snapshot tell the zeros from data.
@@ -67,12 +82,7 @@ impl Unpacking {
         if let Some(known) = self.input.get() {
             return Ok(known);
         }
-        if io::stdin().is_terminal() {
-            return Err(Error::Io(io::Error::other(
-                "standard input is a terminal, not a snapshot",
-            )));
-        }
-        let spool = copy(StandardInput, None, progress)?;
+        let spool = read_standard_input(None, progress)?;
         Ok(self.input.get_or_init(|| spool))
     }
 
@@ -95,6 +105,13 @@ impl Unpacking {
             None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.file, path)?),
         })
     }
+}
+
+fn read_standard_input(directory: Option<&Path>, progress: &dyn Progress) -> Result<Spool, Error> {
+    if io::stdin().is_terminal() {
+        return Err(Error::Io(io::Error::other("standard input is a terminal, not a snapshot")));
+    }
+    copy(StandardInput, directory, progress)
 }
 
 /// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.

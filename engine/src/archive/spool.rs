@@ -52,7 +52,7 @@ impl Spool {
         self.chosen.map(|_| self.file)
     }
 
-    /// Fails at once if this many more `bytes` would fill the file system.
+    /// Fails at once if this many `bytes` would fill the file system.
     pub(super) fn require_space(&self, bytes: u64) -> io::Result<()> {
         // A file in memory reports no blocks.
         let space = fstatvfs(&self.file).ok().filter(|space| space.f_blocks > 0);

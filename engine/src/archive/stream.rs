@@ -20,8 +20,6 @@ use crate::{
 
 /// How many bytes are read and written at a time.
 const STEP: usize = 1 << 20;
-/// A large file is only unpacked as long as this many bytes are free.
-const LEFT_BYTES: u64 = 64 << 20;
 
 /// How a file is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,8 +106,6 @@ fn database(
         if done == 0 && !is_database(&step) {
             return damage.map_or(Ok(None), |damage| Err(Error::Undecodable(damage.to_string())));
         }
-        // The length is not known beforehand, and other programs need the rest of the disk.
-        spool.require_space(done.min(LEFT_BYTES))?;
         spool.write_at(done, &step)?;
         done += step.len() as u64;
         if let Some(damage) = damage {

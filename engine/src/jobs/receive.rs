@@ -13,13 +13,15 @@ use super::{
     described::Origin,
     input::of_archive,
     save::{Options, Order, Saved, Written},
+    status::status,
     writing::{Output, Planned, scratch, verified, write_while_verifying},
 };
 use crate::{
     archive::Spool,
-    error::{Cause, Error},
+    error::{Cause, Error, ErrorKind},
     finding::{Code, Finding, Place, counted},
     ids::{ClusterId, MemberId},
+    mvcc::KeySpace,
     progress::Progress,
     schema::{Store, members},
     snapshot::{self, Digest, Image, TRAILER},
@@ -252,6 +254,7 @@ impl Transfer<'_> {
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
         let input = Input::of_source(label, source);
+        refuse_worse(order, &sender, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
         let origin = || {
@@ -285,6 +288,33 @@ impl Transfer<'_> {
             listed.into_iter().find(|one| one.id == sender.member_id).map(|one| one.name);
         Ok(Received { saved, sender, member_name })
     }
+}
+
+/// Refuses to replace a backup with an earlier state from a member that may be behind. The leader's revision may well be
+/// lower, after a restore.
+fn refuse_worse(order: &Order<'_>, sender: &Sender, input: &Input) -> Result<(), Error> {
+    let Output { path, replaced, .. } = &order.outlet.output;
+    // The verification reports a damaged snapshot.
+    let space = input.db().ok().and_then(|db| KeySpace::open(&Store::new(db)).ok());
+    let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {
+        return Ok(());
+    };
+    let Some(doubt) = sender.doubts(revision).pop() else { return Ok(()) };
+    let why =
+        match status(path, &order.options.reading, order.progress).map(|old| old.answer.status) {
+            Ok(Some(old)) if old.revision.max(old.compact_revision) > revision => {
+                "has a later revision"
+            }
+            Err(error) if error.kind() == ErrorKind::Cannot => {
+                "cannot be read and may have a later revision"
+            }
+            _ => return Ok(()),
+        };
+    let message = format!(
+        "the existing file {why} than {revision}, and {}: ask the leader, or choose another name",
+        doubt.message
+    );
+    Err(Error::new(Cause::Option(message.into())).at(path).while_doing("nothing was written"))
 }
 
 #[cfg(test)]

@@ -7,11 +7,12 @@ use serde::Serialize;
 use super::{
     Answered, Input, Output,
     ask::{named, not_negative},
-    input::refused,
-    writing::{file_or_object, file_target, new_object, sources},
+    input::{of_archive, refused},
+    writing::{file_or_object, file_target, new_object, require_plain_name, sources},
 };
 use crate::{
     api::{self, Served},
+    archive::is_url,
     error::Error,
     member::{self, Unpack},
     mvcc::Versions,
@@ -64,10 +65,8 @@ pub fn serve(
     progress: &dyn Progress,
 ) -> Result<Answered<Served>, Error> {
     not_negative(options.revision)?;
-    if let Some(out) = &options.save
-        && new_object(out, &options.reading.unpacking)?.is_none()
-    {
-        file_target(&sources(path, &options.reading), out, progress)?;
+    if let Some(out) = &options.save {
+        check_output(path, out, &options.reading, progress)?;
     }
     let index = |input: &Input| {
         let space = input.key_space(progress)?;
@@ -93,11 +92,26 @@ pub fn serve(
     Ok(Answered { answer, committed, state })
 }
 
+fn check_output(
+    path: &Path,
+    out: &Path,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    require_plain_name(out)?;
+    match new_object(out, &reading.unpacking)? {
+        // Only a list tells a missing bucket from a missing object.
+        Some(stores) => stores.list(out).map(drop).map_err(of_archive(out)),
+        None => file_target(&sources(path, reading), out, progress).map(drop),
+    }
+}
+
 /// Saves the store that [`serve`] opened at `path`, with everything that clients have written, as a snapshot to `out`. The
 /// file appears only when it is complete.
 ///
 /// # Errors
-/// If the files of the store have changed, or if `out` cannot be written.
+/// If the files of the store have changed, or if `out` cannot be written. If an upload fails, the error names a local
+/// file with the snapshot.
 pub fn save(
     path: &Path,
     options: &Options,
@@ -113,7 +127,21 @@ pub fn save(
         let saved = staged.publish(progress)?;
         Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
     };
-    file_or_object(out, &options.reading.unpacking, progress, write, |saved| {
-        (&mut saved.output, None)
+    let unpacking = &options.reading.unpacking;
+    let saved = file_or_object(out, unpacking, progress, write, |saved| (&mut saved.output, None));
+    saved.map_err(|error| {
+        // What clients have written exists nowhere else.
+        let rescue = || {
+            let directory = tempfile::TempDir::with_prefix("etcdsnap-saved-").ok()?;
+            let saved = write(&directory.path().join("snapshot.db")).ok()?;
+            drop(directory.keep());
+            Some(saved.output.path)
+        };
+        match is_url(out).then(rescue).flatten() {
+            Some(file) => {
+                error.while_doing(format!("the snapshot is in {} instead", file.display()))
+            }
+            None => error,
+        }
     })
 }

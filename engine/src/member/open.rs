@@ -170,6 +170,11 @@ fn open_archive(
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
     let Options { unpacking, access, unpack, .. } = options;
+    let directory = match unpack {
+        Unpack::Pages(directory) => directory.as_deref(),
+        Unpack::Records => None,
+    };
+    let unpacking = &unpacking.keeping(&located.db, directory, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
@@ -178,17 +183,13 @@ fn open_archive(
         outline,
         ..Opened::alone(located.clone(), source)
     };
-    let directory = match unpack {
-        Unpack::Pages(directory) => directory.as_deref(),
-        Unpack::Records => {
-            archive = archive.downloaded(unpacking, progress)?;
-            if let Some((source, outline)) = Outline::read(&archive, *access, progress)? {
-                let unpacked = Unpacked::in_place(archive, &outline.container);
-                return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
-            }
-            None
+    if matches!(unpack, Unpack::Records) {
+        archive = archive.downloaded(unpacking, progress)?;
+        if let Some((source, outline)) = Outline::read(&archive, *access, progress)? {
+            let unpacked = Unpacked::in_place(archive, &outline.container);
+            return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
         }
-    };
+    }
     let unpacked = archive.unpack(unpacking, directory, *access, progress)?;
     Ok(unpacked.map(|(source, unpacked)| opened(source, unpacked, None)))
 }

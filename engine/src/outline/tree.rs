@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// No longer page is read into memory. With etcd's default limit for requests, a page has less than 8 MiB.
-const LONGEST_PAGE_BYTES: u64 = 48 << 20;
+const LONGEST_PAGE_BYTES: u64 = 16 << 20;
 
 /// Why there is no outline.
 pub(super) enum Stop {

@@ -95,3 +95,12 @@ impl Packing {
         })
     }
 }
+
+/// Refuses a name that promises compression or encryption, for a job that does neither.
+pub(crate) fn require_plain_name(out: &Path) -> Result<(), Error> {
+    if matches!(Packing::default().level_for(out), Ok(None)) {
+        return Ok(());
+    }
+    let message = "the name says that the file is compressed or encrypted, but it would be neither: choose another name, and convert the file afterwards";
+    Err(Error::new(Cause::Option(message.into())).at(out))
+}

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use super::{Output, Planned, report_remains};
+use super::{Output, Planned, report_remains, require_plain_name};
 use crate::{
     archive::{Stores, Unpacking},
     error::{Cause, Error},
@@ -27,6 +27,12 @@ pub(crate) fn new_object<'u>(
     unpacking: &'u Unpacking,
 ) -> Result<Option<&'u dyn Stores>, Error> {
     let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? else { return Ok(None) };
+    if out.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        return Err(Error::new(Cause::Option(
+            "this is a prefix: add the name of the object".into(),
+        ))
+        .at(out));
+    }
     if stores.find(out).map_err(of_archive(out))?.is_some() {
         let message = "the object exists, and objects are never replaced: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(out));
@@ -43,6 +49,7 @@ pub(crate) fn file_or_object<T>(
     write: impl FnOnce(&Path) -> Result<T, Error>,
     described: impl FnOnce(&mut T) -> (&mut Output, Option<&mut Planned>),
 ) -> Result<T, Error> {
+    require_plain_name(out)?;
     let Some(stores) = new_object(out, unpacking)? else { return write(out) };
     let name = std::env::temp_dir().join("etcdsnap-upload");
     report_remains(&name, progress);
