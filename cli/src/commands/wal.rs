@@ -11,7 +11,7 @@ use crate::{
     args::{Format, Wal},
     exit::{Answer, Exit, say},
     input,
-    output::{self, LongText, Piece, for_terminal},
+    output::{self, LongText, Piece, for_terminal, short_interval},
 };
 
 /// Maximum number of characters of a request to print, unless the terminal is narrower.
@@ -67,24 +67,30 @@ fn fields(record: &Record) -> String {
         ("Kind", format!("\"{}\"", record.kind.unwrap_or_default())),
         ("Proposer", record.proposer.map(|member| member.to_string()).unwrap_or_default()),
         ("ProposerStart", record.proposer_start.map(|time| time.to_string()).unwrap_or_default()),
+        ("Written", record.written.as_ref().map(short_interval).unwrap_or_default()),
         ("Request", for_terminal(json_text(&record.request).as_bytes())),
     ])
 }
 
 /// Formats a record as a line of at most `columns` characters. On a terminal, the position is short and the proposer
-/// comes last, because the request needs the space.
+/// comes last, because the request needs the space. On a narrow one, the time also follows the request.
 fn line(record: &Record, columns: Option<usize>) -> String {
     let request = cut(for_terminal(json_text(&record.request).as_bytes()), SHOWN);
     let segment = record.segment.split('-').next().unwrap_or_default();
     let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
     let proposer = record.proposer_start.map(|start| format!("by {proposer} up since {start:.0}"));
+    let time = record.written.as_ref().map(short_interval).filter(|time| time != "?");
     let (place, words) = match columns {
-        Some(_) => {
+        Some(columns) => {
             let sequence = segment.trim_start_matches('0');
             let sequence = if sequence.is_empty() { "0" } else { sequence };
-            (format!("{sequence}+{:#x}", record.offset), [Some(request), proposer])
+            let words = match columns {
+                ..120 => [Some(request), time, proposer],
+                _ => [time, Some(request), proposer],
+            };
+            (format!("{sequence}+{:#x}", record.offset), words)
         }
-        None => (format!("{segment:016}+{:#09x}", record.offset), [proposer, Some(request)]),
+        None => (format!("{segment:016}+{:#09x}", record.offset), [time, proposer, Some(request)]),
     };
     let line = format!(
         "{place:<9} {:<8} {:>8} {:>4} {:<12} {}{}{}",

@@ -6,11 +6,10 @@
 //!
 //! `docs/clock.md` explains the evidence. `requests` decodes the ids of requests and leases, `object` reads the times in
 //! Kubernetes objects, `made` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
-//! calculates them for log entries whose revisions are compacted.
+//! calculates them for log entries whose revisions are compacted, from the requests that `writes` finds successful.
 
 mod entries;
 mod evidence;
-#[cfg(feature = "kube")]
 mod log;
 mod made;
 mod nodes;
@@ -18,12 +17,10 @@ mod object;
 mod read;
 mod records;
 mod requests;
+pub(crate) mod writes;
 
 pub use evidence::{Bound, Bounds, Source};
-#[cfg(feature = "kube")]
-pub(crate) use log::{LogClock, LogTimes};
-#[cfg(feature = "kube")]
-pub(crate) use made::{Change, Operation, operations};
+pub(crate) use log::LogTimes;
 pub use read::Clock;
 pub use requests::Start;
 pub(crate) use requests::{Processes, Sender, Signed};

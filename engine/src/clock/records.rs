@@ -52,7 +52,6 @@ impl<'a> Found<'a> {
     }
 
     /// Extracts the times of a put in the log entry `index`. `created` is the first known entry that wrote the same object.
-    #[cfg(feature = "kube")]
     pub(super) fn of_put(put: &'a crate::pb::kvpb::PutRequest, index: i64, created: i64) -> Self {
         let (stamps, node) = times(&put.key, &put.value);
         let (key, lease) = (put.key.as_slice(), put.lease);

@@ -7,7 +7,6 @@
 //! Start reading at [`deleted`].
 
 mod lives;
-mod log;
 mod search;
 mod settle;
 mod show;

@@ -10,11 +10,10 @@ use rayon::prelude::*;
 
 use super::{
     lives::{FoundIn, Life, Lives, Value},
-    log,
     settle::{Identity, settle},
 };
 use crate::{
-    clock::{LogTimes, Processes},
+    clock::{LogTimes, Processes, writes},
     error::Error,
     jobs::{Input, carve, kube::decode, kube_read::Stored},
     kube::{Fields, ObjectKey, encryption::Configuration},
@@ -162,7 +161,10 @@ impl<'i> Search<'i> {
         entries.truncate(entries.partition_point(|logged| logged.entry.index <= applied_to));
         let processes = Processes::of_log(&log);
         let latest = self.view.revision();
-        let times = log::read(&entries, &processes, self.progress, wanted, |key, life| {
+        let times = writes::read(&entries, &processes, self.progress, wanted, |key, ended| {
+            let writes::Ended { revision, put, deleted_by } = ended;
+            let life =
+                Life { revision, value: put.map(Value::Logged), deleted_by, ..Life::default() };
             if life.revision.is_none_or(|revision| revision <= latest) {
                 lives.add_logged(key, life);
             }
@@ -213,7 +215,9 @@ impl<'i> Search<'i> {
     ) -> Option<Cow<'i, [u8]>> {
         match life.value? {
             Value::Stored(value, _) => Some(value.into()),
-            Value::Logged(place) => entries.get(place).map(|entry| log::value(entry, key).into()),
+            Value::Logged(place) => {
+                entries.get(place).map(|entry| writes::value(entry, key).into())
+            }
         }
     }
 

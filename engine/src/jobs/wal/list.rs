@@ -6,10 +6,11 @@ use rayon::prelude::*;
 
 use super::{Line, Mark, MarkType, Record, TYPES, files::Files};
 use crate::{
-    clock::Processes,
+    clock::{LogTimes, Processes, writes},
     error::{Cause, Error},
     finding::counted,
     jobs::{Long, Sink, sink::full},
+    progress::Silent,
     source::Access,
     wal::{self, Behind, Log, LogEnd, LoggedEntry, Segment, Stretch},
 };
@@ -78,8 +79,10 @@ pub fn wal<T: Send, S: Sink<T>>(
         return Err(error);
     }
     let (newest, processes) = (log.effective(), Processes::of_log(&log));
+    // The keys of API servers begin with a slash.
+    let times = writes::read(&newest, &processes, &Silent, |key| key.starts_with(b"/"), |_, _| {})?;
     let mut lister =
-        Lister { options, segments: &segments, newest, processes, render, sink: begin() };
+        Lister { options, segments: &segments, newest, processes, times, render, sink: begin() };
     lister.list(&log).map_err(full)?;
     let head = Head {
         alone: files.is_alone.then(|| log.summary().to_string()),
@@ -99,6 +102,7 @@ struct Lister<'l, 'a, R, S> {
     /// The entries that are in effect, ascending by index. All other entries were overridden by later ones.
     newest: Vec<LoggedEntry<'a>>,
     processes: Processes,
+    times: LogTimes,
     render: R,
     sink: S,
 }
@@ -147,6 +151,7 @@ impl<'a, T: Send, R: Fn(Line) -> T + Sync, S: Sink<T>> Lister<'_, 'a, R, S> {
                 segments: self.segments,
                 newest: &self.newest,
                 processes: &self.processes,
+                times: &self.times,
                 number: stretch.segment,
                 behind,
             };
@@ -169,6 +174,7 @@ struct Place<'p, 'a> {
     segments: &'p [Segment<'a>],
     newest: &'p [LoggedEntry<'a>],
     processes: &'p Processes,
+    times: &'p LogTimes,
     /// Number of the segment.
     number: u32,
     behind: bool,
@@ -187,6 +193,8 @@ impl Place<'_, '_> {
             newest.is_some_and(|newest| (newest.segment, newest.offset) == here)
         };
         shown.overridden = shown.entry().is_some_and(|index| !is_newest(index));
+        shown.written =
+            shown.entry().filter(|_| !shown.overridden).map(|index| self.times.written(index));
         shown.behind = self.behind;
         Some(shown)
     }

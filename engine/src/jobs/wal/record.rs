@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::{Options, request};
 use crate::{
-    clock::{Processes, Signed},
+    clock::{Bounds, Processes, Signed},
     ids::MemberId,
     pb::entry::Decoded,
     time::Time,
@@ -97,6 +97,9 @@ pub struct Record {
     /// earlier.
     #[serde(rename = "proposerStart", skip_serializing_if = "Option::is_none")]
     pub proposer_start: Option<Time>,
+    /// When an entry was written; `None` for other records, and for entries that are overridden or behind damage.
+    #[serde(flatten)]
+    pub written: Option<Bounds>,
     /// The record's fields, with etcd's names.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub request: Map<String, Value>,
@@ -221,6 +224,7 @@ impl Record {
             kind,
             proposer: process.and_then(|process| process.member_id),
             proposer_start: process.map(|process| process.time),
+            written: None,
             request: fields,
         };
         Ok((touches && record.is_asked_for(options)).then_some(record))

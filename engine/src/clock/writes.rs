@@ -1,4 +1,4 @@
-//! Finds deleted objects in the log, including those whose revisions are compacted.
+//! Follows the writes in a log: when they happened, and which objects they deleted. Their revisions may be compacted.
 //!
 //! The log does not record which requests succeeded. However, the API server reads a key before it changes it, and its
 //! request names the revision that it read. A request that names an older revision than the last successful one was
@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 
 use rayon::prelude::*;
 
-use super::lives::{Life, Value};
+use super::{
+    Processes, Signed,
+    log::{LogClock, LogTimes},
+    made::{Change, operations},
+};
 use crate::{
-    clock::{Change, LogClock, LogTimes, Operation, Processes, Signed, operations},
     pb::{
         entry::Decoded,
         kvpb::{DeleteRangeRequest, PutRequest},
@@ -22,6 +25,17 @@ use crate::{
 
 /// Number of entries that are decoded in parallel.
 const BATCH: usize = 1024;
+
+/// An object that the log deletes, or whose lease may have expired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ended {
+    /// Revision of its newest version, if the deletion names it.
+    pub revision: Option<i64>,
+    /// Position of the entry that wrote this version.
+    pub put: Option<usize>,
+    /// Raft index of the entry that deleted it.
+    pub deleted_by: Option<u64>,
+}
 
 /// The last successful put of a key.
 #[derive(Clone, Copy, Debug)]
@@ -52,12 +66,12 @@ struct Reader<'p, E> {
 ///
 /// # Errors
 /// If the work was interrupted.
-pub(super) fn read(
+pub(crate) fn read(
     entries: &[LoggedEntry<'_>],
     processes: &Processes,
     progress: &dyn Progress,
     wanted: impl Fn(&[u8]) -> bool,
-    ended: impl FnMut(Vec<u8>, Life<'static>),
+    ended: impl FnMut(Vec<u8>, Ended),
 ) -> Result<LogTimes, Interrupted> {
     let clock = LogClock::new(processes);
     let mut reader = Reader { puts: BTreeMap::new(), clock, highest: 0, ended };
@@ -88,27 +102,27 @@ pub(super) fn read(
     // The log does not show which keys a lease deleted. The caller knows which of these keys still exist.
     for (key, put) in std::mem::take(&mut reader.puts) {
         if put.is_leased {
-            let value = Some(Value::Logged(put.place));
-            (reader.ended)(key, Life { value, ..Life::default() });
+            (reader.ended)(key, Ended { put: Some(put.place), ..Ended::default() });
         }
     }
     Ok(reader.clock.finish())
 }
 
 /// Returns the value that the entry stores under `key`; empty if it stores none.
-pub(super) fn value(logged: &LoggedEntry<'_>, key: &[u8]) -> Vec<u8> {
-    let put = |Operation { change, .. }: Operation<'_>| match change {
+#[cfg(any(feature = "kube", test))]
+pub(crate) fn value(logged: &LoggedEntry<'_>, key: &[u8]) -> Vec<u8> {
+    let put = |change: Change<'_>| match change {
         Change::Put(put) if put.key == key => Some(put.value.clone()),
         _ => None,
     };
-    operations(&decode(logged)).find_map(put).unwrap_or_default()
+    operations(&decode(logged)).find_map(|operation| put(operation.change)).unwrap_or_default()
 }
 
 fn decode(logged: &LoggedEntry<'_>) -> Decoded {
     Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data)
 }
 
-impl<E: FnMut(Vec<u8>, Life<'static>)> Reader<'_, E> {
+impl<E: FnMut(Vec<u8>, Ended)> Reader<'_, E> {
     /// Returns whether the request was rejected, because it names an outdated revision of the key.
     fn is_refused(&self, key: &[u8], named: Option<i64>) -> bool {
         let last = self.puts.get(key);
@@ -150,8 +164,8 @@ impl<E: FnMut(Vec<u8>, Life<'static>)> Reader<'_, E> {
         // If the deletion names an older revision, the put was rejected, because it would have created a key that
         // existed.
         let last = last.filter(|last| revision.is_none_or(|revision| revision > last.after));
-        let value = last.map(|last| Value::Logged(last.place));
-        (self.ended)(key, Life { revision, value, deleted_by: Some(index), ..Life::default() });
+        let put = last.map(|last| last.place);
+        (self.ended)(key, Ended { revision, put, deleted_by: Some(index) });
     }
 }
 
@@ -198,11 +212,9 @@ mod tests {
         let logged = entries.map(|entry| LoggedEntry { entry, segment: 0, offset: 0 });
         let logged: Vec<LoggedEntry<'_>> = logged.collect();
         let mut found = Vec::new();
-        let ended = |key: Vec<u8>, life: Life<'static>| {
-            let value = life.value.map(|at| match at {
-                Value::Logged(place) => String::from_utf8(value(&logged[place], &key)).unwrap(),
-                Value::Stored(..) => unreachable!("the log is read alone"),
-            });
+        let ended = |key: Vec<u8>, life: Ended| {
+            let value =
+                life.put.map(|place| String::from_utf8(value(&logged[place], &key)).unwrap());
             found.push((life.revision, value, life.deleted_by));
         };
         read(&logged, &Processes::default(), &Silent, |_| true, ended).unwrap();
