@@ -54,6 +54,9 @@ pub struct Report {
     /// File to write the page to; `-` is standard output.
     #[arg(short, long = "output", value_name = "FILE")]
     pub out: PathBuf,
+    /// The API server's encryption configuration, to include the certificates in encrypted Secrets.
+    #[arg(long, value_name = "FILE")]
+    pub encryption_config: Option<PathBuf>,
     /// Read everything and show what would be written, without writing it.
     #[arg(long)]
     pub dry_run: bool,

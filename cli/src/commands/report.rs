@@ -45,12 +45,13 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
             paths.len()
         ));
     }
+    let keys = args.encryption_config.as_deref();
     let sources: Vec<&Path> =
-        paths.iter().map(PathBuf::as_path).chain(reading.wal_dir.as_deref()).collect();
+        paths.iter().map(PathBuf::as_path).chain(reading.wal_dir.as_deref()).chain(keys).collect();
     let target = target(context, &sources, &args.out)?;
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
     let options = input::options(context, reading)?;
-    let report = html::read(paths, &options, now()?, &context.ui, &Spoken)?;
+    let report = html::read(paths, &options, keys, now()?, &context.ui, &Spoken)?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
     let exit = if report.is_sound() { Exit::Sound } else { Exit::Damage };

@@ -64,7 +64,7 @@ const ALWAYS: [&str; 12] = [
 #[derive(Default)]
 pub(super) struct Gathered {
     pub(super) certificates: Certificates,
-    closed: ClosedObjects,
+    pub(super) closed: ClosedObjects,
 }
 
 /// An object; or its resource, and the reason why it could not be read.

@@ -32,7 +32,7 @@ fn unreadable_inputs_are_reported_and_paths_are_escaped() {
     let paths = [hostile, "/nothing/here".into()];
     let read = |count| {
         let paths = &paths[..count];
-        html::read(paths, &Options::default(), SystemTime::now(), &Silent, &Plain).unwrap()
+        html::read(paths, &Options::default(), None, SystemTime::now(), &Silent, &Plain).unwrap()
     };
     let (one, both) = (read(1), read(2));
     assert_eq!((one.is_sound(), both.is_sound()), (true, false));

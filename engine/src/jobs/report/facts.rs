@@ -1,5 +1,7 @@
 //! Collects the facts about one input. Damage in one part of a file does not hide the facts about the others.
 
+use std::path::Path;
+
 use super::{
     files::{FileFact, files},
     saved,
@@ -122,12 +124,29 @@ pub fn grouping() -> Grouping {
     Grouping { depth: DEPTH, ..Grouping::default() }
 }
 
+/// The keys that decrypt Kubernetes objects.
+pub(super) struct Keys(#[cfg(feature = "kube")] Option<crate::kube::encryption::Configuration>);
+
+impl Keys {
+    #[cfg(feature = "kube")]
+    pub(super) fn read(file: Option<&Path>) -> Result<Self, Error> {
+        file.map(crate::jobs::kube_read::configuration).transpose().map(Self)
+    }
+
+    #[cfg(not(feature = "kube"))]
+    pub(super) fn read(_: Option<&Path>) -> Result<Self, Error> {
+        Ok(Self())
+    }
+}
+
 /// Collects the facts about `input`. `verified` is the verification of its state, `clock` has the times of its
 /// revisions, and `judged` is its diagnosis.
 pub(super) fn gather<'a>(
     input: &'a Input,
     (verified, clock): (Option<Verification>, Clock),
     judged: &Diagnosis,
+    #[cfg_attr(not(feature = "kube"), expect(unused_variables, reason = "only objects need keys"))]
+    keys: &Keys,
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Facts<'a>, Error> {
@@ -174,7 +193,8 @@ pub(super) fn gather<'a>(
     };
     let verdict = is_member.then_some(judged.verdict);
     #[cfg(feature = "kube")]
-    let kube = match sound.then(|| super::KubeFacts::read(input, &clock, progress)) {
+    let kube = match sound.then(|| super::KubeFacts::read(input, &clock, keys.0.as_ref(), progress))
+    {
         Some(Err(error)) if progress.interrupted() => return Err(error),
         // The findings already describe the damage that causes other errors.
         found => found.and_then(Result::ok).flatten(),

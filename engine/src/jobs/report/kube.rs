@@ -10,10 +10,11 @@ use crate::{
     jobs::{
         Input, Sink as _,
         kube_certs::{Gathered, open},
-        kube_read::{BATCH, stored},
+        kube_read::{BATCH, Closed, Stored, stored},
     },
     kube::{
-        Encrypted, Fields, Object, ObjectKey, certs::Certificate, changes::authors, with_group,
+        Fields, Object, ObjectKey, certs::Certificate, changes::authors, encryption::Configuration,
+        with_group,
     },
     mvcc::{
         self, Record, View,
@@ -44,9 +45,11 @@ pub struct KubeFacts {
     /// Number of objects by resource with its group, then by namespace. The namespace of cluster-scoped objects is
     /// empty.
     pub objects: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The certificates in unencrypted objects, in the order in which they expire. Their `state` is not meaningful,
+    /// The certificates in readable objects, in the order in which they expire. Their `state` is not meaningful,
     /// because it does not refer to the current time.
     pub certificates: Vec<Certificate>,
+    /// The objects that could not be searched for certificates.
+    pub closed: Vec<Closed>,
     /// The changes since the last compaction.
     pub history: History,
 }
@@ -89,6 +92,7 @@ impl KubeFacts {
     pub(super) fn read(
         input: &Input,
         clock: &Clock,
+        keys: Option<&Configuration>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let space = input.key_space(progress)?;
@@ -100,11 +104,11 @@ impl KubeFacts {
         let mut objects: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
         let mut found = Gathered::default();
         for prefix in &prefixes {
-            for keys in view.keys(prefix.as_bytes()).chunks(BATCH) {
-                let looked = keys.par_iter().map(|key| {
+            for batch in view.keys(prefix.as_bytes()).chunks(BATCH) {
+                let looked = batch.par_iter().map(|key| {
                     let Some(named) = ObjectKey::parse(prefix, key) else { return Ok(None) };
                     let stored = stored(&view, key, named)?;
-                    Ok(stored.map(|stored| (named, open(&stored, None))))
+                    Ok(stored.map(|stored| (named, open(&stored, keys))))
                 });
                 let looked = looked.collect::<Result<Vec<_>, Error>>()?;
                 for (key, piece) in looked.into_iter().flatten() {
@@ -120,7 +124,8 @@ impl KubeFacts {
         let mut history = Gathering::default();
         if axis.first <= axis.last {
             let span = Span { from: Some(axis.first), to: None };
-            let managers = Fields::only(["metadata.managedFields"]);
+            let fields = Fields::only(["metadata.managedFields"]);
+            let manager = |stored: &Stored<'_>| manager(stored, keys, &fields);
             changes(
                 &space,
                 &span,
@@ -128,7 +133,7 @@ impl KubeFacts {
                 |records| {
                     let mut part = Gathering::default();
                     for record in records {
-                        part.take(&record?, &prefixes, &managers, &axis);
+                        part.take(&record?, &prefixes, manager, &axis);
                     }
                     Ok(part)
                 },
@@ -139,7 +144,8 @@ impl KubeFacts {
             )?;
         }
         let history = history.finish(&view, &prefixes, clock, axis.times);
-        Ok(Some(Self { objects, certificates: found.certificates.finish(0, 0), history }))
+        let (certificates, closed) = (found.certificates.finish(0, 0), found.closed.list());
+        Ok(Some(Self { objects, certificates, closed, history }))
     }
 }
 
@@ -190,13 +196,20 @@ struct Gathering<'a> {
 }
 
 impl<'a> Gathering<'a> {
-    fn take(&mut self, record: &Record<'a>, prefixes: &[&str], managers: &Fields, axis: &Axis<'_>) {
+    fn take(
+        &mut self,
+        record: &Record<'a>,
+        prefixes: &[&str],
+        manager: impl Fn(&Stored<'_>) -> String,
+        axis: &Axis<'_>,
+    ) {
         let (key, revision) = (record.kv.key, record.key.revision.main);
         let Some(object) = prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key)) else {
             return;
         };
         if !record.key.tombstone {
-            self.write(&manager(record.kv.value, managers), axis.place(revision), 1);
+            let stored = Stored { key: object, etcd_key: key, value: record.kv.value, revision };
+            self.write(&manager(&stored), axis.place(revision), 1);
         } else if object.is_event() {
             // Events expire by themselves, so they are counted separately.
             self.events = self.events.saturating_add(1);
@@ -262,11 +275,9 @@ impl<'a> Gathering<'a> {
 }
 
 /// Returns the manager that wrote this value: the one with the newest entry in `managedFields`.
-fn manager(value: &[u8], fields: &Fields) -> String {
-    if Encrypted::parse(value).is_some() {
-        return ENCRYPTED.to_owned();
-    }
-    let object = Object::decode_fields(value, fields).ok();
+fn manager(stored: &Stored<'_>, keys: Option<&Configuration>, fields: &Fields) -> String {
+    let Ok(value) = stored.plain(keys) else { return ENCRYPTED.to_owned() };
+    let object = Object::decode_fields(&value, fields).ok();
     let newest = object.and_then(|object| authors(None, object.json()).pop());
     let name = newest.map(|author| author.manager).filter(|name| !name.is_empty());
     name.unwrap_or_else(|| UNNAMED.to_owned())

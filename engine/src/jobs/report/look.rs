@@ -1,10 +1,10 @@
 //! Opens the inputs, diagnoses them, and passes the facts about each to the caller.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{
     answer::{Part, Report, Summary},
-    facts::{Facts, gather},
+    facts::{Facts, Keys, gather},
 };
 use crate::{
     diagnose::cluster::Examined,
@@ -19,15 +19,19 @@ use crate::{
 /// If files change during the read, it starts again and may call `show` again for the same input. Given several inputs,
 /// the answer describes those that can be read, and says why the others cannot.
 ///
+/// `encryption_config` is the file with an API server's keys. With it, the facts include encrypted Kubernetes objects.
+///
 /// # Errors
-/// If no input can be read, or the work was interrupted.
+/// If no input can be read, the encryption configuration is invalid, or the work was interrupted.
 pub fn report<T>(
     paths: &[PathBuf],
     reading: &Options,
+    encryption_config: Option<&Path>,
     progress: &dyn Progress,
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
 ) -> Result<Report<T>, Error> {
+    let keys = Keys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
     loop {
@@ -36,7 +40,7 @@ pub fn report<T>(
         let looked: Vec<Looked<T>> = examined
             .into_iter()
             .enumerate()
-            .map(|(number, one)| look(number, one, progress, words, &show))
+            .map(|(number, one)| look(number, one, &keys, progress, words, &show))
             .collect();
         let inputs = looked.iter().enumerate();
         let opened = inputs.filter_map(|(place, one)| Some((place, &**one.input.as_ref()?)));
@@ -69,6 +73,7 @@ struct Looked<T> {
 fn look<T>(
     number: usize,
     examined: Examined,
+    keys: &Keys,
     progress: &dyn Progress,
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
@@ -81,7 +86,7 @@ fn look<T>(
     };
     let input = Input::from(opened);
     let known = (examined.verification, examined.clock);
-    let facts = gather(&input, known, &judged, progress, words);
+    let facts = gather(&input, known, &judged, keys, progress, words);
     let read = facts.map(|facts| Summary::new(&input, &facts, show(number, &input, &facts)));
     let read = read.map(Ok).map_err(|error| named(&input, error));
     Looked { input: Some(input), read }

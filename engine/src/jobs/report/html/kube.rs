@@ -204,9 +204,10 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
 pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Markup {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let all = &facts.certificates;
-    if all.is_empty() {
+    if all.is_empty() && facts.closed.is_empty() {
         return html! {};
     }
+    let closed: usize = facts.closed.iter().map(|closed| closed.objects).sum();
     let is_expired = |one: &&Certificate| one.expires < now;
     let expires_soon = |one: &&Certificate| one.expires < now.saturating_add(SOON);
     let expired = all.iter().filter(is_expired).count() as u64;
@@ -215,8 +216,14 @@ pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Markup
         section id=(scope.id("certificates")) {
             h2 { "Certificates" }
             p.lead {
-                (several(all.len() as u64, "certificate", "certificates")) " in objects that are not encrypted: "
+                (several(all.len() as u64, "certificate", "certificates")) ": "
                 (grouped(expired)) " expired, " (grouped(expiring)) " will within 30 days. Those of kubeadm's files are not in etcd."
+            }
+            @if let Some(most) = facts.closed.iter().max_by_key(|closed| closed.objects) {
+                p {
+                    (several(closed as u64, "object", "objects")) " could not be searched. The most common reason: "
+                    (short(most.reason.as_bytes())) "."
+                }
             }
             table.wide {
                 thead { tr { th { "Expires" } th { "" } th { "Where it is" } } }

@@ -23,7 +23,7 @@
 //! }
 //!
 //! let paths = [PathBuf::from("/var/lib/etcd")];
-//! let report = html::read(&paths, &Options::default(), SystemTime::now(), &Silent, &Plain)?;
+//! let report = html::read(&paths, &Options::default(), None, SystemTime::now(), &Silent, &Plain)?;
 //! std::fs::write("report.html", html::page(&report))?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```

@@ -1,6 +1,9 @@
 //! Renders the whole page with its content security policy.
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -33,11 +36,12 @@ const SCRIPT: &str = include_str!("page.js");
 pub fn read(
     paths: &[PathBuf],
     reading: &Options,
+    encryption_config: Option<&Path>,
     now: SystemTime,
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Report<Section>, Error> {
-    report(paths, reading, progress, words, |number, input, facts| {
+    report(paths, reading, encryption_config, progress, words, |number, input, facts| {
         let scope = match paths {
             [_] => Scope::only(),
             _ => Scope::of(number.saturating_add(1)),
