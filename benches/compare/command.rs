@@ -21,11 +21,11 @@ use rustix::{
 const TICK: Duration = Duration::from_millis(3);
 
 /// Runs `command`. Returns its time in seconds and its peak memory in bytes. If the caller cancels, terminates the
-/// command.
+/// command. With `may_warn`, exit code 1 with a warning counts as success.
 ///
 /// # Errors
 /// If the command cannot be run, fails, or was terminated.
-pub fn run(command: &[OsString], progress: &dyn Progress) -> Result<(f64, u64)> {
+pub fn run(command: &[OsString], may_warn: bool, progress: &dyn Progress) -> Result<(f64, u64)> {
     let (program, args) = command.split_first().ok_or_else(|| anyhow!("no command"))?;
     let shown = || command.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     let errors = tempfile::tempfile().context("a file for what it says")?;
@@ -50,9 +50,7 @@ pub fn run(command: &[OsString], progress: &dyn Progress) -> Result<(f64, u64)> 
     });
     let ended = child.wait().with_context(|| format!("wait for {}", shown()))?;
     let said = beginning(errors);
-    // `kube export` does all its work without the key of encrypted Secrets, but warns about each and exits with 1.
-    let is_kube = args.first().is_some_and(|word| word == "kube");
-    let has_only_warned = is_kube && ended.code() == Some(1) && said.starts_with("warning:");
+    let has_only_warned = may_warn && ended.code() == Some(1) && said.starts_with("warning:");
     if !ended.success() && !has_only_warned {
         progress.go_on()?;
         return Err(anyhow!("{} ended with {ended}: {}", shown(), said.trim()));
@@ -112,8 +110,8 @@ mod tests {
 
     #[test]
     fn a_command_that_fails_says_why() {
-        assert!(run(&words(&["true"]), &Silent).is_ok());
-        let failed = run(&words(&["sh", "-c", "echo no room >&2; exit 3"]), &Silent);
+        assert!(run(&words(&["true"]), false, &Silent).is_ok());
+        let failed = run(&words(&["sh", "-c", "echo no room >&2; exit 3"]), false, &Silent);
         let said = failed.unwrap_err().to_string();
         assert!(said.contains("no room") && said.contains("exit status: 3"), "{said}");
     }
@@ -121,7 +119,7 @@ mod tests {
     #[test]
     fn a_command_ends_when_the_caller_wants_to_stop() {
         let start = Instant::now();
-        let stopped = run(&words(&["sleep", "600"]), &Stopped).unwrap_err();
+        let stopped = run(&words(&["sleep", "600"]), false, &Stopped).unwrap_err();
         assert!(stopped.is::<Interrupted>(), "{stopped}");
         assert!(start.elapsed() < Duration::from_secs(60));
     }

@@ -22,12 +22,20 @@ pub struct Contender {
     pub outputs: Vec<PathBuf>,
     /// A file that a command modifies, and where to copy it before each run. The copy is not timed.
     pub fresh: Option<(PathBuf, PathBuf)>,
+    /// Whether exit code 1 with a warning counts as success.
+    pub may_warn: bool,
 }
 
 impl Contender {
     /// Creates a contender with a single command that creates no files.
     pub fn new(who: &str, command: Vec<OsString>) -> Self {
-        Self { who: who.to_owned(), commands: vec![command], outputs: Vec::new(), fresh: None }
+        Self {
+            who: who.to_owned(),
+            commands: vec![command],
+            outputs: Vec::new(),
+            fresh: None,
+            may_warn: false,
+        }
     }
 
     /// Adds the files and directories that the commands create.
@@ -78,7 +86,7 @@ impl Contender {
         rustix::fs::sync();
         let (mut seconds, mut anonymous) = (0.0, 0);
         for command in &self.commands {
-            let (took, peak) = run(command, progress)?;
+            let (took, peak) = run(command, self.may_warn, progress)?;
             seconds += took;
             anonymous = anonymous.max(peak);
         }

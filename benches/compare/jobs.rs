@@ -31,11 +31,7 @@ pub struct Peers {
 impl Peers {
     /// Finds the programs on `PATH`.
     pub fn on_path() -> Self {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let find = |name: &str| {
-            std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
-        };
-        let [etcdutl, bbolt, etcd, etcdctl] = ["etcdutl", "bbolt", "etcd", "etcdctl"].map(find);
+        let [etcdutl, bbolt, etcd, etcdctl] = ["etcdutl", "bbolt", "etcd", "etcdctl"].map(on_path);
         Self { etcdutl, bbolt, server: etcd.zip(etcdctl) }
     }
 
@@ -47,6 +43,12 @@ impl Peers {
             ("etcd and etcdctl", self.server.as_ref().map(|(etcd, _)| etcd.as_path())),
         ]
     }
+}
+
+/// Finds a program on `PATH`.
+pub fn on_path(name: &str) -> Option<PathBuf> {
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// The input of the jobs.
@@ -154,7 +156,8 @@ impl Commands<'_> {
 
     fn kube(&self, name: &str) -> Contender {
         let words = words_of(self.program, &["kube", name], &[self.input.given]);
-        Contender::new("etcdsnap", words)
+        // Without the key of encrypted Secrets, these commands do all other work and warn.
+        Contender { may_warn: true, ..Contender::new("etcdsnap", words) }
     }
 
     fn etcdutl(&self, args: &[&str], paths: &[&Path]) -> Option<Contender> {

@@ -20,7 +20,7 @@ mod synthetic;
 
 pub use answer::{Answer, Figures, FileAnswer, JobAnswer, LimitAnswer, PeerAnswer};
 pub use command::anonymous;
-pub use jobs::{NAMES, Peers};
+pub use jobs::{NAMES, Peers, on_path};
 pub use machine::Machine;
 pub use rounds::{Event, Options, Subject, compare};
 pub use synthetic::Synthetic;

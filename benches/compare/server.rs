@@ -44,7 +44,7 @@ impl Server {
         let flags = ["--quiet", "--skip-hash-check", "--data-dir"].map(OsStr::new);
         let words = restore.into_iter().chain(flags).chain([data.as_os_str()]);
         let words: Vec<OsString> = words.map(OsStr::to_owned).collect();
-        run(&words, progress).context("restore the data of the server")?;
+        run(&words, false, progress).context("restore the data of the server")?;
         let [client, peer] = addresses()?.map(|address| format!("http://{address}"));
         let mut child = Command::new(etcd);
         child.arg("--data-dir").arg(&data);

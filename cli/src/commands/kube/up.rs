@@ -1,9 +1,8 @@
 //! `kube up`: starts an API server that reads its objects from a file.
 
 use std::{
-    env,
     fs::{self, File, Permissions},
-    io::Write as _,
+    io::{BufRead as _, BufReader, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -14,6 +13,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use etcdsnap_benches::compare::on_path;
 use etcdsnap_engine::{jobs::serve::Options, progress::Progress as _, shell};
 use ring::{
     rand::SystemRandom,
@@ -64,15 +64,18 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
         if context.ui.interrupted() {
             return Ok(());
         }
-        server.require_running(dir)?;
+        server.require_running()?;
         // The API server never gets ready if it cannot read one of its resources.
-        if said(dir).contains("unable to transform key") {
+        if server.log.has_new("unable to transform key") {
             bail!(
                 "the API server cannot decrypt the objects in the file: give its configuration with --encryption-config"
             );
         }
         if started.elapsed() > PATIENCE {
-            bail!("the API server is not ready after {PATIENCE:?}; it says: {}", last_line(dir));
+            bail!(
+                "the API server is not ready after {PATIENCE:?}; it says: {}",
+                server.log.last_line()
+            );
         }
         sleep(PAUSE);
     }
@@ -96,7 +99,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
     drop(out);
     context.warn("the API server is ready; Ctrl-C ends it");
     while !context.ui.interrupted() {
-        server.require_running(dir)?;
+        server.require_running()?;
         sleep(PAUSE);
     }
     Ok(())
@@ -113,6 +116,8 @@ fn start(
     fs::write(dir.join("tokens"), format!("{token},admin,admin,system:masters\n"))?;
     write_keys(dir)?;
     let log = File::create(dir.join("apiserver.log"))?;
+    let said =
+        Log { file: BufReader::new(File::open(dir.join("apiserver.log"))?), line: Vec::new() };
     let program = program(args)?;
     let mut command = Command::new(&program);
     command
@@ -139,30 +144,30 @@ fn start(
         .stderr(log)
         .spawn()
         .with_context(|| format!("start {}", program.display()))?;
-    Ok(ApiServer(child))
+    Ok(ApiServer { child, log: said })
 }
 
 /// Finds kube-apiserver. Its path is absolute, because it runs in another directory.
 fn program(args: &Up) -> Result<PathBuf> {
-    let on_path = || {
-        let dirs = env::var_os("PATH")?;
-        env::split_paths(&dirs).map(|dir| dir.join("kube-apiserver")).find(|file| file.is_file())
-    };
-    let program = args.apiserver.clone().or_else(on_path);
+    let program = args.apiserver.clone().or_else(|| on_path("kube-apiserver"));
     let program = program.context("kube-apiserver is not on PATH: give it with --apiserver")?;
     program.canonicalize().with_context(|| program.display().to_string())
 }
 
 /// A running API server. It does not always heed SIGTERM, so it is killed at the end. It has nothing to lose.
-struct ApiServer(Child);
+struct ApiServer {
+    child: Child,
+    log: Log,
+}
 
 impl ApiServer {
-    fn require_running(&mut self, dir: &Path) -> Result<()> {
-        match self.0.try_wait()? {
+    fn require_running(&mut self) -> Result<()> {
+        match self.child.try_wait()? {
             None => Ok(()),
-            Some(status) => {
-                Err(anyhow!("the API server ended with {status}; it said: {}", last_line(dir)))
-            }
+            Some(status) => Err(anyhow!(
+                "the API server ended with {status}; it said: {}",
+                self.log.last_line()
+            )),
         }
     }
 }
@@ -170,19 +175,42 @@ impl ApiServer {
 impl Drop for ApiServer {
     fn drop(&mut self) {
         // An error means that it has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
-/// What the API server said last.
-fn last_line(dir: &Path) -> String {
-    said(dir).lines().next_back().unwrap_or("nothing").to_owned()
+/// The log of the API server, which is read once while it grows.
+struct Log {
+    file: BufReader<File>,
+    /// The last line. Its end may not be written yet.
+    line: Vec<u8>,
 }
 
-/// The log of the API server.
-fn said(dir: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(dir.join("apiserver.log")).unwrap_or_default()).into_owned()
+impl Log {
+    /// Reads the next line, or more of the last one. Returns false if there is nothing new.
+    fn advance(&mut self) -> bool {
+        let has_more = self.file.fill_buf().is_ok_and(|more| !more.is_empty());
+        if has_more && self.line.ends_with(b"\n") {
+            self.line.clear();
+        }
+        has_more && self.file.read_until(b'\n', &mut self.line).is_ok()
+    }
+
+    /// Returns whether a line that was not read before contains `words`.
+    fn has_new(&mut self, words: &str) -> bool {
+        while self.advance() {
+            if String::from_utf8_lossy(&self.line).contains(words) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn last_line(&mut self) -> String {
+        while self.advance() {}
+        String::from_utf8_lossy(&self.line).lines().next().unwrap_or("nothing").to_owned()
+    }
 }
 
 /// An address that nobody listens at.
