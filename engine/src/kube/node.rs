@@ -40,9 +40,10 @@ impl<'a> Fields<'a> {
     }
 
     /// Adds a field. The structure must not have it yet.
+    #[inline(always)]
     pub(super) fn push(&mut self, name: Name, value: Node<'a>) {
         if self.known.capacity() == 0 {
-            self.known.reserve(8);
+            self.known = Vec::with_capacity(8);
         }
         self.known.push((name, value));
     }

@@ -207,6 +207,15 @@ impl<'t> Decoder<'t> {
         match (field.count, into.get_mut(name)) {
             (Count::One | Count::Optional, Some(_)) => Ok(false),
             (Count::One | Count::Optional, None) => {
+                // Most fields are texts, and many are empty. They need no detour through a nested result.
+                if let (Kind::Text, Stored::Bytes(text)) = (field.kind, stored) {
+                    self.count()?;
+                    let is_always = field.count == Count::Optional || field.empty == Empty::Shown;
+                    if is_always || !text.bytes().is_empty() {
+                        into.push(name, self.text(text, place).into());
+                    }
+                    return Ok(true);
+                }
                 let Some(value) = self.value(field.kind, stored, part, place)? else {
                     return Ok(false);
                 };

@@ -17,7 +17,7 @@ enum Style {
 /// Writes a text. Its other lines are indented by `indent`. Keys are never folded.
 pub(super) fn text(out: &mut Writer, text: &str, indent: usize, is_key: bool) {
     if is_simple(text) {
-        return out.text(text);
+        return out.ascii(text);
     }
     match style(text, is_key) {
         Style::Plain => folded(out, text, indent, is_key, false),
@@ -46,9 +46,11 @@ static SIMPLE: [bool; 256] = {
 /// Returns whether a text is certainly written as it is. This is a fast test for most texts; [`style`] decides about the
 /// others.
 fn is_simple(text: &str) -> bool {
-    // Longer words than "false" only have a meaning if they begin with a digit or a sign.
+    // Longer words than "false" only have a meaning if they begin with a digit or a sign. Shorter ones may be
+    // false, no, null, on, off, true or yes.
     let bytes = text.as_bytes();
-    bytes.len() > "false".len()
+    (bytes.len() > "false".len()
+        || bytes.first().is_some_and(|first| !b"fnotyFNOTY".contains(first)))
         && bytes.first().is_some_and(u8::is_ascii_alphabetic)
         && bytes.last() != Some(&b':')
         && bytes.iter().all(|byte| SIMPLE[usize::from(*byte)])
@@ -97,7 +99,7 @@ fn is_printable(c: char) -> bool {
 
 /// Writes a text without quotes or with single quotes.
 fn folded(out: &mut Writer, text: &str, indent: usize, is_key: bool, is_quoted: bool) {
-    if !is_quoted && (is_key || out.column() + text.len() <= WIDTH) {
+    if !is_quoted && (is_key || out.column() + text.len() <= WIDTH || !text.contains(' ')) {
         return out.text(text);
     }
     let mut before = 'x';

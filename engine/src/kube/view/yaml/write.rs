@@ -36,7 +36,7 @@ pub(crate) fn write_stored(
 }
 
 fn written(value: &Node<'_>, place: Place) -> String {
-    let mut out = Writer::default();
+    let mut out = Writer { text: String::with_capacity(2048), column: 0 };
     match place {
         Place::Document => node(&mut out, value, 0, true),
         Place::Item => {
@@ -70,6 +70,12 @@ impl Writer {
     pub(super) fn text(&mut self, text: &str) {
         self.text.push_str(text);
         self.column += if text.is_ascii() { text.len() } else { text.chars().count() };
+    }
+
+    /// Like [`Writer::text`], for a text that is known to be ASCII.
+    pub(super) fn ascii(&mut self, text: &str) {
+        self.text.push_str(text);
+        self.column += text.len();
     }
 
     /// Returns the number of characters in the current line.
@@ -106,7 +112,7 @@ fn node(out: &mut Writer, value: &Node<'_>, indent: usize, is_compact: bool) {
         Node::Struct(fields) if !fields.is_empty() => {
             for (at, (name, value)) in fields.iter().enumerate() {
                 begin(out, indent, is_compact && at == 0);
-                out.text(name.text);
+                out.ascii(name.text);
                 after_key(out, value, indent);
             }
         }
