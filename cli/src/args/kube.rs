@@ -46,7 +46,7 @@ pub enum Kube {
     Audit(Audit),
     /// List certificates in Secrets, ConfigMaps, webhooks and other objects, with signer, use and expiry date.
     #[command(
-        after_help = "The exit code is 1 if a certificate has expired, or expires within --warn-before. The command never shows private keys.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "The exit code is 1 if a certificate has expired, or expires within --warn-before, or if an object cannot be read despite --encryption-config. The command never shows private keys.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Certs(Certs),
     /// List the users, groups and service accounts that the stored RBAC objects allow to do something.

@@ -115,7 +115,12 @@ fn odd_objects() -> Result<()> {
                 (0..count).map(|_| odd(&patterns, pattern, [version, kind], &mut random)).collect();
             for format in ["table", "wide", "yaml", "json"] {
                 let asked = json!({"format": format, "objects": objects});
-                let answer = oracle.ask(&asked)?;
+                let mut answer = oracle.ask(&asked)?;
+                // If a second ends in the meantime, the rows of one table have ages of different seconds.
+                let second = |nanos: &Value| nanos.as_i64().map(|nanos| nanos / 1_000_000_000);
+                while second(&answer["before"]) != second(&answer["after"]) {
+                    answer = oracle.ask(&asked)?;
+                }
                 let ours = |at: &str| {
                     let now = Time::from_nanos(answer[at].as_i64().unwrap_or_default());
                     shown(resource, &objects, format, now)

@@ -204,15 +204,15 @@ impl Cluster {
             return question(&Request { verb, action: Action::Url(&access.resource) });
         }
         let (word, name) = access.resource.split_once('/').unwrap_or((&access.resource, ""));
-        let known = self.resources.named(word).ok().map(|named| named.resource);
+        let known = self.resources.named(word).ok();
         // Resources that are never stored have no entry, such as `tokenreviews.authentication.k8s.io`. Their name is
         // taken literally.
-        let (resource, group) = match known {
-            Some(known) => (&*known.plural, &*known.group),
+        let (resource, group) = match &known {
+            Some(known) => (&*known.resource.plural, known.group),
             None => word.split_once('.').unwrap_or((word, "")),
         };
         // Requests for cluster-scoped objects have no namespace, so that namespaced roles do not apply.
-        let is_of_cluster = known.is_some_and(|known| !known.namespaced);
+        let is_of_cluster = known.is_some_and(|known| !known.resource.namespaced);
         let namespace = if is_of_cluster { "" } else { &access.namespace };
         let subresource = access.subresource.as_str();
         question(&Request {

@@ -17,6 +17,7 @@ use crate::{
     kube::{
         self, Object, ObjectKey,
         changes::{Author, Changes, FieldChange, Shown, authors, compare},
+        default_prefix,
         encryption::Configuration,
     },
     mvcc,
@@ -235,7 +236,11 @@ impl<'a> Comparer<'_, 'a> {
         }
         let mut prefixes = Vec::new();
         for keys in self.compared.all_keys().map_err(|error| self.about(error))? {
-            prefixes.extend(ObjectKey::prefixes(keys).into_iter().map(str::to_owned));
+            let found = ObjectKey::prefixes(keys.iter().copied());
+            if found.is_empty() {
+                prefixes.extend(keys.into_iter().find_map(default_prefix));
+            }
+            prefixes.extend(found.into_iter().map(str::to_owned));
         }
         prefixes.sort_unstable();
         prefixes.dedup();

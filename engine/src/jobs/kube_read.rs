@@ -122,6 +122,9 @@ pub(super) fn prefixes(view: &View<'_>, options: &Options) -> Vec<String> {
             });
             let keys: Vec<&[u8]> = keys.collect();
             let found = ObjectKey::prefixes(keys);
+            if found.is_empty() {
+                return Vec::from_iter(all.iter().copied().find_map(kube::default_prefix));
+            }
             found.into_iter().map(str::to_owned).collect()
         }
     }

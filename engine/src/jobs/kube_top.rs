@@ -14,7 +14,7 @@ use super::{
 use crate::{
     bolt::map::PageMap,
     error::Error,
-    kube::{ObjectKey, encryption::Configuration, managed_bytes, with_group},
+    kube::{ObjectKey, default_prefix, encryption::Configuration, managed_bytes, with_group},
     mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage, usage},
     progress::Progress,
     schema::Store,
@@ -183,6 +183,9 @@ fn prefixes(usage: &Usage<'_>) -> Vec<String> {
         if !found.iter().any(is_within) {
             found.push(prefix.to_owned());
         }
+    }
+    if found.is_empty() {
+        found.extend(usage.prefixes.iter().find_map(|group| default_prefix(group.prefix)));
     }
     found
 }

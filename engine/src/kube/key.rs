@@ -4,6 +4,9 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use super::types::Types;
 
+/// The default of the API server's `--etcd-prefix`.
+pub(crate) const PREFIX: &str = "/registry";
+
 /// Resources whose keys have another name than the resource.
 const RENAMED: [(&str, &str); 6] = [
     ("minions", "nodes"),
@@ -131,6 +134,16 @@ impl<'k> ObjectKey<'k> {
             |key: &'a [u8]| std::str::from_utf8(key.strip_suffix(b"/namespaces/default")?).ok();
         keys.into_iter().filter_map(prefix).collect()
     }
+}
+
+/// Returns the API server's default prefix if `key` is below the place of a built-in resource there. This helps if
+/// [`ObjectKey::prefixes`] finds nothing: a salvaged or filtered store can lack the namespace `default`.
+pub(crate) fn default_prefix(key: &[u8]) -> Option<String> {
+    let path = std::str::from_utf8(key).ok()?.strip_prefix(PREFIX)?.strip_prefix('/')?;
+    let (place, _) = path.split_once('/')?;
+    let is_known =
+        GROUPS.contains_key(place) || RENAMED.iter().any(|(renamed, _)| *renamed == place);
+    is_known.then(|| PREFIX.to_owned())
 }
 
 /// Formats a resource or kind with its group, such as `deployments.apps`. Omits the core group.

@@ -42,7 +42,7 @@ pub use encode::Version;
 pub use envelope::{Encrypted, Stored};
 pub use error::Error;
 pub use key::ObjectKey;
-pub(crate) use key::with_group;
+pub(crate) use key::{PREFIX, default_prefix, with_group};
 pub(crate) use managed::managed_bytes;
 pub use object::Object;
 pub use part::Fields;

@@ -70,7 +70,7 @@ impl Object {
         self.json
     }
 
-    pub(super) fn json_mut(&mut self) -> &mut Value {
+    pub(crate) fn json_mut(&mut self) -> &mut Value {
         &mut self.json
     }
 

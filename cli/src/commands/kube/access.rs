@@ -19,7 +19,7 @@ use crate::{
 /// Lists the subjects that may perform an action.
 pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
-    let access = access(&args.verb, &args.resource, &args.scope);
+    let access = access(context, &args.verb, &args.resource, &args.scope);
     let answered = context.told(ask_who(&args.input.path, &options, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
@@ -52,7 +52,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
             _ => permissions(&answered.answer.answer.rules),
         }));
     };
-    let access = access(verb, resource, &args.scope);
+    let access = access(context, verb, resource, &args.scope);
     let answered = context.told(ask(path, &options, user, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
@@ -62,7 +62,17 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     }))
 }
 
-fn access(verb: &str, resource: &str, scope: &Scope) -> Access {
+/// Roles write these after a slash, as in `pods/exec`. In a question, that is the name of an object, as for kubectl.
+const SUBRESOURCES: [&str; 9] =
+    ["attach", "eviction", "exec", "log", "portforward", "proxy", "scale", "status", "token"];
+
+fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Access {
+    if let Some((kind, name)) = resource.split_once('/')
+        && !kind.is_empty()
+        && SUBRESOURCES.contains(&name)
+    {
+        context.warn(&format!("warning: this asks about an object called {name}; for the subresource, use --subresource {name}"));
+    }
     let mut access = Access::default();
     (access.verb, access.resource) = (verb.to_owned(), resource.to_owned());
     access.subresource = scope.subresource.clone();

@@ -34,7 +34,9 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
         Format::Fields => found.certificates.iter().map(|one| fields(one, found) + "\n").collect(),
         Format::Json => output::json(&answered)?,
     };
-    let exit = if found.is_valid() { Exit::Sound } else { Exit::Damage };
+    // After a key has been replaced, a monitoring job must not succeed without looking at the Secrets.
+    let is_whole = options.encryption_config.is_none() || found.closed.is_empty();
+    let exit = if found.is_valid() && is_whole { Exit::Sound } else { Exit::Damage };
     Ok(Answer::new(text, exit))
 }
 

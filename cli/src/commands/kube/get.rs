@@ -17,7 +17,7 @@ use etcdsnap_engine::{
 
 use super::{Context, objects};
 use crate::{
-    args::kube::Get,
+    args::{Format, kube::Get},
     exit::{Answer, Exit},
     output::{Spool, for_terminal},
 };
@@ -32,7 +32,10 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     options.selector.clone_from(&args.selector);
     options.field_selector.clone_from(&args.field_selector);
     options.sort_by.clone_from(&args.sort_by);
-    options.output = if args.output == "table" { String::new() } else { args.output.clone() };
+    options.output = match args.output.as_str() {
+        "table" if context.global.format == Format::Json => "json".to_owned(),
+        other => other.to_owned(),
+    };
     (options.show_labels, options.no_headers) = (args.show_labels, args.no_headers);
     options.clean = args.clean;
     let escapes = io::stdout().is_terminal();
@@ -46,8 +49,10 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         let reason = for_terminal(reason.as_bytes());
         context.warn(&format!("warning: {objects} not shown in full: {reason}"));
     }
-    objects::offer_key(context, &args.input, got.unreadable.len());
-    if got.shown == 0 && got.missing.is_empty() {
+    let encrypted = got.unreadable.keys().filter(|reason| reason.starts_with("encrypted"));
+    objects::offer_key(context, &args.input, encrypted.count());
+    let is_whole = got.missing.is_empty() && got.unreadable.is_empty();
+    if got.shown == 0 && is_whole {
         context.warn(&match &options.namespace {
             Some(namespace) => {
                 let namespace = for_terminal(namespace.as_bytes());
@@ -56,7 +61,6 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
             None => "note: nothing found".to_owned(),
         });
     }
-    let is_whole = got.missing.is_empty() && got.unreadable.is_empty();
     Ok(Answer::long(got.text.spool, if is_whole { Exit::Sound } else { Exit::Damage }))
 }
 

@@ -1,6 +1,7 @@
 //! Prints the objects of an input as `kubectl get` would.
 
 mod ahead;
+mod selection;
 
 use std::{
     collections::BTreeMap,
@@ -10,24 +11,21 @@ use std::{
 };
 
 use rayon::prelude::*;
-use serde_json::Value;
 
-use super::{Options, decode, read};
+use self::selection::{Selection, Shown};
+use super::{Options, read};
 use crate::{
     error::{Cause, Error},
     jobs::{
         Answered, Input, Sink, ask,
-        kube_read::{self, BATCH, configuration, prefixes},
+        kube_read::{configuration, prefixes},
         not_negative,
         sink::full,
     },
     kube::{
-        self, Fields, Object, ObjectKey,
-        encryption::{Configuration, Refused},
-        view::{
-            self, Asked, FieldSelector, Form, Format, LabelSelector, Piece, Printer, Resource,
-            Resources, sort_by,
-        },
+        Fields, Object, ObjectKey,
+        encryption::Configuration,
+        view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
     },
     mvcc::View,
     progress::Progress,
@@ -199,14 +197,15 @@ impl Question<'_> {
         let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
         let mut has_namespace = false;
         for (one, runs) in asked {
-            self.fields.check(&one.resource).map_err(refused)?;
+            let served = one.served();
+            self.fields.check(&served).map_err(refused)?;
             // Once kubectl has printed a namespace column, all later tables have one.
             has_namespace |= self.options.namespace.is_none() && one.resource.namespaced;
-            let form = format.form(&one.resource).single(is_single).with_namespace(has_namespace);
+            let form = format.form(&served).single(is_single).with_namespace(has_namespace);
             let form = form.with_managed_fields(self.options.objects.managed_fields);
             printer.begin(&form).map_err(refused)?;
             if let Some(name) = one.name.as_ref().filter(|_| runs.is_empty()) {
-                missing.push(format!("{}/{name}", one.resource.full_name()));
+                missing.push(format!("{}/{name}", served.full_name()));
             }
             let mut print = |shown| match shown {
                 Shown::Piece(piece) => printer.print(piece).map_err(refused),
@@ -215,7 +214,7 @@ impl Question<'_> {
                     piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
                 }
             };
-            self.selection(one, form).show(view, &runs, &mut print)?;
+            Selection::new(self, one, form).show(view, &runs, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
@@ -255,179 +254,6 @@ impl Question<'_> {
         let namespace = self.options.namespace.as_deref().filter(|_| asked.resource.namespaced);
         namespace.is_none_or(|namespace| namespace == key.namespace)
     }
-
-    /// Prepares the output for one resource.
-    fn selection<'a>(&'a self, asked: &'a Asked, form: Form<'a>) -> Selection<'a> {
-        let is_any_field =
-            !self.options.field_selector.is_empty() || self.options.sort_by.is_some();
-        let order = self.options.sort_by.as_deref().or(form.order());
-        let decoded = if is_any_field { None } else { form.fields() };
-        let is_plain = !is_any_field
-            && order.is_none()
-            && asked.version.is_none()
-            && self.options.selector.is_empty()
-            && !self.options.clean;
-        Selection { question: self, asked, form, order, decoded, is_plain }
-    }
-}
-
-/// The output for one resource.
-struct Selection<'a> {
-    question: &'a Question<'a>,
-    asked: &'a Asked,
-    form: Form<'a>,
-    /// JSONPath of the field to sort by.
-    order: Option<&'a str>,
-    /// Fields to decode; `None` for all.
-    decoded: Option<Fields>,
-    /// Whether all objects are shown, in key order and unchanged.
-    is_plain: bool,
-}
-
-impl Selection<'_> {
-    /// Prints the objects of `keys` that match the selectors.
-    fn show(
-        &self,
-        view: &View<'_>,
-        runs: &[Run<'_>],
-        print: &mut dyn FnMut(Shown) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let mut kept = Vec::new();
-        // The rows of pods are short and quickly made, so the threads take more of them at a time.
-        let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
-        let batches =
-            runs.iter().flat_map(|run| run.keys.chunks(batch).map(move |keys| (run.prefix, keys)));
-        for (prefix, keys) in batches {
-            let records = view.encoded(keys);
-            let choose = |(keys, records)| self.choose_all(view, Run { prefix, keys }, records);
-            // Hostile files have a resource for each key, and waking another thread takes longer than one object.
-            let chosen: Vec<_> = if keys.len() <= share {
-                vec![choose((keys, records))]
-            } else {
-                keys.par_chunks(share)
-                    .zip(records.par_chunks(share))
-                    .with_max_len(4)
-                    .map(choose)
-                    .collect()
-            };
-            for share in chosen {
-                for one in share? {
-                    match one {
-                        Chosen::Shown(shown) => print(shown)?,
-                        Chosen::Object(object) => kept.push(object),
-                    }
-                }
-            }
-        }
-        if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
-            for object in sort_by(order, kept, |object| object).map_err(refused)? {
-                print(Shown::Piece(self.form.piece(object).map_err(refused)?))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether only some parts of each record are read.
-    fn scouts(&self) -> bool {
-        self.is_plain && self.form.wants_scout()
-    }
-
-    /// Returns the objects of a run that match the selectors. `records` has the record of each key.
-    fn choose_all(
-        &self,
-        view: &View<'_>,
-        run: Run<'_>,
-        records: &[&[u8]],
-    ) -> Result<Vec<Chosen>, Error> {
-        let mut all = Vec::new();
-        let mut last: Option<Stored<'_>> = None;
-        let scouts = self.scouts() && self.question.options.namespace.is_none();
-        for (&etcd_key, record) in run.keys.iter().zip(ahead::decoded(records, scouts)) {
-            let key = last.and_then(|(own, last)| last.neighbour(own, etcd_key));
-            let Some(key) = key.or_else(|| ObjectKey::parse(run.prefix, etcd_key)) else {
-                continue;
-            };
-            last = Some((etcd_key, key));
-            if !self.question.is_in(self.asked, &key) {
-                continue;
-            }
-            let stored = match record {
-                Some(kv) => Some(kube_read::Stored {
-                    key,
-                    etcd_key,
-                    value: kv.value,
-                    revision: kv.mod_revision,
-                }),
-                // The file has changed. The lookup fails with the place of the record.
-                None => kube_read::stored(view, etcd_key, key)?,
-            };
-            let Some(stored) = stored else { continue };
-            let chosen = self.choose(&stored)?;
-            if let Some(Chosen::Shown(Shown::Piece(rows))) = all.last_mut()
-                && let Some(Chosen::Shown(Shown::Piece(row))) = &chosen
-                && rows.append(row)
-            {
-                continue;
-            }
-            all.extend(chosen);
-        }
-        Ok(all)
-    }
-
-    fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
-        if self.is_plain
-            && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
-        {
-            return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
-        }
-        let configuration = self.question.configuration.as_ref();
-        let mut object = match decode(stored, configuration, self.decoded.as_ref()) {
-            Ok(object) => object,
-            Err(error) => {
-                let word = match error {
-                    kube::Error::Refused(Refused::Changed { .. }) => "<damaged>",
-                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => "<encrypted>",
-                    _ => "<damaged>",
-                };
-                let piece = self.form.unreadable(stored.key.namespace, stored.key.name, word);
-                return Ok(Some(Chosen::Shown(Shown::Not(error.to_string(), piece))));
-            }
-        };
-        let version = object.api_version().rsplit('/').next();
-        if self.asked.version.as_deref().is_some_and(|asked| Some(asked) != version) {
-            let why = format!(
-                "stored as {}, and only an API server converts versions",
-                object.api_version()
-            );
-            return Ok(Some(Chosen::Shown(Shown::Not(why, None))));
-        }
-        let Question { labels, fields, options, .. } = self.question;
-        let is_chosen = labels.matches(object.json()) && fields.matches(object.json());
-        if options.clean {
-            object.clean();
-        }
-        let json = object.into_json();
-        if !is_chosen {
-            return Ok(None);
-        }
-        Ok(Some(match self.order {
-            Some(_) => Chosen::Object(json),
-            None => Chosen::Shown(Shown::Piece(self.form.piece(json).map_err(refused)?)),
-        }))
-    }
-}
-
-/// An object that matches the selectors.
-enum Chosen {
-    Shown(Shown),
-    /// An object that must be sorted before it is printed.
-    Object(Value),
-}
-
-enum Shown {
-    Piece(Piece),
-    /// The reason why the object cannot be read, and what to print instead, if anything.
-    Not(String, Option<Piece>),
 }
 
 /// Returns the resources that can be requested by name. Memory use does not grow with the number of objects.

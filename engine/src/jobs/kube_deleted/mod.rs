@@ -27,13 +27,11 @@ use crate::{
     clock::{Bounds, Clock},
     error::Error,
     kube::Object,
+    kube::PREFIX,
     mvcc::View,
     progress::Progress,
 };
 use search::Search;
-
-/// The default of the API server's `--etcd-prefix`.
-const PREFIX: &str = "/registry";
 
 /// Selects the deleted objects to return.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use super::{
-    Error,
+    Error, events,
     resources::{Resource, Resources},
 };
 
@@ -13,6 +13,8 @@ use super::{
 pub struct Asked {
     /// The resource.
     pub resource: Arc<Resource>,
+    /// Whether Events are requested as `events.k8s.io`.
+    pub is_second_view: bool,
     /// The API version in which the objects must be stored; `None` for any.
     pub version: Option<String>,
     /// The name of a single object; `None` for all.
@@ -60,9 +62,18 @@ impl Asked {
         Ok(asked)
     }
 
+    /// Returns the resource in the requested group.
+    pub(crate) fn served(&self) -> Arc<Resource> {
+        let mut resource = self.resource.clone();
+        if self.is_second_view {
+            Arc::make_mut(&mut resource).group = events::GROUP.into();
+        }
+        resource
+    }
+
     /// Returns everything that distinguishes this from other requests for the same list of resources.
-    fn identity(&self) -> (*const Resource, Option<String>, Option<String>) {
-        (Arc::as_ptr(&self.resource), self.version.clone(), self.name.clone())
+    fn identity(&self) -> (*const Resource, bool, Option<String>, Option<String>) {
+        (Arc::as_ptr(&self.resource), self.is_second_view, self.version.clone(), self.name.clone())
     }
 }
 
@@ -72,11 +83,17 @@ fn of(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
     for name in types.split(',') {
         if name == "all" {
             let all = resources.iter().cloned();
-            found.extend(all.map(|resource| Asked { resource, version: None, name: None }));
+            found.extend(all.map(|resource| Asked {
+                resource,
+                is_second_view: false,
+                version: None,
+                name: None,
+            }));
         } else {
             let named = resources.named(name)?;
             let (resource, version) = (named.resource.clone(), named.version);
-            found.push(Asked { resource, version, name: None });
+            let is_second_view = named.group != resource.group;
+            found.push(Asked { resource, is_second_view, version, name: None });
         }
     }
     Ok(found)

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Error, lookup::Lookup, resources::Resource};
+use super::{Error, events, lookup::Lookup, resources::Resource};
 
 /// The fields by which API servers can select, besides name and namespace.
 const KNOWN: [(&str, &[&str]); 12] = [
@@ -95,6 +95,15 @@ impl FieldSelector {
         }
     }
 
+    /// Returns whether an object may match of which only the namespace and the name are known.
+    pub(crate) fn may_match(&self, namespace: &str, name: &str) -> bool {
+        self.terms.iter().all(|term| match term.field.as_str() {
+            "metadata.namespace" => (namespace == term.value) == term.is_equal,
+            "metadata.name" => (name == term.value) == term.is_equal,
+            _ => true,
+        })
+    }
+
     /// Returns whether an object matches.
     pub fn matches(&self, object: &Value) -> bool {
         self.terms.iter().all(|term| (value(object, &term.field) == term.value) == term.is_equal)
@@ -111,6 +120,8 @@ fn fields(resource: &Resource) -> Vec<&str> {
         let versions = definition.items("spec.versions").iter();
         let paths = versions.flat_map(|version| version.items("selectableFields"));
         fields.extend(paths.map(|field| field.text("jsonPath").trim_start_matches('.')));
+    } else if resource.group == events::GROUP {
+        fields.extend(events::SELECTABLE);
     } else if let Some((_, own)) = KNOWN.iter().find(|(kind, _)| *kind == resource.kind) {
         fields.extend(*own);
     }

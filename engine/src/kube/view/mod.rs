@@ -9,6 +9,7 @@ mod age;
 mod arguments;
 mod columns;
 mod error;
+pub(crate) mod events;
 mod field_selector;
 mod json;
 mod jsonpath;

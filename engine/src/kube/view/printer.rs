@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{
     Error,
     columns::Columns,
-    json,
+    events, json,
     jsonpath::Template,
     lookup::Lookup,
     resources::Resource,
@@ -155,7 +155,10 @@ impl Form<'_> {
             drop_managed_fields(&mut object);
         }
         let text = match (self.format, &self.rows) {
-            (Format::Table(_), Some(rows)) => rows.of(&object),
+            (Format::Table(_), Some(rows)) => {
+                events::restore_names(&mut object);
+                rows.of(&object)
+            }
             (Format::Columns(columns), _) => columns.row(&object)?,
             (Format::Name, _) => format!("{}/{}\n", self.kind, object.text("metadata.name")),
             (Format::Yaml, _) => yaml::write(object, self.place()),

@@ -8,15 +8,12 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Error, lookup::Lookup};
+use super::{Error, events, lookup::Lookup};
 use crate::kube::with_group;
 
 /// Built-in resources, one per line: group, kind, plural, `namespaced` or `cluster`, short names. As in an API
 /// server, the first match for a name wins.
 const BUILT_IN: &str = include_str!("resources.txt");
-
-/// A second group in which API servers show the events of the core group.
-const EVENTS: &str = "events.k8s.io";
 
 /// A resource, with its kind and names.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,7 +103,7 @@ impl Resource {
     /// Whether the resource belongs to a group that begins with `group`.
     fn is_in(&self, group: &str) -> bool {
         let is_event = self.group.is_empty() && self.plural == "events" && !group.is_empty();
-        self.group.starts_with(group) || (is_event && EVENTS.starts_with(group))
+        self.group.starts_with(group) || (is_event && events::GROUP.starts_with(group))
     }
 
     fn is_called(&self, name: &str) -> bool {
@@ -162,13 +159,21 @@ impl Resources {
         let with_version = || {
             let (resource, rest) = lower.split_once('.')?;
             let (version, group) = rest.split_once('.').unwrap_or((rest, ""));
-            let resource = self.find(resource, Some(group)).filter(|found| found.group == group)?;
-            rank(version).map(|_| Named { resource, version: Some(version.to_owned()) })
+            let named =
+                self.in_group(resource, Some(group)).filter(|found| found.group == group)?;
+            rank(version).map(|_| Named { version: Some(version.to_owned()), ..named })
         };
         let (resource, group) =
             lower.split_once('.').map_or((lower.as_str(), None), |(one, group)| (one, Some(group)));
-        let plain = || Some(Named { resource: self.find(resource, group)?, version: None });
+        let plain = || self.in_group(resource, group);
         with_version().or_else(plain).ok_or_else(|| Error::NoResource(name.to_owned()))
+    }
+
+    fn in_group(&self, name: &str, group: Option<&str>) -> Option<Named<'_>> {
+        let resource = self.find(name, group)?;
+        let is_own = group.is_none_or(|group| resource.group.starts_with(group));
+        let group = if is_own { &resource.group } else { events::GROUP };
+        Some(Named { resource, group, version: None })
     }
 
     fn find(&self, name: &str, group: Option<&str>) -> Option<&Arc<Resource>> {
@@ -191,6 +196,8 @@ impl Resources {
 pub struct Named<'a> {
     /// The resource.
     pub resource: &'a Arc<Resource>,
+    /// The requested group. It is that of the resource, except for the second view of Events.
+    pub group: &'a str,
     /// The requested version, if any.
     pub version: Option<String>,
 }

@@ -38,8 +38,8 @@ pub(super) const KINDS: &[Kind] = &[
     Kind("PodGroup", "Name, Policy, Workload, Status, Age", |o, now| {
         let policy = if o.has("spec.schedulingPolicy.gang") { "Gang" } else { "Basic" };
         let workload = o.text("spec.podGroupTemplateRef.workload.workloadName");
-        let workload = or_none(workload.to_owned());
-        vec![name(o), policy.to_owned(), workload, group_status(o), now.age(o)]
+        let workload = if o.has("spec.podGroupTemplateRef") { workload } else { "<none>" };
+        vec![name(o), policy.to_owned(), workload.to_owned(), group_status(o), now.age(o)]
     }),
 ];
 
