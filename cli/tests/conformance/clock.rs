@@ -6,20 +6,20 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::time::Time;
 use serde_json::{Value, json};
 
 use crate::gateway::{Gateway, int, key, list};
+use crate::kubernetes::Cluster;
 use crate::ours;
-use crate::peers::{Line, Needs, kube};
-use crate::run::run;
-use crate::server::{Member, Spec, free_url, tied};
+use crate::peers::{Line, Needs};
+use crate::server::{Member, Spec, free_url};
 use crate::suite::Suite;
 
-/// Maximum delay before a watcher gets an event on a busy machine.
+/// Maximum delay before a server logs its start on a busy machine.
 const LATE: Duration = Duration::from_secs(1);
 
 pub fn trials(suite: &mut Suite) {
@@ -31,7 +31,7 @@ pub fn trials(suite: &mut Suite) {
         );
     }
     suite.add(
-        "clock::a_real_api_server_wrote_when_the_file_says",
+        "clock::a_real_control_plane_wrote_when_the_file_says",
         Needs::lines(&[Line::V36]).and_kube(),
         kubernetes,
     );
@@ -47,8 +47,9 @@ fn end(change: &Value, name: &str) -> Result<Option<Time>> {
     Time::parse(text).map(Some).with_context(|| format!("{name}: {text}"))
 }
 
-fn changes(data: &Path) -> Result<Vec<Value>> {
-    let ran = ours::succeed(&ours::words(&["log"], data, &["-w", "json", "--no-values"]))?;
+/// Returns the lines of `log` or `wal`.
+fn lines(command: &str, data: &Path) -> Result<Vec<Value>> {
+    let ran = ours::succeed(&ours::words(&[command], data, &["-w", "json", "--no-values"]))?;
     ran.stdout_text().lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
@@ -111,7 +112,7 @@ fn two_runs(line: Line, dir: &Path) -> Result<()> {
         ensure!(apart < LATE && found["exact"] == json!(true), "{found}, the log says {logged}");
         ensure!(found["memberId"] == info["memberId"], "{found} of {}", info["memberId"]);
     }
-    let changes = changes(data)?;
+    let changes = lines("log", data)?;
     ensure!(changes.len() == written.len(), "{} changes", changes.len());
     for (change, (revision, before, after)) in changes.iter().zip(&written) {
         ensure!(int(&change["revision"])? == *revision, "{change} is revision {revision}");
@@ -149,98 +150,64 @@ fn watch(member: &Member, arrivals: Arrivals) -> thread::JoinHandle<()> {
     })
 }
 
-/// The token with which the client authenticates to the API server.
-const TOKEN: &str = "a-token-of-this-test";
+/// Nothing is encrypted.
+const NO_KEYS: &str = r#"{"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+    "resources": [{"resources": ["secrets"], "providers": [{"identity": {}}]}]}"#;
 
-/// Renews the Lease of a controller manager. Returns false if the API server rejects it, which it does at first.
-fn renew(port: &str, dir: &Path) -> Result<bool> {
-    let lease = dir.join("lease.json");
-    let body = json!({
-        "apiVersion": "coordination.k8s.io/v1",
-        "kind": "Lease",
-        "metadata": {"name": "kube-controller-manager", "namespace": "kube-system"},
-        "spec": {"holderIdentity": "manager", "renewTime": format!("{:.6}", now())},
-    });
-    std::fs::write(&lease, body.to_string())?;
-    let ran = run(std::process::Command::new(&kube()?.kubectl)
-        .env("HOME", dir)
-        .args(["--server", &format!("https://127.0.0.1:{port}"), "--token", TOKEN])
-        .args(["--insecure-skip-tls-verify", "apply", "--server-side", "-f"])
-        .arg(&lease))?;
-    Ok(ran.code == Some(0))
+/// Gives a controller manager work: it creates, replaces and deletes pods.
+fn work(cluster: &Cluster) -> Result<()> {
+    let _manager = cluster.controller_manager()?;
+    for command in [
+        "create namespace shop",
+        "create deployment web --image=web:1 --replicas=20",
+        "wait deployment/web --for=jsonpath={.status.replicas}=20 --timeout=50s",
+        "set image deployment/web web=web:2",
+        "create job once --image=once",
+        "scale deployment/web --replicas=3",
+        "delete namespace shop --timeout=50s",
+    ] {
+        cluster.kubectl(&command.split(' ').chain(["-n", "shop"]).collect::<Vec<_>>())?;
+        thread::sleep(Duration::from_secs(3));
+    }
+    Ok(())
 }
 
-/// An API server creates the objects that every cluster has. A client renews a Lease every two seconds, like a
-/// controller manager.
+/// An API server and a controller manager write, and a watcher notes when each revision arrives.
 fn kubernetes(dir: &Path) -> Result<()> {
     let member = Member::start(Spec::single(Line::V36, &dir.join("m1"), &free_url()?))?;
     let arrivals = Arrivals::default();
     let watcher = watch(&member, arrivals.clone());
-    let port = free_url()?.rsplit(':').next().unwrap_or_default().to_owned();
-    let signer = dir.join("sa.key").display().to_string();
-    let made =
-        run(std::process::Command::new("openssl").args(["genrsa", "-out", &signer, "2048"]))?;
-    ensure!(made.code == Some(0), "{made}");
-    let tokens = dir.join("tokens.csv");
-    std::fs::write(&tokens, format!("{TOKEN},manager,1,system:masters\n"))?;
-    let log = std::fs::File::create(dir.join("apiserver.log"))?;
-    let mut server = tied(&kube()?.apiserver)
-        .args(["--etcd-servers", &member.client_url, "--secure-port", &port])
-        .args(["--bind-address", "127.0.0.1", "--advertise-address", "192.0.2.2"])
-        .args(["--cert-dir", &dir.join("certs").display().to_string()])
-        .args(["--service-cluster-ip-range", "10.96.0.0/16", "--authorization-mode", "RBAC"])
-        .args(["--service-account-issuer", "https://issuer.test"])
-        .args(["--token-auth-file", &tokens.display().to_string()])
-        .args([
-            "--service-account-key-file",
-            &signer,
-            "--service-account-signing-key-file",
-            &signer,
-        ])
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()?;
-    let renewals = |changes: &[(i64, Time)]| -> Option<Duration> {
-        changes.first().zip(changes.last()).map(|(first, last)| last.1.since(first.1))
-    };
-    let start = Instant::now();
-    let (mut renewed, mut last) = (0, start);
-    // Wait for three renewals of the API server's own Lease, which happen every ten seconds.
-    loop {
-        let seen = arrivals.lock().map(|seen| renewals(&seen)).unwrap_or_default();
-        if seen.is_some_and(|seen| seen > Duration::from_secs(35)) {
-            break;
-        }
-        if start.elapsed() > Duration::from_secs(300) || server.try_wait()?.is_some() {
-            let _ended = server.kill();
-            bail!("the API server does not write; see apiserver.log");
-        }
-        if last.elapsed() >= Duration::from_secs(2) {
-            last = Instant::now();
-            renewed += u32::from(renew(&port, dir)?);
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
-    ensure!(renewed >= 8, "the Lease was renewed {renewed} times");
-    server.kill()?;
-    server.wait()?;
+    std::fs::write(dir.join("encryption.json"), NO_KEYS)?;
+    work(&Cluster::above(dir, &member.client_url)?)?;
     member.wait_until_idle(&member.gateway())?;
     let data = member.spec.data_dir.clone();
     member.sigkill()?;
     drop(watcher.join());
     let arrivals = arrivals.lock().map_err(|_| anyhow::anyhow!("the watcher panicked"))?;
+    let (changes, entries) = (lines("log", &data)?, lines("wal", &data)?);
     let mut widths = Vec::new();
-    for change in changes(&data)? {
+    for change in &changes {
         let revision = int(&change["revision"])?;
         let heard = arrivals.iter().find(|(at, _)| *at == revision).context("never heard of")?.1;
-        let (from, to) = (end(&change, "notBefore")?, end(&change, "notAfter")?);
-        ensure!(from.is_some_and(|from| from <= heard), "{change}, heard of at {heard}");
-        ensure!(to.is_none_or(|to| to.plus(LATE) >= heard), "{change}, heard of at {heard}");
-        widths.extend(to.zip(from).map(|(to, from)| to.since(from)));
+        let width = |line: &Value| {
+            let (from, to) = (end(line, "notBefore")?, end(line, "notAfter")?);
+            let contains =
+                from.is_some_and(|from| from <= heard) && to.is_none_or(|to| to >= heard);
+            ensure!(contains, "{line}, heard of at {heard}");
+            // The last revisions have no upper bound.
+            Ok(to.zip(from).map_or(Duration::MAX, |(to, from)| to.since(from)))
+        };
+        widths.push(width(change)?);
+        let is_its = |one: &&Value| one["type"] == "entry" && one["index"] == change["raftIndex"];
+        entries.iter().find(is_its).map(width).transpose()?;
     }
     widths.sort_unstable();
-    let median = widths.get(widths.len() / 2).context("no revision has two bounds")?;
-    eprintln!("conformance: {} revisions, median width {median:?}", widths.len());
+    let (all, open) =
+        (widths.len(), widths.iter().filter(|width| **width == Duration::MAX).count());
+    let median = widths.get(all / 2).context("no revisions")?;
+    eprintln!(
+        "conformance: {all} revisions, median width {median:?}, {open} without an upper bound"
+    );
     ensure!(*median < Duration::from_secs(15), "the median width is {median:?}");
     Ok(())
 }

@@ -87,6 +87,22 @@ impl Cluster {
         bail!("the API server is not ready after {PATIENCE:?}; see apiserver.log")
     }
 
+    /// Starts a controller manager, which runs until the result is dropped.
+    pub fn controller_manager(&self) -> Result<Process> {
+        let log = File::create(self.dir.join("controller-manager.log"))?;
+        let child = tied(&kube()?.controller_manager)
+            .current_dir(&self.dir)
+            .args(["--kubeconfig=kubeconfig", "--secure-port=0"])
+            // It creates this directory, which is in /usr by default.
+            .arg("--flex-volume-plugin-dir=plugins")
+            .arg("--root-ca-file=certificates/apiserver.crt")
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()?;
+        Ok(Process(child))
+    }
+
     /// Runs kubectl and returns its output.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         let ran = run(Command::new(&kube()?.kubectl)
@@ -101,10 +117,8 @@ impl Cluster {
     /// Returns the objects of all resources as kubectl shows them.
     pub fn objects(&self) -> Result<Value> {
         let resources = self.kubectl(&["api-resources", "--verbs=list", "-o", "name"])?;
-        // The first is not stored, and the second is another view of `events`.
-        let stored = resources
-            .lines()
-            .filter(|one| !["componentstatuses", "events.events.k8s.io"].contains(one));
+        // This resource is not stored.
+        let stored = resources.lines().filter(|one| *one != "componentstatuses");
         let all = stored.collect::<Vec<_>>().join(",");
         Ok(serde_json::from_str(&self.kubectl(&[
             "get",
@@ -125,7 +139,7 @@ impl Cluster {
 }
 
 /// A process that is killed when the test ends.
-struct Process(Child);
+pub struct Process(Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
+use etcdsnap_benches::compare::on_path;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -86,6 +87,7 @@ struct Found {
 #[derive(Clone, Debug)]
 pub struct Kube {
     pub apiserver: PathBuf,
+    pub controller_manager: PathBuf,
     pub kubectl: PathBuf,
     /// Prints objects like kubectl, without a server.
     pub ask: PathBuf,
@@ -154,11 +156,6 @@ fn find_tool(name: &str) -> Result<PathBuf, String> {
     }
 }
 
-fn on_path(name: &str) -> Option<PathBuf> {
-    let dirs = std::env::var_os("PATH")?;
-    std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|path| path.is_file())
-}
-
 /// Returns a program from the peers or from `PATH`.
 pub fn tool(name: &str) -> Result<PathBuf> {
     find_tool(name).or_else(|missing| on_path(name).ok_or_else(|| anyhow::anyhow!("{missing}")))
@@ -166,9 +163,12 @@ pub fn tool(name: &str) -> Result<PathBuf> {
 
 fn find_kube() -> Result<Kube, String> {
     let dir = peers_dir().join("kube-1.36");
-    let [apiserver, kubectl, ask] = ["kube-apiserver", "kubectl", "ask"].map(|name| dir.join(name));
-    match [&apiserver, &kubectl, &ask].iter().all(|path| path.is_file()) {
-        true => Ok(Kube { apiserver, kubectl, ask }),
+    let all =
+        ["kube-apiserver", "kube-controller-manager", "kubectl", "ask"].map(|name| dir.join(name));
+    let is_built = all.iter().all(|path| path.is_file());
+    let [apiserver, controller_manager, kubectl, ask] = all;
+    match is_built {
+        true => Ok(Kube { apiserver, controller_manager, kubectl, ask }),
         false => Err(format!(
             "Kubernetes is not in {} (testdata/peers/build --kube makes it)",
             dir.display()
