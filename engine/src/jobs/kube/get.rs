@@ -13,12 +13,12 @@ use std::{
 use rayon::prelude::*;
 
 use self::selection::{Selection, Shown};
-use super::{Options, read};
+use super::{Options, decode, read};
 use crate::{
     error::{Cause, Error},
     jobs::{
         Answered, Input, Sink, ask,
-        kube_read::{configuration, prefixes},
+        kube_read::{self, configuration, prefixes},
         not_negative,
         sink::full,
     },
@@ -27,7 +27,9 @@ use crate::{
         encryption::Configuration,
         view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
     },
+    member::Unpack,
     mvcc::View,
+    outline::Values,
     progress::Progress,
     time::Time,
 };
@@ -109,14 +111,15 @@ pub fn get<S: Sink<Vec<u8>>>(
     let encryption_config = options.objects.encryption_config.as_deref();
     let question = Question {
         options,
+        progress,
         configuration: encryption_config.map(configuration).transpose()?,
         labels: LabelSelector::parse(&options.selector).map_err(refused)?,
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
-    ask(path, &options.objects.reading, progress, |input: &Input| {
+    ask(path, &options.objects.reading.needing(Unpack::Records), progress, |input: &Input| {
         let space = input.key_space(progress)?;
         let view = View::at(&space, Some(options.objects.revision), progress)?;
-        question.answer(&view, begin())
+        question.answer(&view, input.values(), begin())
     })
 }
 
@@ -173,6 +176,7 @@ fn first_keys<'v>(runs: &Runs<'v>) -> Places<'v> {
 
 struct Question<'o> {
     options: &'o GetOptions,
+    progress: &'o dyn Progress,
     /// Configuration for decrypting objects.
     configuration: Option<Configuration>,
     labels: LabelSelector,
@@ -180,12 +184,18 @@ struct Question<'o> {
 }
 
 impl Question<'_> {
-    fn answer<S: Sink<Vec<u8>>>(&self, view: &View<'_>, sink: S) -> Result<Got<S>, Error> {
+    fn answer<S: Sink<Vec<u8>>>(
+        &self,
+        view: &View<'_>,
+        values: Values<'_>,
+        sink: S,
+    ) -> Result<Got<S>, Error> {
         let prefixes = prefixes(view, &self.options.objects);
         let runs = runs(view, &prefixes);
         let resources = resources(&first_keys(&runs), |(stored, key), fields| {
-            let found = read(view, stored, *key, self.configuration.as_ref(), fields)?;
-            Ok(found.and_then(|found| found.object.ok()))
+            let Some(stored) = kube_read::stored(view, stored, *key)? else { return Ok(None) };
+            let stored = kube_read::Stored { value: &values.get(stored.value)?, ..stored };
+            Ok(decode(&stored, self.configuration.as_ref(), fields).ok())
         })?;
         let asked = Asked::parse(&self.options.arguments, &resources).map_err(refused)?;
         let asked: Vec<_> = asked.iter().map(|one| (one, self.keys(one, &runs))).collect();
@@ -214,7 +224,7 @@ impl Question<'_> {
                     piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
                 }
             };
-            Selection::new(self, one, form).show(view, &runs, &mut print)?;
+            Selection::new(self, one, form).show(view, values, &runs, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;

@@ -139,6 +139,14 @@ impl Form<'_> {
         }
     }
 
+    /// Estimates how much more memory than a row the piece of an object with this many `stored_bytes` needs.
+    pub(crate) fn piece_bytes(&self, stored_bytes: usize) -> usize {
+        match self.format {
+            Format::Table(_) | Format::Name | Format::Columns(_) => 0,
+            Format::Yaml | Format::Json | Format::JsonPath(_) => stored_bytes,
+        }
+    }
+
     /// Returns the JSONPath for the default order of objects, or `None` if they are ordered by name.
     pub fn order(&self) -> Option<&'static str> {
         // An API server lists flow schemas in the order in which it evaluates them.

@@ -16,6 +16,7 @@ use crate::{
         view::{Asked, Form, Piece, events, sort_by},
     },
     mvcc::View,
+    outline::Values,
 };
 
 /// The output for one resource.
@@ -47,14 +48,67 @@ impl<'a> Selection<'a> {
         Self { question, asked, form, order, decoded, is_plain }
     }
 
-    /// Prints the objects of `keys` that match the selectors.
+    /// Prints the objects of `runs` that match the selectors.
     pub(super) fn show(
         &self,
         view: &View<'_>,
+        values: Values<'_>,
         runs: &[Run<'_>],
         print: &mut dyn FnMut(Shown) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut kept = Vec::new();
+        let mut take = |chosen| {
+            match chosen {
+                Chosen::Shown(shown) => print(shown)?,
+                Chosen::Object(object) => kept.push(object),
+            }
+            Ok(())
+        };
+        match values.are_compressed() {
+            true => self.each_compressed(view, values, runs, &mut take)?,
+            false => self.each(view, runs, &mut take)?,
+        }
+        if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
+            for object in sort_by(order, kept, |object| object).map_err(refused)? {
+                print(Shown::Piece(self.form.piece(object).map_err(refused)?))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Selection::each`], but in batches that are as large as possible, because each can cost a pass over the file.
+    fn each_compressed(
+        &self,
+        view: &View<'_>,
+        values: Values<'_>,
+        runs: &[Run<'_>],
+        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let objects = runs
+            .iter()
+            .flat_map(Run::objects)
+            .filter(|(_, key)| self.question.is_in(self.asked, key));
+        let objects = objects
+            .filter_map(|(etcd_key, key)| kube_read::stored(view, etcd_key, key).transpose());
+        for batch in
+            values.batches(objects, |one| self.form.piece_bytes(values.len_bytes(one.value)))
+        {
+            let choose = |one: &kube_read::Stored<'_>, value: &[u8]| {
+                self.choose(&kube_read::Stored { value, ..*one })
+            };
+            let chosen = values.map(&batch?, |one| one.value, self.question.progress, choose)?;
+            chosen.into_iter().filter_map(Result::transpose).try_for_each(|one| take(one?))?;
+        }
+        Ok(())
+    }
+
+    /// Passes the objects of `runs` that match the selectors to `take`, in order.
+    fn each(
+        &self,
+        view: &View<'_>,
+        runs: &[Run<'_>],
+        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         // The rows of pods are short and quickly made, so the threads take more of them at a time.
         let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
         let batches =
@@ -73,17 +127,7 @@ impl<'a> Selection<'a> {
                     .collect()
             };
             for share in chosen {
-                for one in share? {
-                    match one {
-                        Chosen::Shown(shown) => print(shown)?,
-                        Chosen::Object(object) => kept.push(object),
-                    }
-                }
-            }
-        }
-        if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
-            for object in sort_by(order, kept, |object| object).map_err(refused)? {
-                print(Shown::Piece(self.form.piece(object).map_err(refused)?))?;
+                share?.into_iter().try_for_each(&mut *take)?;
             }
         }
         Ok(())
@@ -142,7 +186,7 @@ impl<'a> Selection<'a> {
         {
             return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
         }
-        let Question { labels, fields, options, configuration } = self.question;
+        let Question { labels, fields, options, configuration, .. } = self.question;
         let ObjectKey { namespace, name, .. } = stored.key;
         let mut object = match decode(stored, configuration.as_ref(), self.decoded.as_ref()) {
             Ok(object) => object,
