@@ -53,8 +53,8 @@ Example:
   ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 get --prefix /registry/namespaces/ --keys-only";
 
 const SALVAGE_HELP: &str = "Salvage reads the pages that the tree still reaches, and fills missing ranges of keys with pages that it recognises by their \
-content. It skips a record on a free page if a newer record or a compaction contradicts it. Exit code 1 means that data is lost or doubtful; the \
-report lists it. Run it with --dry-run first.
+content. It skips a record on a free page if a newer record or a compaction contradicts it. A WAL with every entry since the first \
+replaces a db that lacks records. Exit code 1 means that the db has lost data or has doubtful keys; the report lists them. Run it with --dry-run first.
 
 Example:
   etcdsnap salvage /backup/evidence-cp1 --output /restored --dry-run
@@ -202,7 +202,7 @@ pub enum Command {
     Report(Report),
     /// List deleted, compacted and overwritten key records that are still in the file.
     #[command(
-        after_help = "Searches free pages, the tree of the older meta page, remains of overwritten pages, unused space in pages, and bytes after the end of the database. Of a data dir it reads only the db file. The records may be old, deleted or never committed: none of them is live data.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
+        after_help = "Searches free pages, the tree of the older meta page, remains of overwritten pages, unused space in pages, and bytes after the end of the database. Of a data dir it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (one of these two), uncommitted, live (only in a damaged db) or unknown. Its tier says how well that is known: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
     )]
     Carve(Carve),
     /// Recover a data dir or db from a damaged one, and report what is lost.

@@ -33,7 +33,7 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
 }
 
 fn line(record: &Carved) -> String {
-    let Carved { revision, sub, page, offset, source, confidence, .. } = record;
+    let Carved { revision, sub, page, offset, source, confidence, state, tier, .. } = record;
     let what = match record.deletion {
         true => "deleted".to_owned(),
         false => format!("{} bytes", record.value_bytes),
@@ -41,6 +41,6 @@ fn line(record: &Carved) -> String {
     let whole = if record.complete { "complete" } else { "cut" };
     let key = for_terminal(&record.key.0);
     format!(
-        "{revision}/{sub}  {key}  {what}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}\n"
+        "{revision}/{sub}  {key}  {what}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}  state {state} ({tier})\n"
     )
 }

@@ -104,6 +104,7 @@ fn simple(answer: &Salvaged) -> String {
     let state = match (answer.whole, answer.is_all_there()) {
         (true, _) => "nothing is lost",
         (false, true) => "AS DAMAGED AS ITS SOURCE",
+        _ if answer.wal.replaces_db => "THE DB IS DAMAGED, but its WAL has every entry",
         (false, false) => "DATA IS LOST OR DOUBTFUL",
     };
     let path = escape(&output.path.display().to_string());
@@ -157,6 +158,7 @@ fn sources(answer: &Salvaged) -> String {
     }
     match (&answer.wal.not_applied, answer.wal.after_index) {
         (Some(why), _) => text += &format!("  WAL: NOT APPLIED: {}\n", escape(why)),
+        _ if answer.wal.replaces_db => text += "  WAL: replaces the db, with all that it lost\n",
         (None, Some(after)) if answer.wal.entries_replayed > 0 => {
             let entries = counted(answer.wal.entries_replayed, "entry", "entries");
             text += &format!("  WAL: {entries} applied, after entry {after}\n");

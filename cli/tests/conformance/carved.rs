@@ -63,6 +63,9 @@ fn deleted_is_found(line: Line, dir: &Path) -> Result<()> {
             let wanted = json!(key(value(n).as_bytes()));
             ensure!(record["valueBase64"] == wanted, "another value: {record}");
             ensure!(record["conflicts"] == false, "{record}");
+            ensure!(record["state"] == "deleted", "{record}");
+            let tier = if record["confidence"] == "high" { "certain" } else { "inferred" };
+            ensure!(record["tier"] == tier, "{record}");
             // The record is at the reported offset.
             let bytes = std::fs::read(&db)?;
             let offset = usize::try_from(record["offset"].as_u64().context("no offset")?)?;

@@ -137,7 +137,8 @@ fn the_log_of_a_restored_member_is_not_applied_to_its_snapshot() {
 fn keys_on_a_misplaced_page_are_doubtful() {
     let dir = case("misplaced-page");
     let (data, saved) = (dir.path().join("member"), dir.path().join("saved.db"));
-    let output = etcdsnap(&["salvage", text(&data), "--output", text(&saved), "-w", "json"]);
+    let output =
+        etcdsnap(&["salvage", text(&data), "--no-wal", "--output", text(&saved), "-w", "json"]);
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let doubtful = report["doubtful"].as_array().unwrap();
     assert!(doubtful.iter().any(|key| key["key"] == "/b/1"), "{report}");

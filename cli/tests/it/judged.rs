@@ -126,7 +126,7 @@ fn a_salvage_with_damaged_records_is_never_reported_as_sound() {
     assert_eq!(damaged.as_array().unwrap().len(), 1);
     let ran = etcdsnap(&["salvage", text(&gap), "--output", text(&saved)]);
     let shown = String::from_utf8(ran.stdout).unwrap();
-    assert!(!shown.contains("nothing is lost") && !shown.contains("lost:"), "{shown}");
+    assert!(!shown.contains("nothing is lost") && !shown.contains("\nlost:"), "{shown}");
     assert_eq!(shown.matches("revision 8/0 follows 4/0").count(), 1, "{shown}");
     assert!(shown.contains("damaged in the source and copied unchanged"), "{shown}");
 }

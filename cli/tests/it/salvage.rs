@@ -79,6 +79,40 @@ fn another_members_wal_does_not_replace_a_lost_meta() {
 }
 
 #[test]
+fn a_complete_wal_replaces_a_truncated_db_but_no_other_wal_does() {
+    let (dir, other) = (unpack("crashed-36"), unpack("crashed-35"));
+    let (data, saved) = (dir.path().join("data"), dir.path().join("saved.db"));
+    let hash = |path| json(&["hashkv", text(path), "-w", "json", "-q"]);
+    let whole = hash(&data);
+    let db = data.join("member/snap/db");
+    fs::write(&db, &fs::read(&db).unwrap()[..100 * 4096]).unwrap();
+    let (code, said) = salvage(&data, &saved);
+    assert_eq!((code, &said["keys"]["doubtful"]), (Some(1), &0.into()), "{said}");
+    assert_eq!(said["wal"]["replacesDb"], true);
+    assert_eq!(hash(&saved), whole);
+    let is_refused = |more: &[&str]| {
+        let args = ["salvage", text(&data), "--output", text(&saved), "-w", "json"];
+        let said = json_of(&[&args, more].concat());
+        assert!(said["wal"]["replacesDb"].is_null(), "{more:?}: {said}");
+        assert!(said["keys"]["doubtful"].as_u64().unwrap() > 0, "{more:?}: {said}");
+    };
+    is_refused(&["--no-wal"]);
+    is_refused(&["--source-wal-dir", text(&other.path().join("data/member/wal"))]);
+    damage_wal(&data);
+    is_refused(&[]);
+}
+
+/// Changes bytes near the end of the WAL, so that it can no longer replace the db.
+fn damage_wal(data: &Path) {
+    let files = fs::read_dir(data.join("member/wal")).unwrap().map(|file| file.unwrap().path());
+    let last = files.filter(|file| text(file).ends_with(".wal")).max().unwrap();
+    let mut bytes = fs::read(&last).unwrap();
+    let end = bytes.chunks(4096).rposition(|page| page != &[0; 4096][..page.len()]).unwrap();
+    bytes[(end - 2) * 4096..][..16].iter_mut().for_each(|byte| *byte ^= 0x55);
+    fs::write(last, bytes).unwrap();
+}
+
+#[test]
 fn a_wal_is_not_applied_if_its_position_is_unknown() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -86,12 +120,13 @@ fn a_wal_is_not_applied_if_its_position_is_unknown() {
     let mut bytes = fs::read(&db).unwrap();
     bytes[..2 * 4096].fill(0);
     fs::write(&db, bytes).unwrap();
+    damage_wal(&data);
     let (code, said) = salvage(&data, &dir.path().join("saved.db"));
     assert_eq!(code, Some(1), "{said}");
     assert!(said["wal"]["notApplied"].as_str().unwrap().contains("consistent index"), "{said}");
     assert_eq!(said["wal"]["entriesReplayed"], 0);
     assert!(said["keys"]["live"].as_u64().unwrap() > 200, "{said}");
-    // The log has every entry since the first. Without it, only a salvage is possible.
+    // Without a log, only a salvage is possible.
     fs::remove_dir_all(data.join("member/wal")).unwrap();
     let doctor = json_of(&["doctor", text(&data), "-w", "json", "-q"]);
     let next = doctor["next"].as_array().unwrap();

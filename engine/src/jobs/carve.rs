@@ -1,6 +1,6 @@
 //! Finds records that are in the file but not in its database.
 
-use std::path::Path;
+use std::{collections::HashSet, path::Path};
 
 use serde::Serialize;
 
@@ -10,7 +10,7 @@ use crate::{
     limits::Limits,
     member,
     progress::Progress,
-    salvage::{self, Carver},
+    salvage::{self, Carver, Fates},
 };
 
 /// Selects the records.
@@ -76,6 +76,11 @@ pub struct Carved {
     pub confidence: &'static str,
     /// Whether the database has a different record at this revision.
     pub conflicts: bool,
+    /// What became of the record by the db's last commit: `superseded` (its key has a newer record), `deleted` (its key
+    /// does not exist), `compacted` (one of these two), `live` (only in a damaged db), `uncommitted` or `unknown`.
+    pub state: &'static str,
+    /// How well the record and its state are known: `certain`, `inferred` or `unknown`.
+    pub tier: &'static str,
 }
 
 /// Lists the records in file order. Calls `begin` to create a sink, and `render` to convert each record for it. The
@@ -92,25 +97,48 @@ pub fn carve<T, S: Sink<T>>(
 ) -> Result<Answered<Long<u64, S>>, Error> {
     let reading = member::Options { no_wal: true, ..options.reading.clone() };
     ask(path, &reading, progress, |input| {
-        let (mut found, mut sink, mut failed) = (0, begin(), None);
+        let (mut sink, mut failed) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;
-        let carved = carver.run(progress, &mut |record| {
-            if options.limit.is_some_and(|limit| found >= limit) {
-                return false;
-            }
-            if !record.key.starts_with(&options.prefix) {
-                return true;
-            }
-            found += 1;
-            failed = sink.push(render(Carved::of(record, !options.no_values))).err();
-            failed.is_none()
-        });
-        carved.map_err(named)?;
+        // The records are found twice, so that only their keys have to stay in memory.
+        let mut keys = HashSet::new();
+        let found = selected(&carver, options, progress, |record| {
+            keys.insert(record.key.clone());
+            true
+        })?;
+        if found > 0 {
+            let fates =
+                Fates::read(input.bytes(), keys, options.limits, progress).map_err(named)?;
+            selected(&carver, options, progress, |record| {
+                failed = sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
+                failed.is_none()
+            })?;
+        }
         match failed {
             Some(error) => Err(full(error)),
             None => Ok(Long { head: found, sink }),
         }
     })
+}
+
+/// Calls `each` for the records that `options` selects, until it returns false. Returns their number.
+fn selected<'a>(
+    carver: &Carver<'a>,
+    options: &Options,
+    progress: &dyn Progress,
+    mut each: impl FnMut(&salvage::Carved<'a>) -> bool,
+) -> Result<u64, Error> {
+    let mut found = 0;
+    let carved = carver.run(progress, &mut |record| {
+        if options.limit.is_some_and(|limit| found >= limit) {
+            return false;
+        }
+        if !record.key.starts_with(&options.prefix) {
+            return true;
+        }
+        found += 1;
+        each(record)
+    });
+    carved.map_err(named).map(|()| found)
 }
 
 /// Unwraps an error about pages, so that it reads the same as in other jobs.
@@ -122,7 +150,8 @@ pub(super) fn named(error: salvage::Error) -> Error {
 }
 
 impl Carved {
-    fn of(record: &salvage::Carved<'_>, value: bool) -> Self {
+    fn of<'a>(record: &salvage::Carved<'a>, fates: &Fates<'a>, value: bool) -> Self {
+        let (state, tier) = fates.of(record);
         let salvage::Carved { revision, key, value: bytes, fields, .. } = record;
         Self {
             key: KeyName(key.clone()),
@@ -141,6 +170,8 @@ impl Carved {
             complete: record.complete,
             confidence: record.certainty.as_str(),
             conflicts: record.conflicts,
+            state: state.as_str(),
+            tier: tier.as_str(),
         }
     }
 }

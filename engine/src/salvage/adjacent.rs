@@ -21,7 +21,8 @@ impl Adjacent {
         let Some(older) = older else { return Self::default() };
         let tree = &older.keys.tree;
         let ends = |page: PageId| {
-            let (first, last) = pages.leaf(page, older.root.high_water_mark)?.ends()?;
+            let leaf = pages.leaf(page, older.root.high_water_mark).filter(|leaf| leaf.own_id)?;
+            let (first, last) = leaf.ends()?;
             Some((revision(first)?, revision(last)?))
         };
         let gap_before = |at: usize| tree.gaps.binary_search_by_key(&at, |gap| gap.at).is_ok();

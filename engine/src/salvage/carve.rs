@@ -10,7 +10,7 @@ use rayon::prelude::*;
 
 use super::{
     Error,
-    fragment::{fragment, next_revision, partial},
+    fragment::{fragments, partial},
     record::{offset_of, record, revision, user_key},
 };
 use crate::{
@@ -81,7 +81,7 @@ impl Certainty {
     }
 }
 
-/// A record that is not in the database.
+/// A record that the tree of the database does not lead to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carved<'a> {
     /// The revision, and whether the record is a deletion.
@@ -90,6 +90,8 @@ pub struct Carved<'a> {
     pub key: Vec<u8>,
     /// The client's value, or the part of it that was found.
     pub value: &'a [u8],
+    /// The whole message as it is stored, or the part of it that was found.
+    pub message: &'a [u8],
     /// Create revision, version and lease, if the record still has them.
     pub fields: Option<(i64, i64, i64)>,
     /// The page in which the record begins.
@@ -270,6 +272,7 @@ impl<'a> Carver<'a> {
                         revision,
                         key: kv.key.to_vec(),
                         value: kv.value,
+                        message: item.value,
                         fields: fields(revision, &kv),
                         page: candidate.page,
                         index: Some(item.index),
@@ -305,6 +308,7 @@ impl<'a> Carver<'a> {
             revision,
             key,
             value,
+            message: item.value,
             fields: partial(item.value).and_then(|partial| fields(revision, &partial.kv)),
             page: item.page,
             index: Some(item.index),
@@ -325,13 +329,9 @@ impl<'a> Carver<'a> {
         found: &mut Vec<Carved<'a>>,
     ) {
         let mut live = LiveRecords::new(self.keys);
-        let mut from = 0;
-        while let Some(at) = next_revision(bytes, from).filter(|at| *at < before) {
-            from = at + 1;
+        for (at, revision, len, partial) in fragments(bytes).take_while(|(at, ..)| *at < before) {
             let rest = bytes.get(at..).unwrap_or_default();
-            let Some((revision, len, partial)) = fragment(rest) else { continue };
             let stored = rest.get(..len).unwrap_or_default();
-            from = at + len + partial.len;
             let known = live.at(stored);
             if known.is_some_and(|known| {
                 !partial.complete || rest.get(len..len + known.len()) == Some(known)
@@ -343,6 +343,7 @@ impl<'a> Carver<'a> {
                 revision,
                 key: partial.kv.key.to_vec(),
                 value: partial.kv.value,
+                message: rest.get(len..len + partial.len).unwrap_or_default(),
                 fields: fields(revision, &partial.kv),
                 page: PageId(offset / self.pages.page_size() as u64),
                 index: None,

@@ -72,8 +72,25 @@ fn number(bytes: &[u8]) -> Option<(u64, usize)> {
     None
 }
 
+/// Returns all records in `bytes`: the offset of each, followed by the result of [`fragment`].
+pub(super) fn fragments(
+    bytes: &[u8],
+) -> impl Iterator<Item = (usize, RecordKey, usize, Partial<'_>)> {
+    let mut from = 0;
+    std::iter::from_fn(move || {
+        loop {
+            let at = next_revision(bytes, from)?;
+            from = at + 1;
+            if let Some((key, len, message)) = fragment(bytes.get(at..)?) {
+                from = at + len + message.len;
+                return Some((at, key, len, message));
+            }
+        }
+    })
+}
+
 /// Reads a record at the beginning of `bytes`. Returns its revision, the length of the revision, and the message.
-pub(super) fn fragment(bytes: &[u8]) -> Option<(RecordKey, usize, Partial<'_>)> {
+fn fragment(bytes: &[u8]) -> Option<(RecordKey, usize, Partial<'_>)> {
     // A deletion has a mark where the message of a put begins.
     let deletion = bytes.get(REVISION_LEN) == Some(&b't');
     let len = REVISION_LEN + usize::from(deletion);
@@ -97,7 +114,7 @@ pub(super) fn fragment(bytes: &[u8]) -> Option<(RecordKey, usize, Partial<'_>)> 
 }
 
 /// Returns the first position at or after `from` where a revision can begin.
-pub(super) fn next_revision(bytes: &[u8], from: usize) -> Option<usize> {
+fn next_revision(bytes: &[u8], from: usize) -> Option<usize> {
     const BEFORE: usize = 8;
     let mut at = from.checked_add(BEFORE)?;
     loop {

@@ -4,18 +4,16 @@ use super::{
     Error,
     loose_records::{Copy, LooseRecords},
     proof::Step,
-    record::{END, has_hole, offset_of},
+    record::{END, START, has_hole, without_empty_field},
     report::{Doubt, Hole, KeyLosses, RecordCounts, Run},
     sources::{Range, Sources},
     tree_records::{Stored, TreeRecords},
 };
 use crate::{
+    pb::wire::KeyValueRef,
     progress::Progress,
     schema::{RecordKey, Revision},
 };
-
-/// Minimum size of a hole in a file: a sector if something else is damaged too, otherwise a page.
-const HOLES: (usize, usize) = (512, 4096);
 
 /// The result of a merge.
 #[derive(Debug, Default)]
@@ -24,6 +22,16 @@ pub(super) struct Merged {
     pub(super) losses: KeyLosses,
     /// The last record that was taken.
     pub(super) last: Option<RecordKey>,
+    /// Pairs of records between which others may be missing, in order.
+    unproven: Vec<(RecordKey, RecordKey)>,
+}
+
+impl Merged {
+    /// Returns whether the database may have had the record `key` although the merge did not see it.
+    pub(super) fn may_lack(&self, key: RecordKey) -> bool {
+        let at = self.unproven.partition_point(|(_, before)| *before <= key);
+        self.unproven.get(at).is_some_and(|(after, _)| *after <= key)
+    }
 }
 
 /// Calls `each` for every record to save, in order.
@@ -39,7 +47,6 @@ pub(super) fn merge<'a>(
         next_gap: 0,
         before: None,
         run_open: false,
-        unit: if sources.is_damaged() { HOLES.0 } else { HOLES.1 },
         out: Merged::default(),
     };
     let mut steps = 0_u64;
@@ -50,13 +57,13 @@ pub(super) fn merge<'a>(
         }
     }
     let mut merged = merge.finish();
-    // A single flipped bit only damages the page number. With any other number, this is an older page at a wrong place,
-    // so later changes may be missing.
-    let mut misnamed = sources.tree.tree.misnamed.iter();
-    if misnamed.any(|(page, names)| (page.0 ^ names).count_ones() > 1) {
+    // A branch with a wrong id may be an older one at a wrong place, so any change may be missing.
+    let tree = &sources.tree.tree;
+    if tree.misnamed.len() > tree.misnamed_leaves.len() {
         let main = merged.last.map_or(0, |last| last.revision.main.saturating_add(1));
         let revision = Revision { main, sub: 0 };
         merged.losses.doubt_below = Some(RecordKey { revision, tombstone: false });
+        merged.unproven = vec![(START, END)];
     }
     Ok(merged)
 }
@@ -69,11 +76,10 @@ struct Merge<'s, 'a> {
     /// The previous record, whether or not it was saved, and whether the tree has it.
     before: Option<(RecordKey, bool)>,
     run_open: bool,
-    unit: usize,
     out: Merged,
 }
 
-impl<'a> Merge<'_, 'a> {
+impl<'s, 'a> Merge<'s, 'a> {
     /// Handles the next record. Returns false at the end.
     fn step(
         &mut self,
@@ -86,15 +92,19 @@ impl<'a> Merge<'_, 'a> {
         };
         let of_tree = of_tree.filter(|record| record.key == key);
         let copies = self.loose.take(key);
-        self.look_for_loss(key, of_tree.is_some(), &copies);
+        for record in self.look_for_loss(key, of_tree.is_some(), &copies) {
+            self.out.records.found += 1;
+            self.mark(record.key, Some(Doubt::Unattached));
+            self.out.last = Some(record.key);
+            each(record)?;
+        }
         let chosen = match of_tree {
             Some(record) => Some((record, self.doubt_of_tree(key))),
             None => self.choose(key, &copies),
         };
         if let Some((record, doubt)) = chosen {
-            let offset = offset_of(self.sources.pages.bytes(), record.item.value);
-            let hole = has_hole(record.item.value, offset, self.unit).then_some(Doubt::Zeros);
-            self.mark(key, doubt.or(hole));
+            let zeros = self.look_for_zeros(&record);
+            self.mark(key, zeros.or(doubt));
             self.out.last = Some(key);
             each(&record)?;
         }
@@ -105,11 +115,29 @@ impl<'a> Merge<'_, 'a> {
         Ok(true)
     }
 
-    /// Counts a record of the tree. Returns a doubt if it may never have been committed.
+    /// Returns a doubt if `record` has a sector of zeros. If that is in its key, any key may have lost this change.
+    fn look_for_zeros(&mut self, record: &Stored<'a>) -> Option<Doubt> {
+        let (file, message) = (self.sources.pages.bytes(), record.item.value);
+        let is_strict = self.sources.is_damaged() || record.key.tombstone;
+        let searched = if is_strict { message } else { without_empty_field(message) };
+        if self.sources.trust.verified || !has_hole(file, searched) {
+            return None;
+        }
+        if KeyValueRef::decode(message).is_ok_and(|kv| has_hole(file, kv.key)) {
+            let Revision { main, sub } = record.key.revision;
+            let next = Revision { main, sub: sub + 1 };
+            let after = self.out.last.map(|last| last.revision);
+            self.hole(Hole { after, before: Some(next), certain: false }, record.key);
+            self.out.unproven.push((record.key, RecordKey { revision: next, tombstone: false }));
+        }
+        Some(Doubt::Zeros)
+    }
+
+    /// Counts a record of the tree. Returns a doubt if it may never have been committed, or if its leaf may be an old one.
     fn doubt_of_tree(&mut self, key: RecordKey) -> Option<Doubt> {
         self.out.records.tree += 1;
         let is_committed = self.sources.trust.committed_to.is_none_or(|last| key <= last);
-        (!is_committed).then_some(Doubt::Unattached)
+        (!is_committed || self.sources.misplaced_at(key).is_some()).then_some(Doubt::Unattached)
     }
 
     /// Chooses the best of `copies`, for a record that the tree lacks, and says whether it is doubtful. Returns
@@ -152,13 +180,16 @@ impl<'a> Merge<'_, 'a> {
         copies: &[Copy<'a>],
     ) -> bool {
         let trust = self.sources.trust;
-        // The previous commit had the record, and no compaction finished between the two.
+        let main = key.revision.main;
+        // A compaction in progress removes records with every commit, and leaves the finished mark as it is.
+        let is_at_rest = main > trust.scheduled || trust.mark == Some(trust.scheduled);
+        // The previous commit had the record, and no compaction ran between the two.
         let was_there = copies.iter().any(|copy| copy.leaf.in_older);
-        let is_kept = was_there && trust.marks_agree && trust.confirmed;
+        let is_kept = was_there && trust.marks_agree && trust.confirmed && is_at_rest;
         // No compaction reached the record. A record at the end of the history may never have been committed.
-        let behind = trust.mark_certain && trust.mark.is_none_or(|mark| key.revision.main > mark);
-        let is_inside = gap.is_some_and(|gap| gap.to.is_some());
-        best.leaf.candidate.own_id && (is_kept || behind && is_inside)
+        let behind = trust.mark_certain && main > trust.scheduled;
+        let is_committed = gap.is_some_and(|gap| gap.to.is_some()) || key <= self.sources.committed;
+        best.leaf.candidate.own_id && (is_kept || behind && is_committed)
     }
 
     /// Returns the first gap of the tree that ends after `key`.
@@ -178,24 +209,40 @@ impl<'a> Merge<'_, 'a> {
     }
 
     /// Records a hole in the history, unless it is proven that nothing is missing between the previous record and
-    /// this one.
-    fn look_for_loss(&mut self, key: RecordKey, in_tree: bool, copies: &[Copy<'a>]) {
+    /// this one. Returns the records that remains of leaves have in this hole.
+    fn look_for_loss(
+        &mut self,
+        key: RecordKey,
+        in_tree: bool,
+        copies: &[Copy<'a>],
+    ) -> &'s [Stored<'a>] {
         let before = self.before.replace((key, in_tree));
-        let gap = self.gap_behind(before.map_or(super::record::START, |(last, _)| last));
+        let last = before.map_or(START, |(last, _)| last);
+        let gap = self.gap_behind(last);
         let broken = in_tree && self.tree.broken;
         let step = Step { sources: self.sources, before, key, in_tree, broken, gap, copies };
-        if step.is_proven() {
-            return;
+        if step.skips_in_tree() {
+            self.out.losses.skipped_below = Some(key);
+            self.out.unproven.push((last, key));
         }
+        if step.is_proven() {
+            return &[];
+        }
+        self.out.unproven.push((last, key));
+        let headless = &self.sources.headless;
+        let from = headless.partition_point(|record| record.key.revision <= last.revision);
+        let to = headless.partition_point(|record| record.key.revision < key.revision);
+        let remains = headless.get(from..to).unwrap_or_default();
         let mark = self.sources.trust.mark.unwrap_or(-1);
         if key.revision.main <= mark {
             // A compaction removes most revisions in this range, so a gap in the numbers proves nothing.
             self.out.losses.missing_below_mark |= step.is_torn();
-            return;
+            return remains;
         }
         let after = before.map(|(last, _)| last.revision);
-        let certain = step.lacks_revisions();
+        let certain = step.lacks_revisions() && remains.is_empty();
         self.hole(Hole { after, before: Some(key.revision), certain }, key);
+        remains
     }
 
     /// Records a hole. Every key whose newest record is before `below` becomes doubtful.
@@ -224,9 +271,11 @@ impl<'a> Merge<'_, 'a> {
     fn finish(mut self) -> Merged {
         let open_end = self.sources.gaps.iter().any(|gap| gap.to.is_none());
         let broken = self.tree.broken;
-        if open_end && !self.sources.trust.nothing_unknown || broken {
+        let is_misplaced = self.sources.misplaced_at(END).is_some();
+        if open_end && !self.sources.trust.nothing_unknown || is_misplaced || broken {
             let after = self.before.map(|(last, _)| last.revision);
             self.hole(Hole { after, before: None, certain: broken }, END);
+            self.out.unproven.push((self.before.map_or(START, |(last, _)| last), END));
         }
         self.out.losses.lost_records = self.tree.lost;
         self.out.records.lost = self.tree.lost_count;

@@ -12,7 +12,7 @@
 //! never had one. Everything with weaker evidence is reported as doubtful.
 //!
 //! All records are copied from the file byte by byte. [`Carver`] lists the records that free pages and slack still
-//! contain.
+//! contain, and [`Fates`] says what became of them.
 //!
 //! Start reading at `merge`, which decides about each record, and at `proof`, which knows when no record is missing.
 
@@ -21,8 +21,10 @@ mod buckets;
 mod carve;
 mod doubtful;
 mod error;
+mod fate;
 mod followed;
 mod fragment;
+mod headless;
 mod json;
 mod judged;
 mod loose;
@@ -43,8 +45,10 @@ mod write;
 pub use carve::{Carved, Carver, Certainty, Origin};
 pub use doubtful::{Doubtful, doubtful};
 pub use error::Error;
+pub use fate::{Fates, State, Tier};
 pub use judged::{DamagedRecord, damaged_records};
 pub use plan::{Options, Plan};
+pub use proof::is_continued_by;
 pub use report::{
     BucketFrom, BucketReport, Doubt, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage,
     PageLosses, RecordCounts, Report, Run, SourceFacts, Tree,

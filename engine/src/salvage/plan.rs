@@ -7,11 +7,13 @@ use super::{
     adjacent::Adjacent,
     buckets::assemble,
     followed::Followed,
+    headless::headless,
     loose::Loose,
+    proof::was_branch,
     record::{START, revision},
     report::{BucketFrom, BucketReport, LostPages, MisnamedPage, PageLosses, SourceFacts, Tree},
     sources::{Sources, Trust},
-    unknown::unknown,
+    unknown::census,
 };
 use crate::{
     bolt::{
@@ -31,6 +33,8 @@ pub struct Options {
     pub include_freed: bool,
     /// Whether a WAL continues from the newest valid meta. If the other meta is lost, the WAL has any newer changes.
     pub log_follows: bool,
+    /// Whether checksums cover the values, so that zeros in them are no sign of damage.
+    pub verified: bool,
     /// Limits the lengths of the lists in the report.
     pub limits: Limits,
 }
@@ -68,7 +72,8 @@ impl<'a> Plan<'a> {
         let Survey { pages, mut base, older, lost_root, .. } = survey;
         let reached = older.as_ref().map(|older| &older.reached);
         let loose = Loose::read(&pages, &candidates, reached, progress)?;
-        let losses = page_losses(&pages, base.as_ref(), older.as_ref(), &candidates, &lost_root);
+        let mut census = census(&pages, base.as_ref(), older.as_ref(), &candidates, &lost_root);
+        let losses = page_losses(&pages, base.as_ref(), census.unknown, &lost_root);
         let source = SourceFacts {
             page_size: pages.page_size(),
             sizing: pages.sizing(),
@@ -76,27 +81,39 @@ impl<'a> Plan<'a> {
             tree: base.as_ref().map_or(Tree::None, |base| base.root.tree),
             older_tree: older.as_ref().map(|older| older.root.tree),
         };
-        let nothing_unknown = losses.unknown == 0
-            && loose.explained
+        let all_explained = loose.explained
             && base.as_ref().is_none_or(|base| is_explained(&pages, base, older.as_ref()));
         let marks = Marks::of(base.as_ref(), older.as_ref());
         let own = base.as_mut().map(|base| std::mem::take(&mut base.small)).unwrap_or_default();
         let in_older = older.as_ref().map(|older| &older.small);
         let (small, buckets) = assemble(own, in_older, &loose.small);
+        let mark = |name| compaction_mark(small.get(bucket::META.as_bytes())?, name);
+        let (finished, scheduled) = (mark(meta::FINISHED_COMPACT), mark(meta::SCHEDULED_COMPACT));
         let trust = Trust {
             confirmed: source.tree.is_newest(),
-            mark: small.get(bucket::META.as_bytes()).and_then(compaction_mark),
+            of_meta: matches!(source.tree, Tree::OfMeta { .. }),
+            mark: finished.or(scheduled.map(|_| -1)),
+            scheduled: finished.max(scheduled).unwrap_or(-1),
             mark_certain: source.tree.is_newest() && marks.whole,
             marks_agree: marks.agree,
-            nothing_unknown,
+            nothing_unknown: false,
             include_freed: options.include_freed,
+            verified: options.verified,
             most_told: options.limits.max_findings,
             committed_to: committed_to(&pages, source.tree, older.as_ref()),
         };
         let adjacent = Adjacent::of(&pages, older.as_ref(), base.as_ref());
         let tree_pages = base.as_ref().map_or(0, |base| base.reached.len());
         let tree = base.map(|base| base.keys);
-        let keys = Sources::new(pages.clone(), tree, loose.leaves, adjacent, trust);
+        let remains = tree.as_ref().map_or(Ok(Vec::new()), |it| headless(&pages, it, progress))?;
+        let mut keys = Sources::new(pages.clone(), tree, loose.leaves, remains, adjacent, trust);
+        for gap in &keys.tree.tree.gaps {
+            progress.go_on()?;
+            if was_branch(&keys, gap, older.as_ref().map(|older| &older.keys)) {
+                census.explain(gap.page);
+            }
+        }
+        keys.trust.nothing_unknown = all_explained && census.unknown == 0;
         Ok(Self { pages, keys, small, buckets, source, losses, tree_pages })
     }
 
@@ -131,6 +148,7 @@ fn candidates(
 /// that had more elements. If no meta refers to the root, only an older tree proves that any of it was committed.
 fn is_explained(pages: &Pages<'_>, base: &Followed<'_>, older: Option<&Followed<'_>>) -> bool {
     base.root.high_water_mark <= pages.count()
+        && base.keys.tree.misnamed.is_empty()
         // A page with other keys can be an older version of the one that belongs there, whose write was lost.
         && !base.keys.tree.gaps.iter().any(|gap| matches!(gap.why, Why::Elements | Why::OtherKeys))
         && (older.is_some() || !matches!(base.root.tree, Tree::Recognised { .. }))
@@ -145,12 +163,9 @@ fn committed_to(pages: &Pages<'_>, tree: Tree, older: Option<&Followed<'_>>) -> 
     Some(older.keys.end(pages).unwrap_or(START))
 }
 
-/// Returns the revision of the last finished compaction, or −1 if none has finished.
-fn compaction_mark(records: &Records) -> Option<i64> {
-    let main = |key: &str| {
-        records.get(key.as_bytes()).and_then(|value| revision(value)).map(|key| key.revision.main)
-    };
-    main(meta::FINISHED_COMPACT).or_else(|| main(meta::SCHEDULED_COMPACT).map(|_| -1))
+/// Returns the revision of the compaction mark `name` in the `records` of the bucket `meta`.
+fn compaction_mark(records: &Records, name: &str) -> Option<i64> {
+    Some(revision(records.get(name.as_bytes())?)?.revision.main)
 }
 
 /// What the trees say about the last compaction.
@@ -178,8 +193,7 @@ impl Marks {
 fn page_losses(
     pages: &Pages<'_>,
     base: Option<&Followed<'_>>,
-    older: Option<&Followed<'_>>,
-    candidates: &[Candidate],
+    unknown: u64,
     lost_root: &[Gap<'_>],
 ) -> PageLosses {
     let lost = |gap: &Gap<'_>, bucket: &str| LostPages {
@@ -191,7 +205,7 @@ fn page_losses(
     let mut losses = PageLosses {
         lost: lost_root.iter().map(|gap| lost(gap, "")).collect(),
         misnamed: Vec::new(),
-        unknown: unknown(pages, base, older, candidates, lost_root),
+        unknown,
     };
     if let Some(base) = base {
         for (name, bucket) in &base.small {

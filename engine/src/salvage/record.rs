@@ -46,16 +46,24 @@ pub(super) fn is_bump(item: &Item<'_>) -> bool {
         && revision(item.key).is_some_and(|key| !key.tombstone)
 }
 
-/// Minimum length of the zeros at the end of a value that may be the beginning of a hole.
-const TAIL: usize = 8;
+/// The smallest unit that a disk loses, in bytes.
+const SECTOR: usize = 512;
 
-/// Returns whether `value`, which begins at `offset` in the file, contains a disk or filesystem block of zeros. The value may
-/// end within this block. Values rarely have one, but holes always do.
-pub(super) fn has_hole(value: &[u8], offset: u64, unit: usize) -> bool {
-    let skip = offset.next_multiple_of(unit as u64) - offset;
-    let aligned = usize::try_from(skip).ok().and_then(|skip| value.get(skip..)).unwrap_or_default();
-    let mut blocks = aligned.chunks(unit).filter(|block| block.len() >= TAIL);
-    blocks.any(|block| block.iter().all(|byte| *byte == 0))
+/// Returns whether a sector of zeros begins within `part`, which must be a slice of `file`. Values rarely have one, but
+/// holes always do.
+pub(super) fn has_hole(file: &[u8], part: &[u8]) -> bool {
+    let start = usize::try_from(offset_of(file, part)).unwrap_or(usize::MAX).min(file.len());
+    let mut sectors = (start.next_multiple_of(SECTOR)..start + part.len()).step_by(SECTOR);
+    sectors.any(|at| file.iter().skip(at).take(SECTOR).all(|byte| *byte == 0))
+}
+
+/// Removes the last byte of `value` if it is the length of an empty protobuf field. Many values end so, and in a large
+/// file some of them have this zero as the only used byte of a sector.
+pub(super) fn without_empty_field(value: &[u8]) -> &[u8] {
+    match value {
+        [rest @ .., 0] if rest.last().is_some_and(|tag| tag & 0x87 == 2) => rest,
+        _ => value,
+    }
 }
 
 /// The lowest possible revision.
@@ -95,17 +103,16 @@ mod tests {
 
     #[test]
     fn a_hole_may_end_after_the_value() {
-        let value = |zeros: std::ops::Range<usize>| {
-            let mut value = vec![b'v'; 1000];
-            value[zeros].fill(0);
-            value
+        // The value begins 24 bytes before a sector, and ends 3 bytes after the beginning of the next one.
+        let is_hit = |zeros: std::ops::Range<usize>| {
+            let mut file = vec![b'v'; 2048];
+            file[zeros].fill(0);
+            has_hole(&file, &file[488..1027])
         };
-        // The value begins 24 bytes before a block, and ends 464 bytes after the beginning of another one.
-        let offset = 4096 - 24;
-        assert!(has_hole(&value(24..536), offset, 512));
-        assert!(has_hole(&value(536..1000), offset, 512));
-        assert!(!has_hole(&value(25..536), offset, 512), "not a whole block");
-        assert!(!has_hole(&value(600..1000), offset, 512), "the block has a value");
-        assert!(!has_hole(&value(0..0), offset, 512));
+        assert!(is_hit(512..1024));
+        assert!(is_hit(1024..1536));
+        assert!(!is_hit(513..1024), "not a whole sector");
+        assert!(!is_hit(1024..1100), "the sector has other data");
+        assert!(!is_hit(1536..2048), "after the value");
     }
 }

@@ -227,6 +227,10 @@ pub struct KeyLosses {
     /// such hole.
     #[serde(skip)]
     pub doubt_below: Option<RecordKey>,
+    /// The same for revisions that an intact tree skips. They are not listed as holes, because the verification of
+    /// the result reports them.
+    #[serde(skip)]
+    pub skipped_below: Option<RecordKey>,
     /// Whether records at or below the compaction revision may be missing. Their keys are lost, but this does not
     /// make other keys doubtful.
     #[serde(skip)]
@@ -294,7 +298,7 @@ pub struct Run {
 pub enum Doubt {
     /// Revisions after its newest record are lost, so the key may have had a newer value or may have been deleted.
     LaterLost,
-    /// Its record comes from a page that no tree reaches, so it may have been compacted.
+    /// Its record comes from a page that may not belong to the tree, so it may have been compacted or never committed.
     Unattached,
     /// Its record comes from a free page, which the caller asked to include.
     Freed,
@@ -313,7 +317,7 @@ impl fmt::Display for Doubt {
                 "later-lost: newer records are lost, so the key may have been changed or deleted"
             }
             Doubt::Unattached => {
-                "unattached: from a page that no tree reaches; it may have been compacted"
+                "unattached: its page may not belong to the tree; it may be compacted or uncommitted"
             }
             Doubt::Freed => "freed: from a free page; it was superseded or deleted",
             Doubt::Conflict => "conflict: two copies of the record differ",
@@ -326,6 +330,18 @@ impl fmt::Display for Doubt {
 }
 
 impl Report {
+    /// Describes a damaged db whose content was replaced by that of `rebuilt`: the damage stays, but no key is in doubt.
+    pub(crate) fn replaced_by(self, rebuilt: &Self) -> Self {
+        let Self { revision, compaction, .. } = *rebuilt;
+        Self {
+            keys: KeyLosses::default(),
+            revision,
+            compaction,
+            compact_revision: compaction,
+            ..self
+        }
+    }
+
     /// Returns whether nothing is lost or doubtful.
     pub fn is_whole(&self) -> bool {
         self.pages.lost.is_empty()
@@ -356,10 +372,15 @@ impl KeyLosses {
             && tree.is_newest()
     }
 
+    /// Returns the record after the last change that may be lost.
+    pub(super) fn lost_below(&self) -> Option<RecordKey> {
+        self.doubt_below.max(self.skipped_below)
+    }
+
     /// Returns why a key is doubtful whose newest record is `key`, or `None` if it is not.
     pub fn doubt(&self, key: RecordKey) -> Option<Doubt> {
         let at = self.runs.partition_point(|run| run.last < key);
         let run = self.runs.get(at).filter(|run| run.first <= key).map(|run| run.doubt);
-        run.or_else(|| self.doubt_below.filter(|below| key < *below).map(|_| Doubt::LaterLost))
+        run.or_else(|| self.lost_below().filter(|below| key < *below).map(|_| Doubt::LaterLost))
     }
 }

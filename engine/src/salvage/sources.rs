@@ -4,7 +4,9 @@ use super::{
     adjacent::Adjacent,
     followed::KeyTree,
     loose::LooseLeaf,
+    proof::written_twice,
     record::{START, revision},
+    tree_records::Stored,
 };
 use crate::{
     bolt::salvage::{Gap, Pages},
@@ -16,16 +18,22 @@ use crate::{
 pub(super) struct Trust {
     /// Whether the tree belongs to the newest commit.
     pub(super) confirmed: bool,
+    /// Whether a meta page refers to the tree.
+    pub(super) of_meta: bool,
     /// The revision of the last finished compaction that was found; −1 if none has finished.
     pub(super) mark: Option<i64>,
-    /// Whether that is the value of the newest commit.
+    /// The highest revision that a compaction, finished or not, can have reached; −1 if there was none.
+    pub(super) scheduled: i64,
+    /// Whether these are the values of the newest commit.
     pub(super) mark_certain: bool,
-    /// Whether the older tree has the same value.
+    /// Whether the older tree has the same finished compaction.
     pub(super) marks_agree: bool,
     /// Whether every page that may have contained records was read completely.
     pub(super) nothing_unknown: bool,
     /// Whether to save records from free pages.
     pub(super) include_freed: bool,
+    /// Whether checksums cover the values.
+    pub(super) verified: bool,
     /// Maximum number of records and of holes to list. The others are only counted.
     pub(super) most_told: usize,
     /// The last record of the tree that is known to be committed; `None` if all are.
@@ -34,10 +42,16 @@ pub(super) struct Trust {
 
 /// A range of records that the tree may lack, from the first to the exclusive end; the end is `None` for the end of
 /// the history.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Range {
     pub(super) from: RecordKey,
     pub(super) to: Option<RecordKey>,
+}
+
+impl Range {
+    pub(super) fn of(gap: &Gap<'_>) -> Self {
+        Self { from: revision(gap.from).unwrap_or(START), to: gap.to.and_then(revision) }
+    }
 }
 
 /// The sources of the bucket `key`.
@@ -49,6 +63,10 @@ pub(super) struct Sources<'a> {
     pub(super) gaps: Vec<Range>,
     /// Leaves that may contain the missing records, ordered by their first record.
     pub(super) loose: Vec<LooseLeaf>,
+    /// Records from the remains of lost leaves, in order.
+    pub(super) headless: Vec<Stored<'a>>,
+    /// The history was certainly committed up to this record.
+    pub(super) committed: RecordKey,
     pub(super) adjacent: Adjacent,
     pub(super) trust: Trust,
 }
@@ -58,20 +76,24 @@ impl<'a> Sources<'a> {
         pages: Pages<'a>,
         tree: Option<KeyTree<'a>>,
         mut loose: Vec<LooseLeaf>,
+        headless: Vec<Stored<'a>>,
         adjacent: Adjacent,
         trust: Trust,
     ) -> Self {
-        let range = |gap: &Gap<'_>| Range {
-            from: revision(gap.from).unwrap_or(START),
-            to: gap.to.and_then(revision),
-        };
         let mut gaps: Vec<Range> =
-            tree.iter().flat_map(|tree| &tree.tree.gaps).map(range).collect();
+            tree.iter().flat_map(|tree| &tree.tree.gaps).map(Range::of).collect();
+        let end = tree.as_ref().and_then(|tree| tree.end(&pages));
+        let in_tree = match trust.of_meta {
+            true => gaps.iter().map(|gap| gap.from).chain(end).max(),
+            false => trust.committed_to.min(end),
+        };
+        let newest = tree.as_ref().filter(|_| trust.confirmed);
+        let high_water_mark = newest.map_or(u64::MAX, |tree| tree.high_water_mark);
         match &tree {
             None => gaps.push(Range { from: START, to: None }),
             // An older tree lacks the changes of the newest commit.
-            Some(tree) if !trust.confirmed => {
-                let last = tree.end(&pages).unwrap_or(START);
+            Some(_) if !trust.confirmed => {
+                let last = end.unwrap_or(START);
                 gaps.push(Range { from: RecordKey { tombstone: true, ..last }, to: None });
             }
             Some(_) => {}
@@ -81,7 +103,16 @@ impl<'a> Sources<'a> {
         };
         loose.retain(|leaf| trust.include_freed || gaps.iter().any(|gap| may_fill(leaf, gap)));
         loose.sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
-        Self { pages, tree: tree.unwrap_or_default(), gaps, loose, adjacent, trust }
+        let committed = written_twice(&loose, high_water_mark).max(in_tree.unwrap_or(START));
+        let tree = tree.unwrap_or_default();
+        Self { pages, tree, gaps, loose, headless, committed, adjacent, trust }
+    }
+
+    /// Returns the range of the leaf with a wrong id that should contain `key`, if there is one.
+    pub(super) fn misplaced_at(&self, key: RecordKey) -> Option<Range> {
+        let leaves = &self.tree.tree.misnamed_leaves;
+        let at = leaves.partition_point(|leaf| Range::of(leaf).from <= key).checked_sub(1)?;
+        leaves.get(at).map(Range::of).filter(|range| range.to.is_none_or(|to| key < to))
     }
 
     /// Returns the number of pages in the leaves that no tree reaches.

@@ -1,4 +1,4 @@
-//! Counts pages whose use is unknown.
+//! Finds the pages whose use is unknown.
 
 use super::followed::Followed;
 use crate::bolt::{
@@ -7,15 +7,28 @@ use crate::bolt::{
     salvage::{Candidate, Gap, NodeAt, Pages},
 };
 
-/// Counts the pages of the database whose use is unknown. A page is known if it is a meta, belongs to a tree, is a
-/// recognised leaf, is the lost root, or if its header and content agree on its type.
-pub(super) fn unknown(
+/// The pages of the database whose use is known, and the number of the others.
+pub(super) struct Census {
+    known: PageSet,
+    pub(super) unknown: u64,
+}
+
+impl Census {
+    /// Notes that the use of `page` has been proven.
+    pub(super) fn explain(&mut self, page: PageId) {
+        self.unknown = self.unknown.saturating_sub(u64::from(self.known.insert(page)));
+    }
+}
+
+/// Examines the pages of the database. A page is known if it is a meta, belongs to a tree, is a recognised leaf, is the
+/// lost root, or if its header and content agree on its type.
+pub(super) fn census(
     pages: &Pages<'_>,
     base: Option<&Followed<'_>>,
     older: Option<&Followed<'_>>,
     candidates: &[Candidate],
     lost_root: &[Gap<'_>],
-) -> u64 {
+) -> Census {
     let high = base.map_or(pages.count(), |base| base.root.high_water_mark).min(pages.count());
     let known = PageSet::new(high);
     let cover = |first: u64, count: u64| {
@@ -37,7 +50,7 @@ pub(super) fn unknown(
         cover(page, count);
         page = page.saturating_add(count.max(1));
     }
-    high - known.len().min(high)
+    Census { unknown: high - known.len().min(high), known }
 }
 
 /// Returns the number of pages that the freelist, empty leaf or branch at `page` occupies. These contain no records.

@@ -189,6 +189,16 @@ pub fn untouched(bytes: &[u8], broken: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     records.filter(|(_, lives)| intact(lives.leaf)).map(|(key, lives)| (key, lives.value)).collect()
 }
 
+/// Returns whether the put at `revision` has the same bytes in two results of [`records`].
+pub fn is_same(
+    before: &BTreeMap<Vec<u8>, Lives>,
+    after: &BTreeMap<Vec<u8>, Lives>,
+    revision: Revision,
+) -> bool {
+    let key = revision.encode().to_vec();
+    before.get(&key).zip(after.get(&key)).is_some_and(|(was, is)| was.value == is.value)
+}
+
 /// Returns the live keys with the revision of their latest record.
 pub fn live(bytes: &[u8]) -> BTreeMap<Vec<u8>, Revision> {
     use etcdsnap_engine::{

@@ -42,6 +42,7 @@ mod report;
 mod restored;
 mod rules;
 mod salvage;
+mod salvage_proofs;
 mod served;
 mod source;
 mod stepwise;

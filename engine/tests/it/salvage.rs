@@ -16,7 +16,7 @@ use etcdsnap_engine::{
 use fastrand::Rng;
 
 use crate::{
-    broken::{Damage, live, records, untouched},
+    broken::{Damage, is_same, live, records, untouched},
     members::databases,
 };
 
@@ -29,7 +29,7 @@ fn db(name: &str) -> Vec<u8> {
     found.unwrap().1
 }
 
-fn saved(bytes: &[u8], options: Options) -> Option<(Vec<u8>, Report)> {
+pub fn saved(bytes: &[u8], options: Options) -> Option<(Vec<u8>, Report)> {
     let plan = Plan::new(Survey::read(bytes, &Silent).ok()?, options, &Silent).unwrap();
     let txid = plan.txid();
     let (unsealed, report) = plan.write(Cursor::new(Vec::new()), &Silent).ok()?;
@@ -37,7 +37,7 @@ fn saved(bytes: &[u8], options: Options) -> Option<(Vec<u8>, Report)> {
 }
 
 /// Returns the doubtful keys in the result.
-fn doubts(out: &[u8], report: &Report) -> BTreeMap<Vec<u8>, Doubt> {
+pub fn doubts(out: &[u8], report: &Report) -> BTreeMap<Vec<u8>, Doubt> {
     let space = KeySpace::open(&Store::new(Db::from_bytes(out, Limits::default()).unwrap()));
     let index = KeyIndex::build(space.unwrap().bucket(), i64::MAX, &Silent).unwrap();
     let doubtful = doubtful(&index, report, None).unwrap();
@@ -83,7 +83,8 @@ fn judge(name: &str, bytes: &[u8], broken: &[u8], share: &mut Share) {
     let (was, is) = (live(bytes), live(&out));
     for (key, revision) in &is {
         assert!(
-            was.get(key) == Some(revision) || doubted.contains_key(key),
+            was.get(key) == Some(revision) && is_same(&before, &after, *revision)
+                || doubted.contains_key(key),
             "{name}: key {} at {revision}, which was {:?}, is not doubtful: {report:#?}",
             key.escape_ascii(),
             was.get(key)

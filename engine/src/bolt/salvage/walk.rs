@@ -20,6 +20,8 @@ pub struct Tree<'a> {
     pub gaps: Vec<Gap<'a>>,
     /// Pages whose header has another page's id, and that id. They are used because their keys fit.
     pub misnamed: Vec<(PageId, u64)>,
+    /// The ranges of the leaves among them, in key order.
+    pub misnamed_leaves: Vec<Gap<'a>>,
 }
 
 /// A range of keys that the tree no longer reaches.
@@ -257,6 +259,10 @@ impl<'a> Walker<'_, 'a> {
             NodeAt::Leaf(Found { .. }) => {
                 if damaged {
                     self.missing(visit, Why::Elements);
+                }
+                if !own_id {
+                    let (at, why) = (self.tree.leaves.len(), Why::OtherKeys);
+                    self.tree.misnamed_leaves.push(Gap { at, from, to, page, why });
                 }
                 self.tree.leaves.push(id);
                 self.depths.push(u8::try_from(depth).unwrap_or(u8::MAX));

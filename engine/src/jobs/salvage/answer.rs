@@ -75,6 +75,10 @@ pub struct LogUse {
     /// Raft index of the last entry that the db already had; `None` if the WAL was not applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_index: Option<u64>,
+    /// Whether the output was created from the WAL alone, because the db lacks records and the WAL has all entries. The
+    /// numbers of records and the lost pages still describe the damaged db.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_db: bool,
     /// Why the WAL was not applied; `None` if it was, or if there was none to apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_applied: Option<String>,

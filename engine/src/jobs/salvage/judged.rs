@@ -40,14 +40,13 @@ impl Judged {
         findings.retain(|finding| finding.severity != Severity::Note);
         let space = KeySpace::open(&Store::new(db))?;
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-        let is_incomplete = saved.log.entries_replayed > 0 && !report.keys_are_whole();
-        let replayed_from = is_incomplete.then_some(report.revision);
+        let replayed = saved.named.as_ref().map(|named| |key: &[u8]| named.contains(key));
         Ok(Self {
             bytes: db.size_bytes(),
             revision: space.current_revision(),
             compact_revision: space.compact_revision(),
             live_keys: index.live_keys(),
-            doubtful: doubtful(&index, &report, replayed_from)?,
+            doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
             damaged: damaged_records(&db, &findings)?,
             findings,
             report,

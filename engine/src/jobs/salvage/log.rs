@@ -1,6 +1,6 @@
 //! Applies the WAL of a damaged member if it continues from the saved db.
 
-use super::{LogUse, Options};
+use super::{LogUse, Options, named::Named};
 use crate::{
     bolt::{Db, patch::Patched},
     datadir::MemberFiles,
@@ -94,6 +94,8 @@ pub(super) struct Saved {
     pub(super) log: LogUse,
     /// How much of the state is known to be committed; `None` if no WAL was applied.
     pub(super) committed: Option<Committed>,
+    /// The keys that the WAL may have had to change; `None` unless entries were applied to an incomplete db.
+    pub(super) named: Option<Named>,
 }
 
 impl Saved {
@@ -111,10 +113,10 @@ impl Saved {
             Some(Ok(log)) => {
                 let db = Db::from_bytes(source.bytes(), options.limits)?;
                 let replayed = log.apply(&db, report, progress)?;
-                Some(replayed.map(|replayed| (replayed, log.after)))
+                Some(replayed.map(|replayed| (replayed, log)))
             }
         };
-        let (replayed, after) = match replayed {
+        let (replayed, log) = match replayed {
             None => return Ok(Self::without_log(source, None)),
             Some(Err(why)) => return Ok(Self::without_log(source, Some(why))),
             Some(Ok(replayed)) => replayed,
@@ -123,22 +125,31 @@ impl Saved {
             Some(patched) => source.overlaid(patched.offset, &patched.writes())?,
             None => source,
         };
-        let report = replayed.report;
+        let applied = log.after.saturating_add(1)..=replayed.report.target.index;
+        let entries = log.boot.entries.iter().filter(|it| applied.contains(&it.entry.index));
+        let is_incomplete = replayed.report.applied > 0 && !report.keys_are_whole();
+        let named = is_incomplete.then(|| Named::by(entries));
+        Ok(Self { patched: replayed.patched, named, ..Self::replayed(source, &replayed.report) })
+    }
+
+    /// Describes a db that contains the result of the replay `report`.
+    pub(super) fn replayed(source: Source, report: &replay::Report) -> Self {
         let log = LogUse {
             entries_replayed: report.applied,
-            after_index: Some(after),
+            after_index: Some(report.consistent_index),
+            replaces_db: report.base == Base::Empty,
             not_applied: None,
         };
         let committed = Committed {
             entries_uncommitted: report.entries_uncommitted(),
             revision_committed: Some(report.revision_committed),
         };
-        Ok(Self { source, patched: replayed.patched, log, committed: Some(committed) })
+        Self { source, patched: None, log, committed: Some(committed), named: None }
     }
 
     fn without_log(source: Source, not_applied: Option<String>) -> Self {
         let log = LogUse { not_applied, ..LogUse::default() };
-        Self { source, patched: None, log, committed: None }
+        Self { source, patched: None, log, committed: None, named: None }
     }
 }
 

@@ -1,12 +1,14 @@
 //! Saves the readable data of a damaged database into a db file, or into data dirs on which a server starts.
 //!
-//! Start reading at [`salvage()`]. `log` applies the member's WAL if it continues from the saved db; `place` handles
-//! the output location.
+//! Start reading at [`salvage()`]. `log` applies the member's WAL if it continues from the saved db, and `rebuilt`
+//! uses a complete WAL instead of the db. `place` handles the output location.
 
 mod answer;
 mod judged;
 mod log;
+mod named;
 mod place;
+mod rebuilt;
 mod run;
 
 pub use answer::{KeyCounts, LogUse, Salvaged};

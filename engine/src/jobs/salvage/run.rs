@@ -8,6 +8,7 @@ use super::{
     judged::Judged,
     log::{MemberLog, Saved},
     place::{DbFile, Destination, Place},
+    rebuilt::rebuilt,
 };
 use crate::{
     archive::Unpacking,
@@ -26,7 +27,7 @@ use crate::{
     restore::{self, Prepared},
     salvage::{self, Plan, Report, Survey},
     schema::{Store, members},
-    source::Access,
+    source::{Access, Source},
     staging::IoError,
 };
 
@@ -54,7 +55,7 @@ pub struct Options {
 }
 
 /// Saves all readable data of the db at `path`, in whatever state the file is. Then applies the member's WAL if it
-/// continues from the saved db.
+/// continues from the saved db. If the db lacks records and the WAL has every entry since the first, uses the WAL alone.
 ///
 /// # Errors
 /// If no etcd data is recognised, the files change meanwhile, the destination cannot be written, or a meta page is lost
@@ -114,16 +115,25 @@ impl Salvaging<'_> {
         let wanted = salvage::Options {
             include_freed: options.include_freed,
             log_follows: matches!(log, Some(Ok(_))),
+            verified: false,
             limits: options.limits,
         };
-        let plan = Plan::new(survey, wanted, progress).map_err(|error| self.name(error))?;
-        if !options.dry_run {
-            place.planned(destination, plan.size_bytes()).check()?;
-        }
-        let file = DbFile::create(place, destination, options.dry_run)?;
-        let report = self.write(plan, &file)?;
-        let saved = file.read_back(destination, options.access)?;
-        let saved = Saved::with_log(saved, log, &report, options, progress)?;
+        let (file, saved, report) = self.save(survey, wanted, place)?;
+        let rebuilt = match log.is_some() && !report.keys_are_whole() && !options.include_freed {
+            true => rebuilt(input, saved.bytes(), &report, options, progress)?,
+            false => None,
+        };
+        let (file, saved, report) = match rebuilt.as_ref().and_then(|it| Some((it, it.report()?))) {
+            None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
+            Some((opened, replay)) => {
+                drop((saved, file));
+                let survey = Survey::read(opened.bytes(), progress).map_err(|it| self.name(it))?;
+                let wanted = salvage::Options { verified: true, ..wanted };
+                let (file, saved, whole) = self.save(survey, wanted, place)?;
+                opened.check()?;
+                (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
+            }
+        };
         let judged = Judged::new(&saved, report, options, progress)?;
         let output = place.output(destination, options.dry_run);
         let planned = place.planned(destination, judged.bytes);
@@ -133,6 +143,24 @@ impl Salvaging<'_> {
             Place::DataDirs(plan, options) => self.restore(plan, options, &saved, planned)?,
         };
         Ok(Salvaged::new(output, judged, log, committed, made))
+    }
+
+    /// Writes what can be saved of `survey` to a new file, and opens that for reading.
+    fn save(
+        &self,
+        survey: Survey<'_>,
+        wanted: salvage::Options,
+        place: &Place,
+    ) -> Result<(DbFile, Source, Report), Error> {
+        let Self { destination, options, progress, .. } = *self;
+        let plan = Plan::new(survey, wanted, progress).map_err(|error| self.name(error))?;
+        if !options.dry_run {
+            place.planned(destination, plan.size_bytes()).check()?;
+        }
+        let file = DbFile::create(place, destination, options.dry_run)?;
+        let report = self.write(plan, &file)?;
+        let saved = file.read_back(destination, options.access)?;
+        Ok((file, saved, report))
     }
 
     /// Adds the input's path to an error of the salvage. If the input is another kind of file, says which.

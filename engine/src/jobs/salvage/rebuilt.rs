@@ -1,0 +1,41 @@
+//! Replaces a damaged db by the state of its WAL, if the WAL has every entry since the first.
+
+use super::Options;
+use crate::{
+    bolt::Db,
+    error::Error,
+    jobs::Input,
+    member::{self, Opened, WalFacts},
+    progress::Progress,
+    salvage::{Report, is_continued_by},
+};
+
+/// Returns the state that the WAL of `input` creates alone, if it has everything that the db had. `saved` is what
+/// remains of the db, as `report` describes it.
+pub(super) fn rebuilt(
+    input: &Input,
+    saved: &[u8],
+    report: &Report,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<Opened>, Error> {
+    let reading = member::Options {
+        from_wal: true,
+        wal_dir: options.wal_dir.clone(),
+        commit: options.commit,
+        ..member::Options::new(options.access)
+    };
+    let opened = match member::open(&input.located().path, &reading, progress) {
+        Ok(opened) => opened,
+        Err(member::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
+        // The salvage goes on with what the db has.
+        Err(_) => return Ok(None),
+    };
+    let is_complete = opened.wal().is_some_and(WalFacts::is_complete)
+        && opened.report().is_some_and(|log| log.broken.is_none() && log.unsynced == 0);
+    let saved = Db::from_bytes(saved, options.limits)?;
+    let is_own = options.wal_dir.is_none();
+    let replaces =
+        is_complete && is_continued_by(&saved, report, &opened.database()?, is_own, progress)?;
+    Ok(replaces.then_some(opened))
+}
