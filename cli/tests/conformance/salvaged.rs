@@ -17,12 +17,13 @@ use fastrand::Rng;
 use serde_json::Value;
 
 use crate::boot;
-use crate::broken::{Damage, Lives, live, records, untouched};
+use crate::broken::{Damage, Lives, is_same, live, records, untouched};
 use crate::dataset::{Dataset, loaded, seed};
 use crate::facts::keys_at;
 use crate::gateway::{bytes as unbase64, key, list, text};
 use crate::ours;
 use crate::peers::{self, Line, Needs};
+use crate::remains::{Limit, Remains};
 use crate::restore_flags::RestoreFlags;
 use crate::run::Ran;
 use crate::server::{Member, free_url};
@@ -89,8 +90,15 @@ fn salvage(path: &Path, flags: &RestoreFlags, more: &[&str]) -> Result<(Ran, Val
     Ok((ran, said))
 }
 
+/// Returns the keys that a report marks as doubtful.
+pub fn doubtful(said: &Value) -> Result<BTreeSet<Vec<u8>>> {
+    list(&said["doubtful"]).iter().map(|one| unbase64(&text(&one["keyBase64"]))).collect()
+}
+
 fn matrix(set: &Dataset, damage: Damage, dir: &Path) -> Result<()> {
     let bytes = fs::read(set.db())?;
+    let remains =
+        Remains::of(&bytes, records(&bytes).into_iter().map(|(key, it)| (key, it.value)))?;
     let times = if is_long() { 50 } else { 1 };
     let mut rng = Rng::with_seed(seed() ^ (damage as u64) << 8 ^ set.line as u64);
     for time in 0..times {
@@ -98,7 +106,7 @@ fn matrix(set: &Dataset, damage: Damage, dir: &Path) -> Result<()> {
         let place = dir.join(time.to_string());
         fs::create_dir(&place)?;
         // Servers start slowly, so start only one for each kind and version.
-        one(set, damage, &bytes, &broken, &place, time == 0)
+        one(set, damage, &remains, &broken, &place, time == 0)
             .with_context(|| format!("{} {} time {time}", set.line, damage.name()))?;
         fs::remove_dir_all(&place)?;
     }
@@ -108,13 +116,14 @@ fn matrix(set: &Dataset, damage: Damage, dir: &Path) -> Result<()> {
 fn one(
     set: &Dataset,
     damage: Damage,
-    bytes: &[u8],
+    remains: &Remains<'_>,
     broken: &[u8],
     dir: &Path,
     boots: bool,
 ) -> Result<()> {
     let path = dir.join("broken.db");
     fs::write(&path, broken)?;
+    let bytes = remains.bytes;
     let wanted = untouched(bytes, broken);
     let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
     let (ran, said) = salvage(&path, &flags, &[])?;
@@ -130,14 +139,12 @@ fn one(
         wanted.iter().find(|(key, value)| after.get(*key).map(|is| &is.value) != Some(*value));
     ensure!(lost.is_none(), "record {:02x?} is left behind: {ran}", lost.map(|lost| lost.0));
     verbatim(&before, &after, broken)?;
-    let doubtful: BTreeSet<Vec<u8>> = list(&said["doubtful"])
-        .iter()
-        .map(|one| unbase64(&text(&one["keyBase64"])))
-        .collect::<Result<_>>()?;
+    let doubtful = doubtful(&said)?;
     let (was, is) = (live(bytes), live(&out));
     for (key, revision) in &is {
         ensure!(
-            was.get(key) == Some(revision) || doubtful.contains(key),
+            was.get(key) == Some(revision) && is_same(&before, &after, *revision)
+                || doubtful.contains(key),
             "key {} at {revision}, which was {:?}, is not doubtful: {ran}",
             key.escape_ascii(),
             was.get(key)
@@ -150,7 +157,7 @@ fn one(
     let whole = said["whole"] == true;
     ensure!(ran.code == Some(i32::from(!whole)), "exit code against the report: {ran}");
     ensure!(!whole || is.len() == was.len() && after.len() == before.len(), "called whole: {ran}");
-    note(damage, &before, &after, &was, &is, doubtful.len());
+    note(damage, &before, &after, &was, &is, doubtful.len(), remains.limit(broken, &is));
     if boots {
         serves_exactly(set, &flags, &out)?;
     }
@@ -198,15 +205,19 @@ struct Share {
     records: (usize, usize),
     keys: (usize, usize),
     doubtful: usize,
+    /// Records that were recovered byte for byte.
+    exact: usize,
+    limit: Limit,
 }
 
-fn note<R, V: PartialEq>(
+fn note<V: PartialEq>(
     damage: Damage,
-    before: &BTreeMap<Vec<u8>, R>,
-    after: &BTreeMap<Vec<u8>, R>,
+    before: &BTreeMap<Vec<u8>, Lives>,
+    after: &BTreeMap<Vec<u8>, Lives>,
     was: &BTreeMap<Vec<u8>, V>,
     is: &BTreeMap<Vec<u8>, V>,
     doubtful: usize,
+    limit: Limit,
 ) {
     static SHARES: Mutex<BTreeMap<Damage, Share>> = Mutex::new(BTreeMap::new());
     let Ok(mut shares) = SHARES.lock() else { return };
@@ -217,13 +228,22 @@ fn note<R, V: PartialEq>(
     share.keys.0 += was.iter().filter(|(key, value)| is.get(*key) == Some(*value)).count();
     share.keys.1 += was.len();
     share.doubtful += doubtful;
+    let exact =
+        before.iter().filter(|(key, was)| after.get(*key).is_some_and(|is| is.value == was.value));
+    share.exact += exact.count();
+    share.limit += limit;
     let percent = |of: usize, all: usize| 100.0 * of as f64 / all.max(1) as f64;
     eprintln!(
-        "conformance: recovered: {} after {} files: records {:.2} %, keys {:.2} %, doubtful {:.2} %",
+        "conformance: recovered: {} after {} files: records {:.2} %, keys {:.2} %, doubtful {:.2} %; \
+         exact records {:.2} % of {:.2} % that remain, wrong keys {:.2} %, unprovable {:.2} %",
         damage.name(),
         share.files,
         percent(share.records.0, share.records.1),
         percent(share.keys.0, share.keys.1),
-        percent(share.doubtful, share.keys.1)
+        percent(share.doubtful, share.keys.1),
+        percent(share.exact, share.records.1),
+        percent(share.limit.records, share.records.1),
+        percent(share.limit.wrong, share.keys.1),
+        percent(share.limit.unprovable, share.keys.1)
     );
 }
