@@ -1,7 +1,8 @@
 //! Finds records that are in the file but not in its database.
 
-use std::{collections::HashSet, path::Path};
+use std::path::Path;
 
+use hashbrown::HashSet;
 use serde::Serialize;
 
 use super::{Answered, KeyName, Long, Sink, ask, json::base64_or_null, sink::full};
@@ -12,6 +13,9 @@ use crate::{
     progress::Progress,
     salvage::{self, Carver, Fates},
 };
+
+/// How many records stay in memory, without their values.
+const KEPT: usize = 1 << 17;
 
 /// Selects the records.
 #[derive(Clone, Debug, Default)]
@@ -99,19 +103,25 @@ pub fn carve<T, S: Sink<T>>(
     ask(path, &reading, progress, |input| {
         let (mut sink, mut failed) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;
-        // The records are found twice, so that only their keys have to stay in memory.
-        let mut keys = HashSet::new();
+        // If there are many records, only their keys stay in memory, and they are found a second time.
+        let (mut keys, mut kept) = (HashSet::new(), Vec::new());
         let found = selected(&carver, options, progress, |record| {
             keys.insert(record.key.clone());
+            kept.extend((kept.len() < KEPT).then(|| record.clone()));
             true
         })?;
         if found > 0 {
             let fates =
                 Fates::read(input.bytes(), keys, options.limits, progress).map_err(named)?;
-            selected(&carver, options, progress, |record| {
+            let mut push = |record: &salvage::Carved<'_>| {
                 failed = sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
                 failed.is_none()
-            })?;
+            };
+            if found == kept.len() as u64 {
+                kept.iter().all(&mut push);
+            } else {
+                selected(&carver, options, progress, push)?;
+            }
         }
         match failed {
             Some(error) => Err(full(error)),

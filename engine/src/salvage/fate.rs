@@ -3,13 +3,13 @@
 //! In a damaged file, a record outside the tree may be live. So the state never follows from the place of a record. It
 //! follows from the newest record of its key that a salvage would save, with the proofs of the salvage.
 
-use std::collections::HashMap;
+use hashbrown::HashMap;
 
 use super::{
     Carved, Certainty, Error, Options, Plan, Survey,
+    intact::{Intact, intact},
     merge::{Merged, merge},
     record::{END, has_hole},
-    sources::Sources,
 };
 use crate::{limits::Limits, pb::wire::KeyValueRef, progress::Progress, schema::RecordKey};
 
@@ -66,13 +66,21 @@ impl Tier {
     }
 }
 
+/// The newest record of each of some keys, if there is one.
+pub(super) type Newest = HashMap<Vec<u8>, Option<RecordKey>>;
+
 /// What a file says about the keys of carved records.
 #[derive(Debug)]
 pub struct Fates<'a> {
-    sources: Sources<'a>,
+    bytes: &'a [u8],
+    /// Whether the tree belongs to the newest commit.
+    confirmed: bool,
+    /// The history was certainly committed up to this record.
+    committed: RecordKey,
+    /// The highest revision that a compaction can have reached.
+    scheduled: i64,
     merged: Merged,
-    /// The newest record of each of these keys, if there is one.
-    newest: HashMap<Vec<u8>, Option<RecordKey>>,
+    newest: Newest,
 }
 
 impl<'a> Fates<'a> {
@@ -86,9 +94,13 @@ impl<'a> Fates<'a> {
         limits: Limits,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
+        let mut newest: Newest = keys.into_iter().map(|key| (key, None)).collect();
+        if let Some(Intact { last, scheduled }) = intact(bytes, &mut newest, limits, progress) {
+            let merged = Merged::without_losses(last);
+            return Ok(Self { bytes, confirmed: true, committed: last, scheduled, merged, newest });
+        }
         let options = Options { limits, ..Options::default() };
         let sources = Plan::new(Survey::read(bytes, progress)?, options, progress)?.keys;
-        let mut newest: HashMap<_, _> = keys.into_iter().map(|key| (key, None)).collect();
         progress.begin("keys", bytes.len() as u64);
         let merged = merge(&sources, progress, &mut |record| {
             progress.advance(record.item.value.len() as u64);
@@ -98,7 +110,8 @@ impl<'a> Fates<'a> {
             }
             Ok(())
         })?;
-        Ok(Self { sources, merged, newest })
+        let (confirmed, scheduled) = (sources.trust.confirmed, sources.trust.scheduled);
+        Ok(Self { bytes, confirmed, committed: sources.committed, scheduled, merged, newest })
     }
 
     /// Judges a record that was carved from the same bytes.
@@ -111,17 +124,17 @@ impl<'a> Fates<'a> {
             None => None,
         };
         let Some((state, is_proven)) = judged else { return (State::Unknown, Tier::Unknown) };
-        let is_intact = record.certainty == Certainty::High
-            && !has_hole(self.sources.pages.bytes(), record.message);
+        let is_intact =
+            record.certainty == Certainty::High && !has_hole(self.bytes, record.message);
         // A lost commit may have changed the key.
-        let is_certain = is_proven && is_intact && self.sources.trust.confirmed;
+        let is_certain = is_proven && is_intact && self.confirmed;
         (state, if is_certain { Tier::Certain } else { Tier::Inferred })
     }
 
     /// Returns the state of a record whose key ends with `newest`, and whether it is proven.
     fn by_newest(&self, record: RecordKey, newest: RecordKey) -> Option<(State, bool)> {
         // If the change was never committed, an older record of the key is still live.
-        if newest > self.sources.committed {
+        if newest > self.committed {
             return None;
         }
         let losses = &self.merged.losses;
@@ -144,8 +157,8 @@ impl<'a> Fates<'a> {
         if self.merged.may_lack(record) {
             return None;
         }
-        if record.revision.main > self.sources.trust.scheduled {
-            let is_newer = self.sources.trust.confirmed && Some(record) > *last;
+        if record.revision.main > self.scheduled {
+            let is_newer = self.confirmed && Some(record) > *last;
             return is_newer.then_some((State::Uncommitted, true));
         }
         // A compaction keeps the newest record of every key that exists.

@@ -1,7 +1,7 @@
 //! Merges the records of a tree with those of leaves that no tree reaches, in revision order.
 
 use super::{
-    Error,
+    Error, Zeros,
     loose_records::{Copy, LooseRecords},
     proof::Step,
     record::{END, START, has_hole, without_empty_field},
@@ -27,6 +27,10 @@ pub(super) struct Merged {
 }
 
 impl Merged {
+    pub(super) fn without_losses(last: RecordKey) -> Self {
+        Self { last: Some(last), ..Self::default() }
+    }
+
     /// Returns whether the database may have had the record `key` although the merge did not see it.
     pub(super) fn may_lack(&self, key: RecordKey) -> bool {
         let at = self.unproven.partition_point(|(_, before)| *before <= key);
@@ -118,9 +122,10 @@ impl<'s, 'a> Merge<'s, 'a> {
     /// Returns a doubt if `record` has a sector of zeros. If that is in its key, any key may have lost this change.
     fn look_for_zeros(&mut self, record: &Stored<'a>) -> Option<Doubt> {
         let (file, message) = (self.sources.pages.bytes(), record.item.value);
-        let is_strict = self.sources.is_damaged() || record.key.tombstone;
+        let zeros = self.sources.trust.zeros;
+        let is_strict = zeros == Zeros::Holes || self.sources.is_damaged() || record.key.tombstone;
         let searched = if is_strict { message } else { without_empty_field(message) };
-        if self.sources.trust.verified || !has_hole(file, searched) {
+        if zeros == Zeros::Data || !has_hole(file, searched) {
             return None;
         }
         if KeyValueRef::decode(message).is_ok_and(|kv| has_hole(file, kv.key)) {

@@ -25,6 +25,7 @@ mod fate;
 mod followed;
 mod fragment;
 mod headless;
+mod intact;
 mod json;
 mod judged;
 mod loose;
@@ -47,7 +48,7 @@ pub use doubtful::{Doubtful, doubtful};
 pub use error::Error;
 pub use fate::{Fates, State, Tier};
 pub use judged::{DamagedRecord, damaged_records};
-pub use plan::{Options, Plan};
+pub use plan::{Options, Plan, Zeros};
 pub use proof::is_continued_by;
 pub use report::{
     BucketFrom, BucketReport, Doubt, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage,

@@ -26,6 +26,18 @@ use crate::{
     schema::{RecordKey, bucket, meta},
 };
 
+/// What checksums say about sectors of zeros in a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Zeros {
+    /// There are no checksums.
+    #[default]
+    Unknown,
+    /// The checksums match, so zeros are data.
+    Data,
+    /// A checksum does not match, so even a single zero may be a hole.
+    Holes,
+}
+
 /// Options of a salvage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
@@ -33,8 +45,8 @@ pub struct Options {
     pub include_freed: bool,
     /// Whether a WAL continues from the newest valid meta. If the other meta is lost, the WAL has any newer changes.
     pub log_follows: bool,
-    /// Whether checksums cover the values, so that zeros in them are no sign of damage.
-    pub verified: bool,
+    /// What checksums say about zeros in values.
+    pub zeros: Zeros,
     /// Limits the lengths of the lists in the report.
     pub limits: Limits,
 }
@@ -98,7 +110,7 @@ impl<'a> Plan<'a> {
             marks_agree: marks.agree,
             nothing_unknown: false,
             include_freed: options.include_freed,
-            verified: options.verified,
+            zeros: options.zeros,
             most_told: options.limits.max_findings,
             committed_to: committed_to(&pages, source.tree, older.as_ref()),
         };

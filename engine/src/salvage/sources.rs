@@ -1,6 +1,7 @@
 //! The sources for the bucket `key`: a tree with gaps, and leaves that no tree reaches.
 
 use super::{
+    Zeros,
     adjacent::Adjacent,
     followed::KeyTree,
     loose::LooseLeaf,
@@ -32,8 +33,7 @@ pub(super) struct Trust {
     pub(super) nothing_unknown: bool,
     /// Whether to save records from free pages.
     pub(super) include_freed: bool,
-    /// Whether checksums cover the values.
-    pub(super) verified: bool,
+    pub(super) zeros: Zeros,
     /// Maximum number of records and of holes to list. The others are only counted.
     pub(super) most_told: usize,
     /// The last record of the tree that is known to be committed; `None` if all are.

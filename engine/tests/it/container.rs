@@ -131,8 +131,10 @@ fn exactly_the_named_keys_are_lost() {
         let destination = salvage::Destination::Db { path: saved.clone(), owner: None };
         let answer =
             salvage::salvage(&path, &destination, &salvage::Options::default(), &Silent).unwrap();
-        let (report, salvaged) =
-            (serde_json::to_string(&answer).unwrap(), read(&saved, Which::default()).unwrap());
+        let (report, salvaged) = (
+            serde_json::to_string(&answer.doubtful).unwrap(),
+            read(&saved, Which::default()).unwrap(),
+        );
         for kv in &all {
             let key = str::from_utf8(&kv.key).unwrap();
             let found = read(&path, Which::Key(kv.key.clone())).ok();
@@ -267,4 +269,29 @@ fn a_restore_checks_the_digest_behind_right_checksums() {
         assert_eq!((restored.is_ok(), data.exists()), (change == 0, change == 0), "byte {at}");
     }
     assert!(verified(&data).sound);
+}
+
+#[test]
+fn a_value_whose_last_bytes_are_on_a_lost_page_is_doubtful() {
+    let pair = Pair::new(500, (3000, 9000));
+    let container = Container::open(Arc::new(pair.bytes.clone())).unwrap().unwrap();
+    let (plain, mut ends) = (fs::read(&pair.plain).unwrap(), Vec::new());
+    let note = |entry: &Entry<'_>| {
+        ends.push((entry.record.end as usize, String::from_utf8(entry.key.to_vec()).unwrap()));
+        true
+    };
+    container.keys(b"", note).unwrap();
+    ends.retain(|(end, _)| {
+        end % 4096 > 0 && plain[*end..end.next_multiple_of(4096)].iter().all(|byte| *byte == 0)
+    });
+    let (end, key) = ends.into_iter().min_by_key(|(end, _)| end % 4096).unwrap();
+    assert!(end % 4096 < 512);
+    let mut holed = plain;
+    holed[end - end % 4096..end].fill(0);
+    let destination =
+        salvage::Destination::Db { path: pair.dir.path().join("saved.db"), owner: None };
+    let answer =
+        salvage::salvage(&pair.file(&holed), &destination, &salvage::Options::default(), &Silent)
+            .unwrap();
+    assert!(!answer.whole && serde_json::to_string(&answer.doubtful).unwrap().contains(&key));
 }

@@ -15,6 +15,7 @@ use crate::{
     bolt::Db,
     bulk::Bulk,
     error::Error,
+    finding::{Finding, Severity},
     jobs::{
         Input, Planned,
         restore::data_dirs,
@@ -25,8 +26,9 @@ use crate::{
     progress::Progress,
     replay::Commit,
     restore::{self, Prepared},
-    salvage::{self, Plan, Report, Survey},
+    salvage::{self, Plan, Report, Survey, Zeros},
     schema::{Store, members},
+    snapshot::{Digest, Trailer},
     source::{Access, Source},
     staging::IoError,
 };
@@ -97,6 +99,16 @@ fn salvage_here(
     })
 }
 
+fn zeros(input: &Input) -> Zeros {
+    let image = input.image();
+    match image.trailer() {
+        _ if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) => Zeros::Holes,
+        Trailer::Present(digest) if digest == Digest::of(image.database()) => Zeros::Data,
+        Trailer::Present(_) => Zeros::Holes,
+        _ => Zeros::Unknown,
+    }
+}
+
 /// Parameters of a running salvage.
 struct Salvaging<'s> {
     input: &'s Input,
@@ -115,7 +127,7 @@ impl Salvaging<'_> {
         let wanted = salvage::Options {
             include_freed: options.include_freed,
             log_follows: matches!(log, Some(Ok(_))),
-            verified: false,
+            zeros: zeros(input),
             limits: options.limits,
         };
         let (file, saved, report) = self.save(survey, wanted, place)?;
@@ -128,13 +140,19 @@ impl Salvaging<'_> {
             Some((opened, replay)) => {
                 drop((saved, file));
                 let survey = Survey::read(opened.bytes(), progress).map_err(|it| self.name(it))?;
-                let wanted = salvage::Options { verified: true, ..wanted };
+                let wanted = salvage::Options { zeros: Zeros::Data, ..wanted };
                 let (file, saved, whole) = self.save(survey, wanted, place)?;
                 opened.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
         };
-        let judged = Judged::new(&saved, report, options, progress)?;
+        let mut judged = Judged::new(&saved, report, options, progress)?;
+        if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
+            let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
+            judged
+                .findings
+                .extend(checked.findings.iter().map(|one| Finding { severity, ..one.clone() }));
+        }
         let output = place.output(destination, options.dry_run);
         let planned = place.planned(destination, judged.bytes);
         let (log, committed) = (saved.log.clone(), saved.committed);
