@@ -175,12 +175,20 @@ impl Written<'_> {
         progress.go_on()?;
         for (done, (stage, unit)) in self.stages.into_iter().zip(self.units).enumerate() {
             progress.step(Step::Rename, &unit.target);
+            let identity = |file: fs::Metadata| (file.dev(), file.ino());
+            // The open handle keeps other files from reusing the inode number.
+            let own = stage.handle().try_clone();
             let named = match unit.kind {
                 UnitKind::OverEmpty => stage.commit(),
                 UnitKind::New | UnitKind::File => stage.commit_new().map_err(TargetError::from),
             };
             if let Err(error) = named {
-                for unit in self.units.iter().take(done) {
+                // If only the sync after the rename failed, this unit has its name too. It must go first: no data dir
+                // may stay without its WAL.
+                let own = own.as_ref().ok().and_then(|own| own.metadata().ok()).map(identity);
+                let is_named = fs::symlink_metadata(&unit.target)
+                    .is_ok_and(|there| Some(identity(there)) == own);
+                for unit in self.units.iter().take(done + usize::from(is_named)).rev() {
                     unmake(unit).map_err(IoError::at("remove", &unit.target))?;
                 }
                 return Err(error.into());
