@@ -104,9 +104,10 @@ pub fn engine_sentence(error: &Error) -> String {
     with_hint(format!("{error:?}"), Some(error))
 }
 
-fn with_hint(text: String, error: Option<&Error>) -> String {
-    match error.and_then(Error::next) {
-        Some(hint) => format!("{text}; {}", hint::said(hint)),
+/// Adds what to do next to the `text` of an error.
+pub fn with_hint(text: String, error: Option<&Error>) -> String {
+    match hint::of_system(&text).map(str::to_owned).or_else(|| error?.next().map(hint::said)) {
+        Some(hint) => format!("{text}; {hint}"),
         None => text,
     }
 }

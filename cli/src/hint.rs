@@ -4,6 +4,7 @@ use etcdsnap_engine::{
     Hint, diagnose,
     finding::{Action, Code},
 };
+use nix::errno::Errno;
 
 const SALVAGE: &str = "`etcdsnap salvage` saves what can still be read";
 
@@ -37,6 +38,16 @@ pub fn said(hint: Hint) -> String {
         Hint::Identity => "give its key with --identity FILE".to_owned(),
         Hint::Stores => "`cargo install --path cli --features stores` adds it".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
+    }
+}
+
+/// Returns what to do about a failed system call. It reads the message, because some errors arrive only as text.
+pub fn of_system(text: &str) -> Option<&'static str> {
+    match Errno::from_raw(text.strip_suffix(')')?.rsplit_once("(os error ")?.1.parse().ok()?) {
+        Errno::EIO => Some("the disk may be failing: see `dmesg`, and work on another disk"),
+        Errno::ENOSPC | Errno::EDQUOT => Some("free some space, or write to another disk"),
+        Errno::EACCES => Some("check the owner and mode of the file and its directory"),
+        _ => None,
     }
 }
 

@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::{
     args::{Format, List, Prune, Reading},
-    exit::{Answer, Exit},
+    exit::{Answer, Exit, with_hint},
     input,
     output::{self, Table, escape, or_dash},
 };
@@ -84,7 +84,10 @@ fn say_problems<'b>(
     unreadable: Exit,
 ) -> Exit {
     backups.fold(Exit::Sound, |exit, backup| {
-        backup.problem.iter().for_each(|problem| context.warn(&format!("warning: {problem}")));
+        backup
+            .problem
+            .iter()
+            .for_each(|why| context.warn(&with_hint(format!("warning: {why}"), None)));
         let own = backup.problem.as_ref().map_or(Exit::Sound, |_| unreadable);
         exit.max(if backup.damaged { Exit::Damage } else { own })
     })

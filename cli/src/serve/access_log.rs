@@ -4,6 +4,7 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
     net::SocketAddr,
+    os::unix::fs::OpenOptionsExt as _,
     path::Path,
     time::SystemTime,
 };
@@ -103,7 +104,7 @@ impl AccessLog {
 
     /// Opens the log at `path`, or creates it.
     pub fn open(path: &Path) -> io::Result<Self> {
-        OpenOptions::new().append(true).create(true).open(path).map(Self)
+        OpenOptions::new().append(true).create(true).mode(0o600).open(path).map(Self)
     }
 
     /// Writes a line in one call, so that lines of several clients do not mix.

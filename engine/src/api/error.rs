@@ -80,7 +80,7 @@ pub enum Error {
     PastSnapshot,
     /// A file changed since it was opened, or could not be read.
     #[error("the file can no longer be trusted: {0}")]
-    Moved(member::Error),
+    Moved(#[source] member::Error),
     /// The request needs the pages of a compressed snapshot, which cannot be unpacked.
     #[error(transparent)]
     Unpack(member::Error),

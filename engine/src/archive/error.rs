@@ -73,6 +73,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether a file could not be opened although its path is right, as on a failing disk.
+    pub(super) fn is_fault(&self) -> bool {
+        use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+        let Self::Source(source::Error::Open { source, .. }) = self else { return false };
+        !matches!(source.kind(), NotFound | NotADirectory | PermissionDenied)
+    }
+
     /// Whether the archive is damaged.
     pub fn is_damage(&self) -> bool {
         matches!(

@@ -169,15 +169,21 @@ impl Recipients {
     /// # Errors
     /// If a word is neither. The error does not repeat it, because it may be a secret key.
     pub fn parse(words: &[String]) -> Result<Self, Error> {
-        let of_file = |path: &str| {
-            let text = key_file(path.as_ref()).ok()?;
+        let of_file = |text: String| {
             let lines = text.lines().map(str::trim);
             let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
             lines.map(recipient).collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
         };
         let mut all = Vec::new();
         for (number, word) in (1..).zip(words) {
-            let keys = recipient(word).map(|key| vec![key]).or_else(|| of_file(word));
+            let keys = match recipient(word).ok_or_else(|| key_file(word.as_ref())) {
+                Ok(key) => Some(vec![key]),
+                // The name of an existing file is no secret.
+                Err(Err(error)) if Path::new(word).is_file() => {
+                    return Err(Error::Key(format!("{word}: {error}")));
+                }
+                Err(text) => text.ok().and_then(of_file),
+            };
             all.extend(keys.ok_or_else(|| {
                 Error::Key(format!(
                     "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"

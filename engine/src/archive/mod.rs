@@ -15,8 +15,8 @@ mod stream;
 
 pub use error::Error;
 pub use keys::{Identities, Recipients};
-pub(crate) use open::decompress;
 pub use open::{Archive, Unpacked, Unpacking, is_archive, is_file};
+pub(crate) use open::{decompress, is_local};
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;

@@ -115,7 +115,7 @@ fn read_standard_input(directory: Option<&Path>, progress: &dyn Progress) -> Res
 }
 
 /// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
-fn is_local(path: &Path) -> bool {
+pub(crate) fn is_local(path: &Path) -> bool {
     path != Path::new("-") && !is_url(path)
 }
 
@@ -201,7 +201,7 @@ impl Archive {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let file = match unpacking.bytes(path, progress) {
-            Err(_) if is_local(path) => return Ok(None),
+            Err(error) if is_local(path) && !error.is_fault() => return Ok(None),
             file => file?,
         };
         Self::of(path, file, unpacking).map(Some)

@@ -148,8 +148,8 @@ pub fn locate(path: &Path) -> Result<Located, Error> {
     Err(Error::NoDatabase { path: path.to_path_buf(), nearby: Box::new(Nearby::of(path)) })
 }
 
-/// Whether `path` exists. Missing permissions are an error, not a no.
-fn is_there(path: &Path) -> Result<bool, Error> {
+/// Whether `path` exists. Missing permissions or a failing disk are an error, not a no.
+pub(crate) fn is_there(path: &Path) -> Result<bool, Error> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match path.metadata() {
         Ok(_) => Ok(true),

@@ -13,7 +13,7 @@ use super::{
     writing::{file_target, write_small},
 };
 use crate::{
-    archive::is_url,
+    archive::{is_local, is_url},
     datadir::{self, locate},
     error::{Error, ErrorKind},
     member,
@@ -47,17 +47,27 @@ pub fn verify_many(
     mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
 ) -> Result<(), Error> {
     let (started, reading) = (Instant::now(), &options.each.reading);
-    let inputs: Vec<PathBuf> =
-        paths.iter().flat_map(|path| inputs(path, reading, progress)).collect();
+    let (inputs, errors): (Vec<_>, Vec<_>) = paths
+        .iter()
+        .flat_map(|path| match inputs(path, reading, progress) {
+            Ok(found) => found.into_iter().map(|path| (path, None)).collect(),
+            Err(error) => vec![(path.clone(), Some(error))],
+        })
+        .unzip();
     let sources: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
     let state_file = options.state.as_deref();
     let target = state_file.map(|file| file_target(&sources, file, progress)).transpose()?;
     let mut state = state_file.map(State::read).transpose()?;
-    for (done, path) in inputs.iter().enumerate() {
+    for (done, (path, error)) in inputs.iter().zip(errors).enumerate() {
         let left = options.max_duration.map(|all| all.saturating_sub(started.elapsed()));
         let time = left.map(|left| left / u32::try_from(inputs.len() - done).unwrap_or(u32::MAX));
-        let note = state.as_mut().and_then(|state| Some(state.note(&stored(path, reading).ok()??)));
-        match verify_one(path, options, time, note, progress) {
+        let verify = || {
+            // Without its note, a part of a backup that is known to be damaged would be called sound.
+            let file = if state.is_some() { stored(path, reading)? } else { None };
+            let note = state.as_mut().zip(file).map(|(state, file)| state.note(&file));
+            verify_one(path, options, time, note, progress)
+        };
+        match error.map_or_else(verify, Err) {
             Err(error) if error.kind() == ErrorKind::Interrupted => break,
             verified => report(path, verified),
         }
@@ -70,21 +80,31 @@ pub fn verify_many(
 }
 
 /// Returns the backups in `path` if it is a shelf. Otherwise returns `path`, and its verification says what it is.
-fn inputs(path: &Path, reading: &member::Options, progress: &dyn Progress) -> Vec<PathBuf> {
+fn inputs(
+    path: &Path,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Vec<PathBuf>, Error> {
     let may_be_shelf = match is_url(path) {
         true => matches!(stored(path, reading), Ok(None)),
-        // The db in a member's `snap` directory is not a backup: it needs its log.
-        false => {
-            matches!(locate(path), Err(datadir::Error::NoDatabase { .. }))
-                && datadir::data_dir_of(&path.join("db")).is_none()
-        }
+        false => match locate(path) {
+            // The db in a member's `snap` directory is not a backup: it needs its log.
+            Err(datadir::Error::NoDatabase { .. }) => {
+                datadir::data_dir_of(&path.join("db")).is_none()
+            }
+            Err(datadir::Error::Io(error)) if is_local(path) => return Err(error.into()),
+            _ => false,
+        },
     };
-    let found =
-        may_be_shelf.then(|| files(path, reading, progress).ok()).flatten().unwrap_or_default();
-    match found.iter().any(|file| may_be_backup(&file.path, reading, progress)) {
+    let found = match may_be_shelf.then(|| files(path, reading, progress)) {
+        Some(Err(error)) if is_local(path) => return Err(error),
+        // A URL that cannot be listed is more likely the name of a missing object.
+        found => found.and_then(Result::ok).unwrap_or_default(),
+    };
+    Ok(match found.iter().any(|file| may_be_backup(&file.path, reading, progress)) {
         true => found.into_iter().map(|file| file.path).collect(),
         false => vec![path.to_path_buf()],
-    }
+    })
 }
 
 fn verify_one(

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     archive::{self, Archive, Unpacked, Unpacking},
     bolt,
-    datadir::{Located, MemberFiles, is_blank, is_tar, locate},
+    datadir::{Located, MemberFiles, is_blank, is_tar, is_there, locate},
     finding::{self, Finding, Purpose},
     limits::Limits,
     outline::Outline,
@@ -121,7 +121,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         return open_file(located, options, progress);
     };
     if options.no_wal {
-        if !located.db.exists() {
+        if !is_there(&located.db)? {
             return Err(Error::NoDb { path: located.db });
         }
         let source = open_db(&located.db, access)?;
@@ -129,7 +129,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         return Ok(Opened::alone(located, source));
     }
     let member = MemberFiles::list(&member, options.wal_dir.as_deref())?;
-    let file = if located.db.exists() { Some(open_db(&located.db, access)?) } else { None };
+    let file = if is_there(&located.db)? { Some(open_db(&located.db, access)?) } else { None };
     if let Some(file) = &file {
         require_etcd(&located.db, Image::of_member(file.bytes()), true, options)?;
     }

@@ -206,8 +206,9 @@ fn vacancy(directory: &Path, work: &[&str], refused: impl Fn() -> Error) -> Resu
     }
     let mounted = is_mount_point(directory);
     let unreadable = |error: io::Error| match error.kind() {
-        io::ErrorKind::PermissionDenied => IoError::at("open", directory)(error).into(),
-        _ => refused(),
+        // A file, or a link to nothing.
+        io::ErrorKind::NotADirectory | io::ErrorKind::NotFound => refused(),
+        _ => IoError::at("open", directory)(error).into(),
     };
     for entry in fs::read_dir(directory).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();

@@ -58,7 +58,7 @@ impl Stage {
     pub fn directory(target: &Path) -> Result<Self, IoError> {
         let mut stage = Self::begin(target, |path| {
             fs::DirBuilder::new().mode(0o700).create(path)?;
-            File::open(path)
+            File::open(path).inspect_err(|_| drop(fs::remove_dir(path)))
         })?;
         stage.replaces = true;
         Ok(stage)

@@ -174,7 +174,10 @@ impl Tree {
             None => return Ok(()),
             Some(Ok(stage)) => stage.path(),
             Some(Err(error)) => {
-                return Err(io::Error::new(error.source.kind(), error.to_string()));
+                return Err(io::Error::new(
+                    error.source.kind(),
+                    format!("{error}: {}", error.source),
+                ));
             }
         };
         let mut names = HashSet::with_capacity(waiting.len());
@@ -233,10 +236,26 @@ fn open(path: &Path) -> io::Result<fs::File> {
     let create = || fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     match (create(), path.parent()) {
         (Err(error), Some(directory)) if error.kind() == io::ErrorKind::NotFound => {
-            fs::create_dir_all(directory)?;
+            create_directory(directory)?;
             create()
         }
         (opened, _) => opened,
+    }
+}
+
+/// Creates a private directory and its parents. Unlike `create_dir_all`, it never fails with `AlreadyExists`, which
+/// [`create`] would take for a second object of the same name.
+fn create_directory(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::DirBuilderExt as _;
+    let create = || match fs::DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created,
+    };
+    match (create(), path.parent()) {
+        (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
+            create_directory(parent).and_then(|()| create())
+        }
+        (created, _) => created,
     }
 }
 

@@ -9,8 +9,8 @@ use rayon::prelude::*;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    container::ReadAt, error::Error, jobs::input::of_archive, member::Opened, progress::Progress,
-    snapshot::Digest, source::Pieces,
+    archive::is_local, container::ReadAt, datadir::is_there, error::Error, jobs::input::of_archive,
+    member::Opened, progress::Progress, snapshot::Digest, source::Pieces,
 };
 
 /// A file that was read.
@@ -30,8 +30,8 @@ pub struct FileFact {
 /// Hashes the files of `input` in parallel.
 pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileFact>, Error> {
     // A member may have lost its db.
-    let mut paths = vec![input.located().db.clone()];
-    paths.retain(|db| input.files().is_none() || db.exists());
+    let db = &input.located().db;
+    let mut paths = Vec::from_iter((input.files().is_none() || is_there(db)?).then(|| db.clone()));
     if let Some(member) = input.files() {
         paths.extend(member.snapfiles.iter().rev().map(|(_, path)| path.clone()));
         paths.extend(member.segments.iter().map(|(_, path)| path.clone()));
@@ -47,7 +47,8 @@ pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileF
 
 fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<FileFact, Error> {
     const STEP: u64 = 4 << 20;
-    let modified = path.metadata().and_then(|file| file.modified()).ok();
+    let metadata = is_local(path).then(|| path.metadata()).transpose().map_err(of_archive(path))?;
+    let modified = metadata.and_then(|file| file.modified().ok());
     let mut hasher = Sha256::new();
     for offset in (0..file.size()).step_by(STEP as usize) {
         progress.go_on()?;

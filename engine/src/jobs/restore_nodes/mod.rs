@@ -23,7 +23,7 @@ pub use steps::Step;
 use super::{
     json,
     restore::{self, Restored},
-    writing::{apart, file_target, sources},
+    writing::{apart, file_target, report_remains, sources},
 };
 use crate::{
     error::{Cause, Error},
@@ -217,10 +217,13 @@ pub fn restore(
         if parent(&one.new_manifest).exists() {
             file_target(&read, &one.new_manifest, progress)?;
         }
+    } else {
+        nodes.nodes.iter().for_each(|node| report_remains(&node.new_manifest, progress));
     }
     let restored = restore::restore(path, &restoring, progress)?;
     if !restoring.dry_run {
-        nodes.nodes.iter().try_for_each(write)?;
+        let context = "the data is restored, but a manifest may be missing (remove the new data dirs before you restore again)";
+        nodes.nodes.iter().try_for_each(write).map_err(|error| error.while_doing(context))?;
     }
     Ok(RestoredNodes { restored, nodes })
 }

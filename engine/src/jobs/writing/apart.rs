@@ -47,10 +47,17 @@ fn member_of(path: &Path) -> Option<&Path> {
 /// metrics of an earlier run, such as a backup or a hard link to the input.
 ///
 /// # Errors
-/// If `file` is such a file.
+/// If `file` is such a file, or cannot be read.
 pub fn require_own(file: &Path, beginning: &str) -> Result<(), Error> {
-    let read = || io::read_to_string(File::open(file)?.take(beginning.len() as u64));
-    if file.is_file() && !read().is_ok_and(|head| beginning.starts_with(&head)) {
+    let mut head = Vec::new();
+    let read = match file.metadata() {
+        Ok(found) if found.is_file() => File::open(file)
+            .and_then(|open| open.take(beginning.len() as u64).read_to_end(&mut head)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(0),
+    };
+    read.map_err(crate::staging::IoError::at("read", file))?;
+    if !beginning.as_bytes().starts_with(&head) {
         let message = "the file exists and holds something else: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(file));
     }
