@@ -243,8 +243,14 @@ pub enum Command {
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
+    /// Write a man page for each command.
+    #[command(after_help = "Example:\n  etcdsnap man /usr/local/share/man/man1")]
+    Man {
+        /// An existing directory. Older pages in it are overwritten.
+        dir: std::path::PathBuf,
+    },
     /// Run save, status or restore with etcdutl's spelling.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = "Example:\n  etcdsnap snapshot status backup.db")]
     Snapshot(Snapshot),
 }
 

@@ -1,6 +1,6 @@
 //! Runs the subcommand from the command line.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use super::{
     alarms, auth, bench, buckets, carve, changes, check, compact, demo, diff, doctor, explain,
@@ -78,6 +78,11 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Explain(args) => explain::run(context, &args),
         Command::Demo => demo::run(context),
         Command::Version => Ok(Answer::sound(version(context.global.format)?)),
+        Command::Man { dir } => {
+            clap_mangen::generate_to(<Arguments as clap::CommandFactory>::command(), &dir)
+                .with_context(|| format!("{}: write the man pages", dir.display()))?;
+            Ok(Answer::sound(""))
+        }
         Command::Completion { shell } => {
             let mut script = Vec::new();
             let mut command = <Arguments as clap::CommandFactory>::command();

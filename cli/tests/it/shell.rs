@@ -73,7 +73,7 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         let args: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
         let (code, stdout, stderr) = run(&args);
         assert_eq!((code, stderr.as_str()), (Some(0), ""), "{command}");
-        assert!(stdout.contains("Example:\n  etcdsnap ") || command == "snapshot", "{stdout}");
+        assert!(stdout.contains("Example:\n  etcdsnap "), "{stdout}");
         assert_golden(
             &format!(
                 "help/{}.txt",
