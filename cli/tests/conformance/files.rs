@@ -25,7 +25,7 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Returns `root` and everything in it, in path order with parents first.
-fn entries(root: &Path) -> Result<Vec<(PathBuf, bool)>> {
+pub fn entries(root: &Path) -> Result<Vec<(PathBuf, bool)>> {
     let mut found = Vec::new();
     let mut open = vec![root.to_path_buf()];
     while let Some(path) = open.pop() {

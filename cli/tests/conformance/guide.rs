@@ -1,4 +1,4 @@
-//! Follows the guide in README.md: runs its commands in order, with TLS, on real servers that died under load.
+//! Follows the guide in crashed-node.md: runs its commands in order, with TLS, on real servers that died under load.
 //!
 //! Guards against commands in the guide that are missing, wrong or outdated. `estate.rs` replaces machines, paths,
 //! hosts and tools, and rejects commands that it does not know.
@@ -34,7 +34,7 @@ const SALVAGE: &str = "When the db is damaged";
 pub fn trials(suite: &mut Suite) {
     suite.add("guide::every_command_is_known", Needs::default(), |_| {
         Handbook::read()?.commands().try_for_each(|(line, command)| {
-            known(command).with_context(|| format!("README.md, the block in line {line}"))
+            known(command).with_context(|| format!("crashed-node.md, the block in line {line}"))
         })
     });
     for line in Line::ALL {
@@ -89,7 +89,7 @@ fn walked(line: Line, dir: &Path) -> Result<()> {
     }
     let all: BTreeSet<usize> = handbook.commands().map(|(line, _)| line).collect();
     let left: Vec<_> = all.difference(&walked).collect();
-    ensure!(left.is_empty(), "nobody walks the blocks of README.md in the lines {left:?}");
+    ensure!(left.is_empty(), "nobody walks the blocks of crashed-node.md in the lines {left:?}");
     Ok(())
 }
 

@@ -1,11 +1,12 @@
-//! Parses the guide in README.md into sections, blocks and commands.
-
-use std::fs;
-use std::path::Path;
+//! Parses the guide in crashed-node.md into sections, blocks and commands.
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The section of README.md to follow, with its subsections.
+use crate::markdown::{Page, Part};
+
+/// The chapter to follow.
+pub const GUIDE: &str = "cli/docs/crashed-node.md";
+/// Its first section.
 pub const NIGHT: &str = "The night a control plane dies";
 
 /// The commands of the guide, in order.
@@ -23,7 +24,7 @@ pub struct Section {
 /// A code block.
 #[derive(Clone, Debug)]
 pub struct Block {
-    /// Number of the first line in README.md, counted from 1.
+    /// Number of the first line in crashed-node.md, counted from 1.
     pub line: usize,
     /// The commands. A command may extend over several lines that end with a backslash.
     pub commands: Vec<String>,
@@ -32,9 +33,19 @@ pub struct Block {
 impl Handbook {
     /// Reads the guide from this repository.
     pub fn read() -> Result<Self> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
-        let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        Self::of(&text)
+        let mut sections = Vec::new();
+        for (line, part) in Page::read(GUIDE)?.parts {
+            match part {
+                Part::Heading(title) => sections.push(Section { title, blocks: Vec::new() }),
+                Part::Block { language, body } => {
+                    ensure!(language == "sh", "line {line}: a block of {language:?} in the guide");
+                    let section = sections.last_mut().context("a block before every heading")?;
+                    section.blocks.push(Block { line, commands: commands(&body)? });
+                }
+                Part::Code { .. } | Part::Link(_) => {}
+            }
+        }
+        Ok(Handbook { sections })
     }
 
     /// Returns every command of the guide with the line of its block.
@@ -47,49 +58,15 @@ impl Handbook {
 
     pub fn section(&self, title: &str) -> Result<&Section> {
         let found = self.sections.iter().find(|section| section.title == title);
-        found.with_context(|| format!("README.md has no section {title:?} in its guide"))
-    }
-
-    fn of(text: &str) -> Result<Self> {
-        let mut sections: Vec<Section> = Vec::new();
-        let mut inside = false;
-        let mut lines = text.lines().enumerate();
-        while let Some((at, line)) = lines.next() {
-            if let Some(fence) = line.strip_prefix("```") {
-                let mut body = Vec::new();
-                loop {
-                    let (_, line) = lines.next().context("a fence is not closed")?;
-                    if line == "```" {
-                        break;
-                    }
-                    body.push(line);
-                }
-                if inside {
-                    ensure!(fence == "sh", "line {}: a block of {fence:?} in the guide", at + 1);
-                    let section = sections.last_mut().context("a block before every heading")?;
-                    section.blocks.push(Block { line: at + 1, commands: commands(&body)? });
-                }
-                continue;
-            }
-            ensure!(!line.trim_start().starts_with("```"), "line {}: an indented fence", at + 1);
-            if let Some(title) = line.strip_prefix("## ") {
-                inside = title == NIGHT;
-            }
-            let title = line.strip_prefix("## ").or_else(|| line.strip_prefix("### "));
-            if let Some(title) = title.filter(|_| inside) {
-                sections.push(Section { title: title.to_owned(), blocks: Vec::new() });
-            }
-        }
-        ensure!(!sections.is_empty(), "README.md has no section {NIGHT:?}");
-        Ok(Handbook { sections })
+        found.with_context(|| format!("{GUIDE} has no section {title:?}"))
     }
 }
 
 /// Joins lines that end with a backslash.
-fn commands(body: &[&str]) -> Result<Vec<String>> {
+pub fn commands(body: &str) -> Result<Vec<String>> {
     let mut commands = Vec::new();
     let mut open = String::new();
-    for line in body.iter().filter(|line| !line.is_empty()) {
+    for line in body.lines().filter(|line| !line.is_empty()) {
         open.push_str(line);
         if line.ends_with('\\') {
             open.push('\n');

@@ -38,8 +38,13 @@ impl Serving {
 
     /// Starts `etcdsnap` with a command that does not end, and returns its first line. The URL stays empty.
     pub fn run(args: &[&OsStr], path: &Path) -> Result<(Self, String)> {
+        Self::spawn(ours::command().args(args), path)
+    }
+
+    /// Like [`Serving::run`], for a command with its own directory or variables.
+    pub fn spawn(command: &mut Command, path: &Path) -> Result<(Self, String)> {
         let log = fs::File::create(path.with_extension("serve.log"))?;
-        let mut child = ours::command().args(args).stdout(Stdio::piped()).stderr(log).spawn()?;
+        let mut child = command.stdout(Stdio::piped()).stderr(log).spawn()?;
         let out = child.stdout.take().context("it is piped")?;
         let serving = Self { url: String::new(), child };
         let mut line = String::new();

@@ -1,4 +1,4 @@
-//! A user who follows the guide in README.md: which commands they paste, on which machine, and what they wait for.
+//! A user who follows the guide in crashed-node.md: which commands they paste, on which machine, and what they wait for.
 
 use std::collections::BTreeSet;
 use std::fs;
