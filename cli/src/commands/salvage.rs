@@ -142,6 +142,9 @@ fn sources(answer: &Salvaged) -> String {
     let report = &answer.report;
     let (source, records) = (&report.source, report.records);
     let mut text = format!("read from:\n  {}\n", source.tree);
+    if !source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
+        text += "  the last changes to authentication, leases and members may be missing too\n";
+    }
     if let Some(older) = source.older_tree {
         text += &format!("  gaps filled from {older}\n");
     }

@@ -52,6 +52,7 @@ pub const ALL: &[Writing] = &[
     row("compact", "compact in/s.db out/s.db --compaction 100", OLDER),
     row("restore", "restore in/data --data-dir out/data", ""),
     row("restore, into an empty dir", "restore in/s.db --data-dir out/data --compact", "mkdir -m 700 out/data"),
+    row("restore, compressed", "restore in/s.zst --data-dir out/data", "etcdsnap save in/s.db in/s.zst"),
     row("restore --wal-dir", "restore in/s.db --data-dir out/data --wal-dir out/wal", ""),
     row("restore --all-members", "restore in/s.db --all-members out/all --initial-cluster a=http://a:1,b=http://b:1", ""),
     row("restore --manifest", "restore in/s.db --manifest in/cp1.yaml --initial-cluster-token t", MANIFESTS),

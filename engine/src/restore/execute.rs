@@ -267,6 +267,8 @@ impl Site<'_> {
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = file.try_clone().map_err(IoError::at("create", path))?;
+        // If a write has failed, the file must not be copied either.
+        file.sync_data().map_err(IoError::at("sync", path))?;
         let unnamed = format!("/proc/self/fd/{}", file.as_raw_fd());
         let linked = linkat(CWD, unnamed, CWD, path, AtFlags::SYMLINK_FOLLOW);
         linked.ok().map(|()| self.owned(file, path)).transpose()
