@@ -111,6 +111,8 @@ impl Stores for Buckets {
     }
 
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>> {
+        // The library has no other way to keep the backups of file:// private.
+        rustix::process::umask(0o077.into());
         Ok(Box::new(Writing {
             object: self.object(url)?,
             part: Vec::new(),

@@ -25,7 +25,9 @@ pub fn trials(suite: &mut Suite) {
             .add(format!("stores::a_shelf_in_{}", tools[0]), needs, |dir| in_server(tools[0], dir));
     }
     suite.add("stores::a_shelf_in_files", Needs { stores: true, ..Needs::default() }, |dir| {
-        shelf(&Desk::new(dir), "file://$PWD/shelf")
+        let desk = Desk::new(dir);
+        shelf(&desk, "file://$PWD/shelf")?;
+        desk.ok("test -z \"$(find shelf -perm /077)\"").map(drop)
     });
 }
 
