@@ -93,7 +93,10 @@ impl<'a> Plan<'a> {
             tree: base.as_ref().map_or(Tree::None, |base| base.root.tree),
             older_tree: older.as_ref().map(|older| older.root.tree),
         };
+        // The part of a truncated file that remains can be a complete earlier database.
+        let is_truncated = pages.metas().iter().any(|meta| meta.high_water_mark.0 > pages.count());
         let all_explained = loose.explained
+            && !is_truncated
             && base.as_ref().is_none_or(|base| is_explained(&pages, base, older.as_ref()));
         let marks = Marks::of(base.as_ref(), older.as_ref());
         let own = base.as_mut().map(|base| std::mem::take(&mut base.small)).unwrap_or_default();
