@@ -263,6 +263,10 @@ catalogue! {
     KeyOrder("key-order", Pages, [Damage],
         "The keys of a page are not in ascending order, or do not fit between the keys of the neighbouring pages. A server can miss existing keys, so its reads and writes go wrong.",
         "Restore the newest sound backup, or use another member. If you have neither, salvage the file: salvage reads all records, whatever their order.", [Check, Salvage]),
+    /// The leaves of a bucket are at different depths.
+    LeafDepth("leaf-depth", Pages, [Damage],
+        "bbolt keeps all leaves of a bucket at the same depth. Here a reference skips a branch page, so the other records below that page are missing. A server starts without them.",
+        "Restore the newest sound backup, or use another member. If you have neither, salvage what can still be read.", [Check, Salvage]),
     /// This member is a learner.
     Learner("learner", Member, [Note],
         "A learner receives the log but does not vote. It may be behind the voting members. This is normal.",

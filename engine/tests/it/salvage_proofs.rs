@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use etcdsnap_engine::{
-    bolt::Db,
+    bolt::{Db, check::check},
     limits::Limits,
     progress::Silent,
     salvage::{Carver, Fates, Options, State, Tier, is_continued_by},
@@ -92,7 +92,9 @@ impl File {
         let (mut table, mut keys) = (Vec::new(), Vec::<u8>::new());
         for (at, id) in leaves.iter().enumerate() {
             let page = &self.bytes[id * PAGE..];
-            let key = &page[16 + usize::from(page[20])..][..page[24].into()];
+            // The element of a leaf begins with flags.
+            let element = &page[if page[8] == 2 { 20 } else { 16 }..];
+            let key = &page[16 + usize::from(element[0])..][..element[4].into()];
             table.extend(words([(leaves.len() - at) * 16 + keys.len(), key.len(), *id, 0]));
             keys.extend(key);
         }
@@ -308,4 +310,30 @@ fn only_a_later_state_of_the_same_history_replaces_a_db() {
     assert!(!replaces(&file.without(2).without(3), &later), "nothing to compare");
     file.commit(branch);
     assert!(!replaces(&file.without(3), &later), "fewer entries");
+}
+
+#[test]
+fn a_reference_that_skips_a_branch_is_damage_even_in_compacted_history() {
+    let (mut file, _) =
+        File::of(&[puts(2..=4), puts(5..=7), puts(8..=9), puts(10..=11)], &[], [11, 11]);
+    let right = file.branch(&[4, 5]);
+    let top = file.branch(&[2, right]);
+    file.commit(top);
+    file.commit(top);
+    assert_eq!(file.fate(6).0, State::Live);
+    let findings =
+        check(&Db::from_bytes(&file.bytes, Limits::default()).unwrap(), &Silent).unwrap();
+    assert_eq!(Vec::from_iter(findings.iter().map(|one| one.code.to_string())), ["leaf-depth"]);
+}
+
+#[test]
+fn a_truncated_file_is_not_taken_for_the_earlier_commit_that_it_still_has() {
+    for commits in [1, 2] {
+        let (mut file, _) = File::of(&[puts(2..=4), puts(5..=7)], &[], [1, 1]);
+        let (len, last) = (file.bytes.len(), file.leaf(&[delete(8, 0, 2)]));
+        let branch = file.branch(&[2, 3, last]);
+        (0..commits).for_each(|_| file.commit(branch));
+        file.bytes.truncate(len);
+        assert!(file.doubts(2), "{commits} commits");
+    }
 }

@@ -40,10 +40,16 @@ pub(super) fn findings(
         causes: BTreeMap::new(),
         first_in_trees: None,
         first_freed: None,
+        first_leaf: None,
+        uneven: None,
         progress,
     };
     walk.run(freelist);
     progress.go_on()?;
+    // Other damage to references changes depths too, and its own finding says more.
+    if walk.findings.is_empty() {
+        walk.findings.extend(walk.uneven);
+    }
     if walk.dropped > 0 {
         let message = format!("{} more findings are not listed", walk.dropped);
         walk.findings.push(Finding::damage(Code::MoreFindings, Place::File, message));
@@ -72,6 +78,10 @@ struct Exact<'a, 'p> {
     first_in_trees: Option<Place>,
     /// The first finding about free pages.
     first_freed: Option<Place>,
+    /// The depth of the current bucket's first leaf, and its page.
+    first_leaf: Option<(usize, PageId)>,
+    /// The finding about the first leaf with another depth.
+    uneven: Option<Finding>,
     progress: &'p dyn Progress,
 }
 
@@ -182,7 +192,7 @@ impl<'a> Exact<'a, '_> {
         let mut pending = vec![(root, None)];
         while let Some((bucket, cause)) = pending.pop() {
             let Root::Page(root) = bucket.root() else { continue };
-            self.cause = cause;
+            (self.cause, self.first_leaf) = (cause, None);
             let mut nested = Vec::new();
             self.references(root, &mut Vec::new(), &mut nested);
             self.order(root, None, None, &mut Vec::new());
@@ -271,10 +281,28 @@ impl<'a> Exact<'a, '_> {
                     }
                 }
             }
-            Ok(Node::Leaf(leaf)) => self.leaf(leaf, nested),
+            Ok(Node::Leaf(leaf)) => {
+                self.depth(leaf, stack.len());
+                self.leaf(leaf, nested);
+            }
             Err(Error::WrongKind { .. }) => {}
             Err(error) => self.error(&error),
         }
+    }
+
+    /// Checks that all leaves of a bucket have the same depth. Without a stored freelist, nothing else shows that a
+    /// reference skips a branch. `bbolt surgery clear-page` leaves an empty leaf in place of a branch on purpose.
+    fn depth(&mut self, leaf: Leaf<'a>, depth: usize) {
+        if leaf.count() == 0 || self.uneven.is_some() {
+            return;
+        }
+        let own = (depth, leaf.page());
+        let first = *self.first_leaf.get_or_insert(own);
+        let ((low, page), (high, other)) = (first.min(own), first.max(own));
+        self.uneven = (low != high).then(|| {
+            let message = format!("page {page}: leaf at depth {low}, but leaf {other} of the same bucket is at depth {high}");
+            Finding::damage(Code::LeafDepth, Place::Page(page.0), message)
+        });
     }
 
     /// Reports elements that are not where bbolt puts them, once per page, at the first one. If all of them start at

@@ -1,5 +1,7 @@
 //! The fast check: says in parallel whether a file is sound, but not what is wrong.
 
+use std::sync::OnceLock;
+
 use rayon::prelude::*;
 
 use crate::bolt::page_set::PageSet;
@@ -105,8 +107,9 @@ impl<'a> Checker<'a, '_> {
             Root::Inline(leaf) => self.leaf(leaf, None, None, &mut nested)?,
             Root::Page(page) => {
                 let parts = self.split(Part { page, depth: 0, from: None, to: None })?;
+                let leaf_depth = OnceLock::new();
                 let parts: Result<Vec<_>, _> =
-                    parts.into_par_iter().map(|part| self.part(part)).collect();
+                    parts.into_par_iter().map(|part| self.part(part, &leaf_depth)).collect();
                 nested.extend(parts?.into_iter().flatten());
             }
         }
@@ -166,7 +169,11 @@ impl<'a> Checker<'a, '_> {
     }
 
     /// Checks the pages below one page and returns the buckets in them.
-    fn part(&self, part: Part<'a>) -> Result<Vec<Bucket<'a>>, Irregular> {
+    fn part(
+        &self,
+        part: Part<'a>,
+        leaf_depth: &OnceLock<usize>,
+    ) -> Result<Vec<Bucket<'a>>, Irregular> {
         let mut nested = Vec::new();
         let mut stack = vec![part];
         let mut done = 0;
@@ -183,6 +190,7 @@ impl<'a> Checker<'a, '_> {
             let page = self.db.page(part.page)?;
             self.reach(page.id, page.header.overflow)?;
             if let Node::Leaf(leaf) = page.node()? {
+                ensure(*leaf_depth.get_or_init(|| part.depth) == part.depth)?;
                 self.leaf(leaf, part.from, part.to, &mut nested)?;
             }
             done += page.bytes().len() as u64;
