@@ -94,7 +94,8 @@ impl<'a> Plan<'a> {
             older_tree: older.as_ref().map(|older| older.root.tree),
         };
         // The part of a truncated file that remains can be a complete earlier database.
-        let is_truncated = pages.metas().iter().any(|meta| meta.high_water_mark.0 > pages.count());
+        let is_truncated =
+            pages.metas().iter().any(|meta| meta.size_bytes() > pages.bytes().len() as u64);
         let all_explained = loose.explained
             && !is_truncated
             && base.as_ref().is_none_or(|base| is_explained(&pages, base, older.as_ref()));

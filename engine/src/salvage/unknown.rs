@@ -29,7 +29,14 @@ pub(super) fn census(
     candidates: &[Candidate],
     lost_root: &[Gap<'_>],
 ) -> Census {
-    let high = base.map_or(pages.count(), |base| base.root.high_water_mark).min(pages.count());
+    let of_base = base.map_or(pages.count(), |base| base.root.high_water_mark);
+    // If the newest root is lost, the base is an older tree, and the last commit may have added pages.
+    let of_metas = pages.metas().iter().map(|meta| meta.high_water_mark.0);
+    // A lost meta may have had any page that is not blank.
+    let last_byte = || pages.bytes().iter().rposition(|byte| *byte != 0);
+    let of_lost = (pages.metas().len() == 1).then(last_byte).flatten();
+    let of_lost = of_lost.map(|offset| (offset / pages.page_size()) as u64 + 1);
+    let high = of_metas.chain(of_lost).fold(of_base, u64::max).min(pages.count());
     let known = PageSet::new(high);
     let cover = |first: u64, count: u64| {
         for page in first..first.saturating_add(count).min(high) {

@@ -337,3 +337,14 @@ fn a_truncated_file_is_not_taken_for_the_earlier_commit_that_it_still_has() {
         assert!(file.doubts(2), "{commits} commits");
     }
 }
+
+#[test]
+fn a_lost_commit_may_have_added_pages() {
+    let (mut file, _) = File::of(&[puts(2..=4), puts(5..=7)], &[], [1, 1]);
+    let last = file.leaf(&[delete(8, 0, 2)]);
+    let branch = file.branch(&[2, 3, last]);
+    file.commit(branch);
+    for root_or_meta in [branch + 1, 0] {
+        assert!(file.without(root_or_meta).with(last, &[]).doubts(2), "page {root_or_meta}");
+    }
+}
