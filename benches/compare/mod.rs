@@ -17,10 +17,12 @@ mod measured;
 mod rounds;
 mod server;
 mod synthetic;
+mod tables;
 
 pub use answer::{Answer, Figures, FileAnswer, JobAnswer, LimitAnswer, PeerAnswer};
 pub use command::anonymous;
 pub use jobs::{NAMES, Peers, on_path};
 pub use machine::Machine;
-pub use rounds::{Event, Options, Subject, compare};
+pub use rounds::{Options, Subject, compare};
 pub use synthetic::Synthetic;
+pub use tables::Block;

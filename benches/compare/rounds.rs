@@ -40,28 +40,10 @@ pub struct Options {
     pub rounds: usize,
     /// Names of the jobs to run, from [`NAMES`]; empty for all.
     pub jobs: Vec<String>,
-    /// An empty working directory. It needs two to five times the size of the file.
-    pub work: PathBuf,
+    /// Where to create the working directory. It needs two to five times the size of the file.
+    pub dir: PathBuf,
     /// How to open the file.
     pub reading: member::Options,
-}
-
-/// Describes the next step.
-#[derive(Debug)]
-pub enum Event<'e> {
-    /// A program is about to run a job.
-    Run {
-        /// Number of the round, counted from 1.
-        round: usize,
-        /// Name of the job.
-        job: &'static str,
-        /// Name of the program.
-        who: &'e str,
-    },
-    /// A server is about to start on the data.
-    Serve,
-    /// No server starts on the data, so `save` cannot be compared with one.
-    NotServed(anyhow::Error),
 }
 
 /// Measures every job with `subject`, and calls `tell` before each run. If a job fails or the caller cancels, the
@@ -73,15 +55,20 @@ pub fn compare(
     subject: &Subject,
     options: &Options,
     progress: &dyn Progress,
-    tell: &dyn Fn(Event<'_>),
+    tell: &dyn Fn(&str),
 ) -> Result<Answer> {
     if let Some(job) = options.jobs.iter().find(|job| !NAMES.contains(&job.as_str())) {
         return Err(anyhow!("no job {job}; there are {}", NAMES.join(", ")));
     }
+    let work = tempfile::TempDir::with_prefix_in("etcdsnap-bench-", &options.dir)
+        .with_context(|| format!("work in {}", options.dir.display()))?;
     let peers = options.peers.named();
+    for (name, _) in peers.iter().filter(|(_, path)| path.is_none()) {
+        tell(&format!("note: {name} is not on PATH, so it is not compared"));
+    }
     let peers: Vec<&Path> = peers.into_iter().filter_map(|(_, path)| path).collect();
-    let machine = Machine::here(&options.work, &peers);
-    let bench = Bench { options, progress, tell };
+    let machine = Machine::here(work.path(), &peers);
+    let bench = Bench { options, work: work.path(), progress, tell };
     let mut files = Vec::new();
     let ended = bench.subject(subject, &mut files).err();
     files.retain(|file| !file.jobs.is_empty());
@@ -100,8 +87,9 @@ pub fn compare(
 /// The state that every step needs. Each step stores its results before it returns an error.
 struct Bench<'b> {
     options: &'b Options,
+    work: &'b Path,
     progress: &'b dyn Progress,
-    tell: &'b dyn Fn(Event<'_>),
+    tell: &'b dyn Fn(&str),
 }
 
 impl Bench<'_> {
@@ -112,7 +100,7 @@ impl Bench<'_> {
                 self.file(path, files)
             }
             Subject::Synthetic(all) => all.iter().try_for_each(|synthetic| {
-                let path = self.options.work.join("input.db");
+                let path = self.work.join("input.db");
                 synthetic.write(&path, self.progress)?;
                 files.push(FileAnswer { path: None, ..self.opened(&path)? });
                 self.file(&path, files)
@@ -143,14 +131,14 @@ impl Bench<'_> {
     /// Runs all requested jobs with the file at `path`, which is the last one in `files`.
     fn file(&self, path: &Path, files: &mut [FileAnswer]) -> Result<()> {
         let Some(file) = files.last_mut() else { return Ok(()) };
-        let Options { program, peers, work, jobs: names, .. } = self.options;
+        let Options { program, peers, jobs: names, .. } = self.options;
         let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
         // A copy takes time and space, and not every job needs one.
         let copied = ["hashkv", "diff", "save", "compact"].into_iter().any(is_wanted);
-        let bare = work.join("bare.db");
+        let bare = self.work.join("bare.db");
         let db = if copied { without_digest(path, file.bytes, &bare)? } else { path };
         let input = Input { given: path, db };
-        let jobs = jobs(program, peers, input, work);
+        let jobs = jobs(program, peers, input, self.work);
         jobs.into_iter()
             .filter(|job| is_wanted(job.name) && !(names.is_empty() && KUBE.contains(&job.name)))
             .try_for_each(|job| self.job(job, input, file))
@@ -160,7 +148,7 @@ impl Bench<'_> {
         let Job { name, ours, peers } = job;
         // The server only runs while it is measured, so that it does not slow down other jobs.
         let server = if name == SAVE { self.serve(input)? } else { None };
-        let live = server.iter().map(|(server, etcdctl)| live(etcdctl, server, &self.options.work));
+        let live = server.iter().map(|(server, etcdctl)| live(etcdctl, server, self.work));
         let contenders = [ours].into_iter().chain(peers).chain(live);
         let mut measured: Vec<_> = contenders.map(|one| (one, Measured::default())).collect();
         let mut limits = Limits::default();
@@ -184,11 +172,11 @@ impl Bench<'_> {
             };
             for (contender, measured) in order {
                 self.progress.go_on()?;
-                (self.tell)(Event::Run { round, job: name, who: &contender.who });
+                (self.tell)(&format!("round {round}: {name} by {}", contender.who));
                 contender.run(&[input.given, input.db], measured, self.progress)?;
             }
             self.progress.go_on()?;
-            limits.measure(name, input, &self.options.work)?;
+            limits.measure(name, input, self.work)?;
         }
         Ok(())
     }
@@ -196,14 +184,14 @@ impl Bench<'_> {
     /// Starts a server with `input`, and returns it with its etcdctl. Returns `None` if no server starts on the data;
     /// `save` is then measured without one.
     fn serve(&self, input: Input<'_>) -> Result<Option<(Server, &Path)>> {
-        let Options { program, peers, work, .. } = self.options;
+        let Options { program, peers, .. } = self.options;
         let Some((etcd, etcdctl)) = &peers.server else { return Ok(None) };
-        (self.tell)(Event::Serve);
-        match Server::start(program, etcd, etcdctl, input.given, work, self.progress) {
+        (self.tell)("starting a server with the data");
+        match Server::start(program, etcd, etcdctl, input.given, self.work, self.progress) {
             Ok(server) => Ok(Some((server, etcdctl))),
             Err(error) => {
                 self.progress.go_on()?;
-                (self.tell)(Event::NotServed(error));
+                (self.tell)(&format!("note: save is not compared with a server: {error:#}"));
                 Ok(None)
             }
         }

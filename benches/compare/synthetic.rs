@@ -24,13 +24,22 @@ pub struct Synthetic {
 }
 
 impl Synthetic {
+    /// Checks that the snapshot fits at `target`, and returns its approximate size.
+    ///
+    /// # Errors
+    /// If there is too little space.
+    pub fn check_space(&self, target: &Path) -> Result<u64> {
+        let on = Filesystem::of(target);
+        Space::of([(&on, self.size_bytes)]).iter().try_for_each(Space::check)?;
+        Ok(self.size_bytes)
+    }
+
     /// Writes the snapshot to `target`, which appears only when it is complete, and returns its size.
     ///
     /// # Errors
     /// If there is too little space, the file cannot be written, or the caller cancels.
     pub fn write(&self, target: &Path, progress: &dyn Progress) -> Result<u64> {
-        let on = Filesystem::of(target);
-        Space::of([(&on, self.size_bytes)]).iter().try_for_each(Space::check)?;
+        self.check_space(target)?;
         let workload = Workload::of_size(self.size_bytes, self.keys, self.value_bytes, self.seed);
         let stage = Stage::file(target)?;
         let at = || format!("write {}", stage.path().display());

@@ -3,15 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use etcdsnap_benches::compare::{
-    Answer, Event, FileAnswer, JobAnswer, Machine, NAMES, Options, Peers, Subject, Synthetic,
-    compare,
-};
-use etcdsnap_engine::{
-    finding::counted,
-    jobs::compacted,
-    staging::{Filesystem, Space},
-};
+use etcdsnap_benches::compare::{Block, Options, Peers, Subject, Synthetic, compare};
 
 use super::{
     Context,
@@ -41,15 +33,6 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         let size = sizes.first().copied().unwrap_or(DEFAULT_SIZE);
         return make(context, &synthetic(size), target, args.dry_run);
     }
-    let root = args.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let work = tempfile::Builder::new()
-        .prefix("etcdsnap-bench-")
-        .tempdir_in(&root)
-        .with_context(|| format!("work in {}", root.display()))?;
-    let peers = Peers::on_path();
-    for (name, _) in peers.named().iter().filter(|(_, path)| path.is_none()) {
-        context.warn(&format!("note: {name} is not on PATH, so it is not compared"));
-    }
     let subject = match &args.path {
         Some(path) => Subject::File(path.clone()),
         None => Subject::Synthetic(sizes.iter().copied().map(synthetic).collect()),
@@ -57,18 +40,18 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     let reading = Reading { no_wal: true, ..Reading::default() };
     let options = Options {
         program: std::env::current_exe().context("find this program")?,
-        peers,
+        peers: Peers::on_path(),
         rounds: args.rounds.into(),
         jobs: args.job.clone(),
-        work: work.path().to_owned(),
+        dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         reading: options(context, &reading)?,
     };
-    let answer = compare(&subject, &options, &context.ui, &|event| tell(context, &event))?;
+    let answer = compare(&subject, &options, &context.ui, &|note| context.warn(note))?;
     answer.ended.iter().for_each(say_error);
     let exit = answer.ended.as_ref().map_or(Exit::Sound, fail_code);
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
-        _ => render(&answer),
+        _ => render(answer.blocks()),
     };
     Ok(exit::Answer::new(text, exit))
 }
@@ -81,12 +64,9 @@ fn make(
     dry_run: bool,
 ) -> Result<exit::Answer> {
     let to = file_target(context, &[], target)?;
-    let bytes = if dry_run {
-        let space = Space::of([(&Filesystem::of(to.require_file()?), synthetic.size_bytes)]);
-        space.iter().try_for_each(Space::check)?;
-        synthetic.size_bytes
-    } else {
-        synthetic.write(target, &context.ui)?
+    let bytes = match dry_run {
+        true => synthetic.check_space(to.require_file()?)?,
+        false => synthetic.write(target, &context.ui)?,
     };
     name_replaced(context, &to, dry_run);
     let (path, replaced) = (target.display().to_string(), to.replaces());
@@ -102,97 +82,14 @@ fn make(
     }))
 }
 
-fn tell(context: &Context, event: &Event<'_>) {
-    context.warn(&match event {
-        Event::Run { round, job, who } => format!("round {round}: {job} by {who}"),
-        Event::Serve => "starting a server with the data".to_owned(),
-        Event::NotServed(error) => format!("note: save is not compared with a server: {error:#}"),
-    });
-}
-
-fn render(answer: &Answer) -> String {
-    let mut text = machine(&answer.machine);
-    for file in &answer.files {
-        text += &format!(
-            "\n{} of {}, revision {}, {}; {}, medians\n",
-            output::bytes(file.bytes),
-            file.path.as_deref().map_or_else(|| "a synthetic file".to_owned(), output::escape),
-            file.revision,
-            compacted(file.compact_revision),
-            counted(answer.rounds as u64, "round", "rounds"),
-        );
-        let mut table = Table::new(&[
-            "JOB", "SECONDS", "BYTES/S", "RSSANON", "PEER", "SECONDS", "RSSANON", "RATIO",
-        ]);
-        file.jobs.iter().flat_map(rows).for_each(|row| table.row(row));
-        text += &table.render();
-        for job in file.jobs.iter().filter(|job| job.ours.seconds.len() < answer.rounds) {
-            let done = job.ours.seconds.len();
-            text += &format!("{} was stopped after {done} of {} rounds\n", job.name, answer.rounds);
+fn render(blocks: Vec<Block>) -> String {
+    let render = |block| match block {
+        Block::Line(line) => output::for_terminal(line.as_bytes()) + "\n",
+        Block::Table { headers, rows } => {
+            let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)));
+            rows.into_iter().for_each(|row| table.row(row));
+            table.render()
         }
-    }
-    text + &growth(&answer.files)
-}
-
-/// Describes the machine.
-fn machine(machine: &Machine) -> String {
-    let Machine { cpu, cores, kernel, filesystem, version, .. } = machine;
-    let load: Vec<String> = machine.load_average.iter().map(|load| format!("{load:.2}")).collect();
-    let memory = output::bytes(machine.memory_bytes);
-    let load = load.join(" ");
-    let mut text = format!(
-        "{cpu}, {cores} cores, {memory} memory, Linux {kernel}, {filesystem}, load {load}\netcdsnap {version}"
-    );
-    machine.peers.iter().for_each(|peer| text += &format!(", {peer}"));
-    text + "\n"
-}
-
-/// Formats a row for each tool and for the theoretical limit. The first row also has the results of this program.
-fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
-    let ours = [
-        job.name.to_owned(),
-        format!("{:.3}", job.ours.median_seconds),
-        format!("{}/s", output::bytes(job.bytes_per_second as u64)),
-        output::bytes(job.ours.rss_anon_bytes),
-    ];
-    let peers = job.peers.iter().map(|peer| {
-        [
-            format!("{} {}", peer.who, peer.command),
-            format!("{:.3}", peer.figures.median_seconds),
-            output::bytes(peer.figures.rss_anon_bytes),
-            format!("{:.1}", peer.ratio),
-        ]
-    });
-    let limit = job.limit.iter().map(|limit| {
-        let (what, seconds) = (format!("limit: {}", limit.what), format!("{:.3}", limit.seconds));
-        [what, seconds, String::new(), format!("{:.2}", 1.0 / limit.ratio)]
-    });
-    let mut others: Vec<[String; 4]> = peers.chain(limit).collect();
-    if others.is_empty() {
-        others.push(Default::default());
-    }
-    let ours = std::iter::once(ours).chain(std::iter::repeat_with(Default::default));
-    ours.zip(others).map(|(ours, other)| ours.into_iter().chain(other).collect()).collect()
-}
-
-/// Describes how the time of each job grows with the size of the file, if there are several.
-fn growth(files: &[FileAnswer]) -> String {
-    if files.len() < 2 {
-        return String::new();
-    }
-    let sizes: Vec<String> = files.iter().map(|file| output::bytes(file.bytes)).collect();
-    let header: Vec<&str> =
-        ["SECONDS PER GB"].into_iter().chain(sizes.iter().map(String::as_str)).collect();
-    let mut table = Table::new(&header);
-    for name in NAMES {
-        let seconds = |file: &FileAnswer| {
-            let job = file.jobs.iter().find(|job| job.name == name)?;
-            Some(format!("{:.3}", job.ours.median_seconds * 1e9 / file.bytes as f64))
-        };
-        let row: Option<Vec<String>> = files.iter().map(seconds).collect();
-        if let Some(row) = row {
-            table.row([name.to_owned()].into_iter().chain(row).collect());
-        }
-    }
-    format!("\n{}", table.render())
+    };
+    blocks.into_iter().map(render).collect()
 }
