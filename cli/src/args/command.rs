@@ -236,12 +236,18 @@ pub enum Command {
     Version,
     /// Print a completion script for a shell.
     #[command(
-        after_help = "Example:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
+        after_help = "In bash, zsh and fish, Tab also completes keys and prefixes from the file on the command line. It gives up after 2s, or after ETCDSNAP_COMPLETION_TIMEOUT.\n\nExample:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
     )]
     Completion {
         /// The shell.
         #[arg(value_enum)]
         shell: clap_complete::Shell,
+        /// The command line that the script wants to complete.
+        #[arg(last = true, hide = true)]
+        words: Vec<std::ffi::OsString>,
+        /// How long to look for keys.
+        #[arg(long, hide = true, env = "ETCDSNAP_COMPLETION_TIMEOUT", default_value = "2s", value_parser = humantime::parse_duration)]
+        wait: std::time::Duration,
     },
     /// Write a man page for each command.
     #[command(after_help = "Example:\n  etcdsnap man /usr/local/share/man/man1")]

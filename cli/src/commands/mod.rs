@@ -11,6 +11,7 @@ mod carve;
 mod changes;
 mod check;
 mod compact;
+mod completion;
 mod demo;
 mod diff;
 mod doctor;

@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result};
 
 use super::{
-    alarms, auth, bench, buckets, carve, changes, check, compact, demo, diff, doctor, explain,
-    export_v2, hashkv, info, keys, kube, leases, members, page, pages, redact, repair_membership,
-    report, restore, salvage, save, shelf, status, top, verify, wal,
+    alarms, auth, bench, buckets, carve, changes, check, compact, completion, demo, diff, doctor,
+    explain, export_v2, hashkv, info, keys, kube, leases, members, page, pages, redact,
+    repair_membership, report, restore, salvage, save, shelf, status, top, verify, wal,
 };
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot},
@@ -83,12 +83,10 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
                 .with_context(|| format!("{}: write the man pages", dir.display()))?;
             Ok(Answer::sound(""))
         }
-        Command::Completion { shell } => {
-            let mut script = Vec::new();
-            let mut command = <Arguments as clap::CommandFactory>::command();
-            clap_complete::generate(shell, &mut command, "etcdsnap", &mut script);
-            Ok(Answer::sound(script))
-        }
+        Command::Completion { shell, words, wait } => Ok(match words.is_empty() {
+            true => Answer::sound(completion::script(shell)),
+            false => Answer::sound(completion::answer(context, &words, wait).unwrap_or_default()),
+        }),
     }
 }
 

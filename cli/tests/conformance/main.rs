@@ -34,6 +34,7 @@ mod carved;
 mod clients;
 mod clock;
 mod compacted;
+mod completion;
 mod crash;
 mod crashed;
 mod damage;
@@ -167,6 +168,7 @@ fn main() {
     power_cut::trials(&mut suite);
     guide::trials(&mut suite);
     book::trials(&mut suite);
+    completion::trials(&mut suite);
     security::trials(&mut suite);
     hot_copies::trials(&mut suite);
     histories::trials(&mut suite);

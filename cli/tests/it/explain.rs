@@ -53,10 +53,8 @@ fn an_unknown_code_gets_suggestions() {
     let (exit, stdout, stderr) = said(&["explain", "multiple-reference"]);
     assert_eq!((exit, stdout.as_str()), (Some(2), ""));
     assert!(stderr.contains("'multiple-references'") && !stderr.contains("wal-"), "{stderr}");
-    for shell in ["bash", "zsh"] {
-        let (_, script, _) = said(&["completion", shell]);
-        assert!(Code::ALL.iter().all(|code| script.contains(code.as_str())), "{shell}");
-    }
+    let (_, words, _) = said(&["completion", "bash", "--", "etcdsnap", "explain", ""]);
+    assert!(Code::ALL.iter().all(|code| words.contains(code.as_str())), "{words}");
 }
 
 #[test]
