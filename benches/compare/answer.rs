@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{contender::Contender, machine::Machine, measured::Measured};
+use super::{cache::Cache, contender::Contender, jobs::Job, machine::Machine, measured::Measured};
 
 /// The results for all files.
 #[derive(Debug, Serialize)]
@@ -29,12 +29,27 @@ pub struct FileAnswer {
     pub path: Option<String>,
     /// Size of the database in bytes.
     pub bytes: u64,
+    /// SHA-256 of the whole file, in hex.
+    pub sha256: String,
     /// Revision of the last record.
     pub revision: i64,
     /// Revision of the last compaction.
     pub compact_revision: i64,
     /// The jobs that have results.
     pub jobs: Vec<JobAnswer>,
+    /// The other programs that could not do a job with this file.
+    pub failures: Vec<Failure>,
+}
+
+/// A job that another program could not do.
+#[derive(Debug, Serialize)]
+pub struct Failure {
+    /// The job with its conditions.
+    pub job: String,
+    /// The program with its version.
+    pub who: String,
+    /// The first line of the error.
+    pub why: String,
 }
 
 /// The results for one job.
@@ -43,6 +58,11 @@ pub struct FileAnswer {
 pub struct JobAnswer {
     /// The name of this program's command.
     pub name: &'static str,
+    /// Where the input was when each run started.
+    pub cache: Cache,
+    /// The version of the server, if the job starts one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<String>,
     /// The results of this program.
     #[serde(flatten)]
     pub ours: Figures,
@@ -53,6 +73,21 @@ pub struct JobAnswer {
     pub limit: Option<LimitAnswer>,
     /// The results of other programs for the same job.
     pub peers: Vec<PeerAnswer>,
+    /// The results of this program for each number of threads, if they were requested.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scaling: Vec<ScaledAnswer>,
+}
+
+/// The results of this program with a certain number of threads.
+#[derive(Debug, Serialize)]
+pub struct ScaledAnswer {
+    /// The value of `--threads`.
+    pub threads: usize,
+    /// The results.
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// The time with one thread divided by this time.
+    pub speedup: f64,
 }
 
 /// The results of one program.
@@ -83,6 +118,8 @@ pub struct LimitAnswer {
 pub struct PeerAnswer {
     /// The name of the program.
     pub who: String,
+    /// Its version; empty if it is unknown.
+    pub version: String,
     /// The subcommand.
     pub command: String,
     /// The results.
@@ -96,7 +133,8 @@ impl JobAnswer {
     /// Combines the measurements of this program with those of the others. `limit` describes the theoretical limit,
     /// with its median in seconds. Returns `None` if the first round has not finished.
     pub(super) fn new(
-        name: &'static str,
+        job: &Job,
+        cache: Cache,
         bytes: u64,
         measured: Vec<(Contender, Measured)>,
         limit: Option<(&'static str, f64)>,
@@ -104,17 +142,28 @@ impl JobAnswer {
         let mut measured = measured.into_iter();
         let ours = Figures::new(measured.next()?.1)?;
         let median = ours.median_seconds;
-        let peers = measured.filter_map(|(contender, measured)| {
+        let (scaled, peers): (Vec<_>, Vec<_>) = measured.partition(|(one, _)| one.is_ours());
+        let single = scaled.first().and_then(|(_, measured)| measured.median());
+        let scaling = scaled.into_iter().filter_map(|(contender, measured)| {
+            let figures = Figures::new(measured)?;
+            let speedup = single? / figures.median_seconds;
+            Some(ScaledAnswer { threads: contender.threads?, figures, speedup })
+        });
+        let peers = peers.into_iter().filter_map(|(contender, measured)| {
             let figures = Figures::new(measured)?;
             Some(PeerAnswer {
                 command: contender.subcommand(),
                 who: contender.who,
+                version: contender.version,
                 ratio: figures.median_seconds / median,
                 figures,
             })
         });
         Some(Self {
-            name,
+            name: job.name,
+            cache,
+            etcd: job.etcd().map(str::to_owned),
+            scaling: scaling.collect(),
             bytes_per_second: bytes as f64 / median,
             limit: limit.map(|(what, seconds)| LimitAnswer {
                 what,

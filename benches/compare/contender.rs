@@ -4,18 +4,26 @@ use std::{
     ffi::{OsStr, OsString},
     fs,
     path::{Path, PathBuf},
+    time::Instant,
 };
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::progress::Progress;
 
-use super::{command::run, measured::Measured};
+use super::{cache::Cache, command::run, measured::Measured, peers::Peer, server::Server};
+
+/// The name of this program.
+pub const OURS: &str = "etcdsnap";
 
 /// The commands with which one program does a job.
 #[derive(Clone, Debug)]
 pub struct Contender {
     /// The name of the program.
     pub who: String,
+    /// The version of another program; empty if it is unknown.
+    pub version: String,
+    /// The number of threads, if this program does not get all cores.
+    pub threads: Option<usize>,
     /// The commands to run, one after the other.
     pub commands: Vec<Vec<OsString>>,
     /// Files and directories that the commands create. They are removed before and after each run.
@@ -24,6 +32,17 @@ pub struct Contender {
     pub fresh: Option<(PathBuf, PathBuf)>,
     /// Whether exit code 1 with a warning counts as success.
     pub may_warn: bool,
+    /// A last step after the commands, which is timed too.
+    pub finish: Option<Finish>,
+}
+
+/// The last step of a job.
+#[derive(Clone, Debug)]
+pub enum Finish {
+    /// Syncs this file, as etcdsnap does with its own output.
+    Sync(PathBuf),
+    /// Starts this server on this data dir, and waits until it serves.
+    Serve(Peer, PathBuf),
 }
 
 impl Contender {
@@ -31,11 +50,36 @@ impl Contender {
     pub fn new(who: &str, command: Vec<OsString>) -> Self {
         Self {
             who: who.to_owned(),
+            version: String::new(),
+            threads: None,
             commands: vec![command],
             outputs: Vec::new(),
             fresh: None,
             may_warn: false,
+            finish: None,
         }
+    }
+
+    /// Whether this is etcdsnap.
+    pub fn is_ours(&self) -> bool {
+        self.who == OURS
+    }
+
+    /// Returns the name with the version or the number of threads.
+    pub fn label(&self) -> String {
+        let detail =
+            self.threads.map_or(self.version.clone(), |count| format!("--threads {count}"));
+        format!("{} {detail}", self.who).trim_end().to_owned()
+    }
+
+    /// Returns the same commands of this program with `count` threads.
+    pub fn with_threads(&self, count: usize) -> Self {
+        Self { threads: Some(count), ..self.clone() }.with(["--threads", &count.to_string()])
+    }
+
+    /// Adds a last step.
+    pub fn finishing(self, finish: Finish) -> Self {
+        Self { finish: Some(finish), ..self }
     }
 
     /// Adds the files and directories that the commands create.
@@ -61,16 +105,11 @@ impl Contender {
         plain.collect::<Vec<_>>().join(" ")
     }
 
-    /// Runs the commands with `inputs` in the page cache, and adds the results to `measured`.
+    /// Creates the state in which a run starts.
     ///
     /// # Errors
-    /// If a command cannot be run or fails, or if the caller cancels.
-    pub fn run(
-        &self,
-        inputs: &[&Path],
-        measured: &mut Measured,
-        progress: &dyn Progress,
-    ) -> Result<()> {
+    /// If a file cannot be removed, copied, read or evicted.
+    pub fn prepare(&self, inputs: &[&Path], cache: Cache) -> Result<()> {
         self.clear()?;
         if let Some((from, to)) = &self.fresh {
             if let Some(parent) = to.parent() {
@@ -79,23 +118,39 @@ impl Contender {
             fs::copy(from, to).with_context(|| format!("copy {}", from.display()))?;
         }
         let fresh = self.fresh.as_ref().map(|(_, to)| to.as_path());
-        for read in inputs.iter().copied().chain(fresh) {
-            warm(read).with_context(|| format!("read {}", read.display()))?;
-        }
-        // Otherwise the system could write the output of earlier runs during this one.
+        // Otherwise the system could write the output of earlier runs during this one. It also evicts only clean pages.
         rustix::fs::sync();
+        inputs.iter().copied().chain(fresh).try_for_each(|path| cache.prepare(path))
+    }
+
+    /// Runs the commands, and adds the results to `measured`.
+    ///
+    /// # Errors
+    /// If a command cannot be run or fails, or if the caller cancels.
+    pub fn run(&self, measured: &mut Measured, progress: &dyn Progress) -> Result<()> {
         let (mut seconds, mut anonymous) = (0.0, 0);
         for command in &self.commands {
             let (took, peak) = run(command, self.may_warn, progress)?;
             seconds += took;
             anonymous = anonymous.max(peak);
         }
-        measured.seconds.push(seconds);
+        let start = Instant::now();
+        // The server stops after the time was taken.
+        let _server = match &self.finish {
+            Some(Finish::Sync(path)) => fs::File::open(path)?.sync_all().map(|()| None)?,
+            Some(Finish::Serve(etcd, data)) => Some(Server::start(etcd, data, progress)?),
+            None => None,
+        };
+        measured.seconds.push(seconds + start.elapsed().as_secs_f64());
         measured.anonymous.push(anonymous);
-        self.clear()
+        Ok(())
     }
 
-    fn clear(&self) -> Result<()> {
+    /// Removes the outputs.
+    ///
+    /// # Errors
+    /// If one exists and cannot be removed.
+    pub fn clear(&self) -> Result<()> {
         for output in &self.outputs {
             let removed =
                 if output.is_dir() { fs::remove_dir_all(output) } else { fs::remove_file(output) };
@@ -108,9 +163,4 @@ impl Contender {
         }
         Ok(())
     }
-}
-
-/// Reads a file to load it into the page cache.
-fn warm(path: &Path) -> std::io::Result<()> {
-    std::io::copy(&mut fs::File::open(path)?, &mut std::io::sink()).map(drop)
 }

@@ -5,7 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{contender::Contender, server::Server};
+use super::{
+    contender::{Contender, Finish, OURS},
+    peers::{Peer, Peers},
+    server::Server,
+};
 
 /// A job with all programs that can do it.
 pub struct Job {
@@ -17,38 +21,14 @@ pub struct Job {
     pub peers: Vec<Contender>,
 }
 
-/// Paths of the other programs; `None` if one is not installed.
-#[derive(Clone, Debug, Default)]
-pub struct Peers {
-    /// etcdutl.
-    pub etcdutl: Option<PathBuf>,
-    /// bbolt.
-    pub bbolt: Option<PathBuf>,
-    /// etcd and etcdctl.
-    pub server: Option<(PathBuf, PathBuf)>,
-}
-
-impl Peers {
-    /// Finds the programs on `PATH`.
-    pub fn on_path() -> Self {
-        let [etcdutl, bbolt, etcd, etcdctl] = ["etcdutl", "bbolt", "etcd", "etcdctl"].map(on_path);
-        Self { etcdutl, bbolt, server: etcd.zip(etcdctl) }
+impl Job {
+    /// Returns the version of the server that the job starts, if it starts one.
+    pub fn etcd(&self) -> Option<&str> {
+        match &self.ours.finish {
+            Some(Finish::Serve(etcd, _)) => Some(etcd.version()),
+            _ => None,
+        }
     }
-
-    /// Returns the programs' names and paths.
-    pub fn named(&self) -> [(&'static str, Option<&Path>); 3] {
-        [
-            ("etcdutl", self.etcdutl.as_deref()),
-            ("bbolt", self.bbolt.as_deref()),
-            ("etcd and etcdctl", self.server.as_ref().map(|(etcd, _)| etcd.as_path())),
-        ]
-    }
-}
-
-/// Finds a program on `PATH`.
-pub fn on_path(name: &str) -> Option<PathBuf> {
-    let dirs = std::env::var_os("PATH")?;
-    std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// The input of the jobs.
@@ -61,7 +41,7 @@ pub struct Input<'i> {
 }
 
 /// The names of all jobs, in the order in which they run.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 15] = [
     "status",
     "hashkv",
     "check",
@@ -73,6 +53,8 @@ pub const NAMES: [&str; 13] = [
     "restore",
     "restore-all",
     "compact",
+    "compress",
+    RESTORE_SERVE,
     KUBE[0],
     KUBE[1],
 ];
@@ -83,15 +65,22 @@ pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
 /// The job that is also compared with a running server.
 pub const SAVE: &str = "save";
 
+/// The job that ends when a server serves the restored data. It runs once for each installation of etcd.
+const RESTORE_SERVE: &str = "restore-serve";
+
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
 /// Returns a contender that saves a snapshot of `server` to `work` with `etcdctl`.
-pub fn live(etcdctl: &Path, server: &Server, work: &Path) -> Contender {
+pub fn live(etcdctl: &Peer, server: &Server, work: &Path) -> Contender {
     let out = work.join("out.db");
     let words = ["snapshot", "save", "--endpoints", &server.endpoint, "--command-timeout", "1h"];
-    Contender::new("etcdctl", words_of(etcdctl, &words, &[&out]))
-        .making(vec![out, work.join("out.db.part")])
+    other(etcdctl, &words, &[&out]).making(vec![out, work.join("out.db.part")])
+}
+
+/// Returns the command that restores `input` to `data`, for the server that [`live`] asks.
+pub fn restore_for_server(program: &Path, input: Input<'_>, data: &Path) -> Vec<OsString> {
+    words_of(program, &["restore", "-q", "--skip-hash-check", "--data-dir"], &[data, input.given])
 }
 
 /// Returns all jobs for `input`. They write to `work`. `program` is the path of this program, and [`live`] is an
@@ -99,46 +88,40 @@ pub fn live(etcdctl: &Path, server: &Server, work: &Path) -> Contender {
 pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec<Job> {
     let all = Commands { program, peers, input, work };
     let Input { given, db } = input;
-    let status = || all.etcdutl(&["snapshot", "status"], &[given]);
     let out = work.join("out.db");
+    let writing = |contender: Contender| contender.making(vec![out.clone()]);
     let ours = |name| all.ours(name, &[given]);
-    let job = |name, ours, peers: Vec<Option<Contender>>| Job {
-        name,
-        ours,
-        peers: peers.into_iter().flatten().collect(),
+    let tools = |each: &dyn Fn(&Peer) -> Contender| Vec::from_iter(peers.tools().map(each));
+    let named = |name, args: &[&str], paths: &[&Path]| {
+        Vec::from_iter(peers.named(name).map(|peer| other(peer, args, paths)))
     };
-    vec![
-        job("status", ours("status"), vec![status()]),
-        job("hashkv", ours("hashkv"), vec![all.hashkv()]),
-        job("check", ours("check"), vec![all.bbolt(&["check"], &[given])]),
-        job("verify", ours("verify"), vec![status()]),
-        job("top", ours("top"), vec![]),
-        job("carve", ours("carve"), vec![]),
+    let status = || tools(&|tool| other(tool, &["snapshot", "status"], &[given]));
+    let cat = || named("cat", &[], &[given]);
+    let job = |name, ours, peers: &[Vec<Contender>]| Job { name, ours, peers: peers.concat() };
+    let bbolt_compact = named("bbolt", &["compact", "-o"], &[&out, db]).into_iter().map(writing);
+    let mut jobs = vec![
+        job("status", ours("status"), &[status(), cat()]),
+        job("hashkv", ours("hashkv"), &[all.hashkv()]),
+        job("check", ours("check"), &[named("bbolt", &["check"], &[given])]),
+        job("verify", ours("verify"), &[status(), named("sha256sum", &[], &[given])]),
+        job("top", ours("top"), &[cat()]),
+        job("carve", ours("carve"), &[cat()]),
         // Both files have the same keys, so every record is compared with another one.
-        job("diff", all.ours("diff", &[given, db]), vec![]),
-        job(
-            SAVE,
-            all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out]).making(vec![out.clone()]),
-            vec![],
-        ),
-        job(
-            "restore",
-            all.restored(ours("restore")),
-            vec![all.etcdutl(&["snapshot", "restore"], &[given]).map(|peer| all.restored(peer))],
-        ),
-        job("restore-all", all.restore_all(), vec![all.three_restores()]),
+        job("diff", all.ours("diff", &[given, db]), &[named("cat", &[], &[given, db])]),
+        job(SAVE, writing(all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out])), &[]),
+        job("restore", all.restored(ours("restore")), &[tools(&|tool| all.restore(tool))]),
+        job("restore-all", all.restore_all(), &[tools(&|tool| all.three_restores(tool))]),
         job(
             "compact",
-            all.ours("compact", &[db, &out]).making(vec![out.clone()]),
-            vec![
-                all.bbolt(&["compact", "-o"], &[&out, db])
-                    .map(|bbolt| bbolt.making(vec![out.clone()])),
-                all.defrag(),
-            ],
+            writing(all.ours("compact", &[db, &out])),
+            &[bbolt_compact.collect(), tools(&|tool| all.defrag(tool))],
         ),
-        job(KUBE[0], all.kube("get").with(["pods", "-A"]), vec![]),
-        job(KUBE[1], all.kube("export").with([&out]).making(vec![out.clone()]), vec![]),
-    ]
+        all.compress(),
+    ];
+    jobs.extend(all.restore_serve());
+    jobs.push(job(KUBE[0], all.kube("get").with(["pods", "-A"]), &[cat()]));
+    jobs.push(job(KUBE[1], writing(all.kube("export").with([&out])), &[]));
+    jobs
 }
 
 /// Everything that the commands are built from.
@@ -151,23 +134,39 @@ struct Commands<'c> {
 
 impl Commands<'_> {
     fn ours(&self, name: &str, paths: &[&Path]) -> Contender {
-        Contender::new("etcdsnap", words_of(self.program, &[name], paths))
+        Contender::new(OURS, words_of(self.program, &[name], paths))
     }
 
     fn kube(&self, name: &str) -> Contender {
         let words = words_of(self.program, &["kube", name], &[self.input.given]);
         // Without the key of encrypted Secrets, these commands do all other work and warn.
-        Contender { may_warn: true, ..Contender::new("etcdsnap", words) }
+        Contender { may_warn: true, ..Contender::new(OURS, words) }
     }
 
-    fn etcdutl(&self, args: &[&str], paths: &[&Path]) -> Option<Contender> {
-        let etcdutl = self.peers.etcdutl.as_deref()?;
-        Some(Contender::new("etcdutl", words_of(etcdutl, args, paths)))
+    /// Both programs compress at level 1 with all cores. Without `-f`, zstd refuses a symlink.
+    fn compress(&self) -> Job {
+        let (given, out) = (self.input.given, self.work.join("out.zst"));
+        let zstd = self.peers.named("zstd").map(|zstd| {
+            other(zstd, &["-1", "-T0", "-q", "-f", "-o"], &[&out, given])
+                .making(vec![out.clone()])
+                .finishing(Finish::Sync(out.clone()))
+        });
+        let ours = self.ours("save", &[given, &out]).with(["--compress=1"]).making(vec![out]);
+        Job { name: "compress", ours, peers: zstd.into_iter().collect() }
     }
 
-    fn bbolt(&self, args: &[&str], paths: &[&Path]) -> Option<Contender> {
-        let bbolt = self.peers.bbolt.as_deref()?;
-        Some(Contender::new("bbolt", words_of(bbolt, args, paths)))
+    /// The same server starts after both restores, so that only the restore differs.
+    fn restore_serve(&self) -> impl Iterator<Item = Job> {
+        self.peers.installations.iter().filter_map(|one| {
+            let serve = Finish::Serve(one.etcd.clone()?, self.work.join("data"));
+            let peers = one.tool.iter().map(|tool| self.restore(tool).finishing(serve.clone()));
+            let ours = self.restored(self.ours("restore", &[self.input.given]));
+            Some(Job { name: RESTORE_SERVE, peers: peers.collect(), ours: ours.finishing(serve) })
+        })
+    }
+
+    fn restore(&self, tool: &Peer) -> Contender {
+        self.restored(other(tool, &["snapshot", "restore"], &[self.input.given]))
     }
 
     /// Adds the flags to restore to a data dir, and the data dir as an output.
@@ -186,8 +185,8 @@ impl Commands<'_> {
     }
 
     /// Restores three members with three commands, as an administrator does with etcdutl.
-    fn three_restores(&self) -> Option<Contender> {
-        let one = self.etcdutl(&["snapshot", "restore"], &[self.input.given])?;
+    fn three_restores(&self, tool: &Peer) -> Contender {
+        let one = other(tool, &["snapshot", "restore"], &[self.input.given]);
         let members = CLUSTER.split(',').filter_map(|member| member.split_once('='));
         let (commands, outputs) = members
             .map(|(name, url)| {
@@ -200,19 +199,20 @@ impl Commands<'_> {
                 (member.commands.concat(), dir)
             })
             .unzip();
-        Some(Contender { commands, outputs, ..one })
+        Contender { commands, outputs, ..one }
     }
 
-    /// etcdutl's hashkv writes to its input, so it gets a new copy each time.
-    fn hashkv(&self) -> Option<Contender> {
+    /// etcdutl's hashkv exists since 3.6. It writes to its input, so it gets a new copy each time.
+    fn hashkv(&self) -> Vec<Contender> {
         let (_, db) = self.own();
-        self.etcdutl(&["hashkv"], &[&db]).map(|peer| self.fresh(peer))
+        let tools = self.peers.tools().filter(|tool| !tool.is_of_line(4) && !tool.is_of_line(5));
+        tools.map(|tool| self.fresh(other(tool, &["hashkv"], &[&db]))).collect()
     }
 
     /// etcdutl defragments a data dir in place, so it gets a new copy each time.
-    fn defrag(&self) -> Option<Contender> {
+    fn defrag(&self, tool: &Peer) -> Contender {
         let (dir, _) = self.own();
-        self.etcdutl(&["defrag", "--data-dir"], &[&dir]).map(|peer| self.fresh(peer))
+        self.fresh(other(tool, &["defrag", "--data-dir"], &[&dir]))
     }
 
     fn fresh(&self, contender: Contender) -> Contender {
@@ -227,6 +227,11 @@ impl Commands<'_> {
         let db = dir.join("member").join("snap").join("db");
         (dir, db)
     }
+}
+
+fn other(peer: &Peer, args: &[&str], paths: &[&Path]) -> Contender {
+    let contender = Contender::new(peer.name, words_of(&peer.path, args, paths));
+    Contender { version: peer.version().to_owned(), ..contender }
 }
 
 fn words_of(program: &Path, args: &[&str], paths: &[&Path]) -> Vec<OsString> {

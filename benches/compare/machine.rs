@@ -1,8 +1,10 @@
 //! Describes the machine on which the benchmark runs.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
 use serde::Serialize;
+
+use super::peers::{Peers, first_line};
 
 /// Facts that are needed to interpret the results.
 #[derive(Debug, Serialize)]
@@ -10,6 +12,8 @@ use serde::Serialize;
 pub struct Machine {
     /// Model of the processor.
     pub cpu: String,
+    /// Architecture of the processor.
+    pub arch: &'static str,
     /// Number of usable cores.
     pub cores: usize,
     /// Total memory.
@@ -18,17 +22,23 @@ pub struct Machine {
     pub kernel: String,
     /// Type of the working directory's filesystem, with the kernel's name.
     pub filesystem: String,
+    /// Model of the working directory's disk, or else the kernel's name for it; `None` if it has no block device.
+    pub disk: Option<String>,
     /// Load averages of 1, 5 and 15 minutes, before the first run.
     pub load_average: Vec<f64>,
     /// Version of etcdsnap.
     pub version: &'static str,
+    /// The first line that etcdsnap prints as its version.
+    pub program: String,
+    /// Whether etcdsnap is a debug build, which is much slower.
+    pub debug_build: bool,
     /// The first line that each program prints as its version.
     pub peers: Vec<String>,
 }
 
 impl Machine {
     /// Describes this machine. `directory` is the working directory, and `peers` are the other programs.
-    pub fn here(directory: &Path, peers: &[&Path]) -> Self {
+    pub(super) fn here(directory: &Path, program: &Path, peers: &Peers) -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let field = |text: &str, name: &str| {
             let line = text.lines().find(|line| line.starts_with(name))?;
@@ -38,13 +48,21 @@ impl Machine {
             .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok());
         Self {
             cpu: field(&read("/proc/cpuinfo"), "model name").unwrap_or_default(),
+            arch: std::env::consts::ARCH,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_bytes: memory.unwrap_or_default() * 1024,
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             filesystem: filesystem(directory).unwrap_or_default(),
+            disk: disk(directory),
             load_average: load_average(),
             version: env!("CARGO_PKG_VERSION"),
-            peers: peers.iter().filter_map(|peer| version(peer)).collect(),
+            program: first_line(program, "--version"),
+            debug_build: cfg!(debug_assertions),
+            peers: peers
+                .all()
+                .map(|peer| peer.banner.clone())
+                .filter(|line| !line.is_empty())
+                .collect(),
         }
     }
 }
@@ -67,9 +85,13 @@ fn filesystem(directory: &Path) -> Option<String> {
     mounted.max_by_key(|(len, _)| *len).map(|(_, kind)| kind)
 }
 
-/// Returns the first line that a program prints as its version.
-fn version(peer: &Path) -> Option<String> {
-    let said = Command::new(peer).arg("version").output().ok()?;
-    let text = String::from_utf8_lossy(&said.stdout).into_owned();
-    text.lines().next().map(|line| line.trim().to_owned())
+/// Returns the model or the name of the disk that contains `directory`.
+fn disk(directory: &Path) -> Option<String> {
+    let device = fs::metadata(directory).ok()?.dev();
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let device = fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    // The directory of a partition is in that of its disk.
+    let model = |dir: &Path| Some(fs::read_to_string(dir.join("device/model")).ok()?.trim().into());
+    let name = || Some(device.file_name()?.to_string_lossy().into_owned());
+    device.ancestors().take(2).find_map(model).or_else(name)
 }

@@ -7,26 +7,33 @@ pub struct Measured {
     pub seconds: Vec<f64>,
     /// The peaks of `RssAnon`, which is the memory without mapped files, in bytes.
     pub anonymous: Vec<u64>,
+    /// Why the contender failed. It then takes no further part.
+    pub failure: Option<String>,
 }
 
 impl Measured {
     /// Returns the median time, or `None` if the first round has not finished.
     pub fn median(&self) -> Option<f64> {
-        let mut sorted = self.seconds.clone();
-        sorted.sort_by(f64::total_cmp);
-        let middle = sorted.len() / 2;
-        let upper = *sorted.get(middle)?;
-        let lower = middle.checked_sub(1).and_then(|below| sorted.get(below));
-        Some(match lower {
-            Some(lower) if sorted.len().is_multiple_of(2) => (upper + lower) / 2.0,
-            _ => upper,
-        })
+        median(&self.seconds)
     }
 
     /// Returns the highest peak of memory.
     pub fn memory(&self) -> u64 {
         self.anonymous.iter().copied().max().unwrap_or_default()
     }
+}
+
+/// Returns the median, or `None` if there are no values.
+pub fn median(values: &[f64]) -> Option<f64> {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let middle = sorted.len() / 2;
+    let upper = *sorted.get(middle)?;
+    let lower = middle.checked_sub(1).and_then(|below| sorted.get(below));
+    Some(match lower {
+        Some(lower) if sorted.len().is_multiple_of(2) => (upper + lower) / 2.0,
+        _ => upper,
+    })
 }
 
 #[cfg(test)]

@@ -1,28 +1,38 @@
-//! Compares the speed of the program with etcdutl, bbolt and a running etcd.
+//! Compares the speed of the program with etcd's tools and servers, bbolt, zstd, sha256sum and cat.
 //!
 //! Every job runs as a separate command, as users run it, because the other programs cannot be measured in any other
 //! way. [`compare`] runs the contenders of each job in turn for several rounds. If a job fails or the caller cancels,
 //! it returns the results so far.
 //!
 //! Start reading at [`compare`]. `jobs` lists the jobs and programs, `contender` runs one of them once, `command`
-//! measures time and memory, and `limits` measures the theoretical limits of the machine.
+//! measures time and memory, and `limits` measures the theoretical limits of the machine. [`Changes`] compares the
+//! results of two runs.
 
 mod answer;
+mod cache;
+mod changes;
 mod command;
 mod contender;
 mod jobs;
 mod limits;
 mod machine;
 mod measured;
+mod peers;
+mod recorded;
 mod rounds;
 mod server;
 mod synthetic;
 mod tables;
 
-pub use answer::{Answer, Figures, FileAnswer, JobAnswer, LimitAnswer, PeerAnswer};
+pub use answer::{
+    Answer, Failure, Figures, FileAnswer, JobAnswer, LimitAnswer, PeerAnswer, ScaledAnswer,
+};
+pub use cache::Cache;
+pub use changes::Changes;
 pub use command::anonymous;
-pub use jobs::{NAMES, Peers, on_path};
+pub use jobs::NAMES;
 pub use machine::Machine;
+pub use peers::on_path;
 pub use rounds::{Options, Subject, compare};
 pub use synthetic::Synthetic;
 pub use tables::Block;

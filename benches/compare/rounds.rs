@@ -8,17 +8,25 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::{jobs, member, mvcc::KeySpace, progress::Progress, schema::Store};
+use sha2::{Digest as _, Sha256};
 
 use super::{
-    answer::{Answer, FileAnswer, JobAnswer},
+    answer::{Answer, Failure, FileAnswer, JobAnswer},
+    cache::Cache,
+    command,
     contender::Contender,
-    jobs::{Input, Job, KUBE, NAMES, Peers, SAVE, jobs, live},
+    jobs::{Input, Job, KUBE, NAMES, SAVE, jobs, live, restore_for_server},
     limits::Limits,
     machine::{Machine, load_average},
     measured::Measured,
-    server::Server,
+    peers::{Peer, Peers},
+    server::{NotServing, Server},
     synthetic::Synthetic,
+    tables::label,
 };
+
+/// The numbers of threads that show how a job scales.
+const THREADS: [usize; 5] = [1, 2, 4, 8, 16];
 
 /// What to measure with.
 #[derive(Clone, Debug)]
@@ -34,8 +42,12 @@ pub enum Subject {
 pub struct Options {
     /// The path of this program.
     pub program: PathBuf,
-    /// The programs to compare with.
-    pub peers: Peers,
+    /// Directories with one installation of etcd each; empty for the one on `PATH`.
+    pub installations: Vec<PathBuf>,
+    /// Whether to measure every job a second time, with its input evicted from the page cache.
+    pub cold: bool,
+    /// Whether to measure the warm jobs with several numbers of threads too.
+    pub scaling: bool,
     /// Number of times to run each job.
     pub rounds: usize,
     /// Names of the jobs to run, from [`NAMES`]; empty for all.
@@ -62,18 +74,20 @@ pub fn compare(
     }
     let work = tempfile::TempDir::with_prefix_in("etcdsnap-bench-", &options.dir)
         .with_context(|| format!("work in {}", options.dir.display()))?;
-    let peers = options.peers.named();
-    for (name, _) in peers.iter().filter(|(_, path)| path.is_none()) {
-        tell(&format!("note: {name} is not on PATH, so it is not compared"));
+    let peers = Peers::find(&options.installations)?;
+    for name in peers.missing() {
+        tell(&format!("note: {name} was not found, so it is not compared"));
     }
-    let peers: Vec<&Path> = peers.into_iter().filter_map(|(_, path)| path).collect();
-    let machine = Machine::here(work.path(), &peers);
-    let bench = Bench { options, work: work.path(), progress, tell };
+    let machine = Machine::here(work.path(), &options.program, &peers);
+    let threads = THREADS.into_iter().filter(|count| options.scaling && *count <= machine.cores);
+    let bench =
+        Bench { options, peers, threads: threads.collect(), work: work.path(), progress, tell };
     let mut files = Vec::new();
     let ended = bench.subject(subject, &mut files).err();
     files.retain(|file| !file.jobs.is_empty());
     match ended {
         Some(error) if files.is_empty() => Err(error),
+        None if files.is_empty() => Err(anyhow!("nothing was measured: no etcd serves the data")),
         ended => Ok(Answer {
             machine,
             rounds: options.rounds,
@@ -87,6 +101,8 @@ pub fn compare(
 /// The state that every step needs. Each step stores its results before it returns an error.
 struct Bench<'b> {
     options: &'b Options,
+    peers: Peers,
+    threads: Vec<usize>,
     work: &'b Path,
     progress: &'b dyn Progress,
     tell: &'b dyn Fn(&str),
@@ -122,80 +138,136 @@ impl Bench<'_> {
         Ok(FileAnswer {
             path: Some(path.display().to_string()),
             bytes: db.size_bytes(),
+            sha256: sha256(path, self.progress)?,
             revision: space.last_record(),
             compact_revision: space.compact_revision(),
             jobs: Vec::new(),
+            failures: Vec::new(),
         })
     }
 
     /// Runs all requested jobs with the file at `path`, which is the last one in `files`.
     fn file(&self, path: &Path, files: &mut [FileAnswer]) -> Result<()> {
         let Some(file) = files.last_mut() else { return Ok(()) };
-        let Options { program, peers, jobs: names, .. } = self.options;
+        let Options { program, cold, jobs: names, .. } = self.options;
+        // No program takes an absolute path for a flag or a subcommand.
+        let path = &std::path::absolute(path)?;
         let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
         // A copy takes time and space, and not every job needs one.
         let copied = ["hashkv", "diff", "save", "compact"].into_iter().any(is_wanted);
         let bare = self.work.join("bare.db");
         let db = if copied { without_digest(path, file.bytes, &bare)? } else { path };
         let input = Input { given: path, db };
-        let jobs = jobs(program, peers, input, self.work);
-        jobs.into_iter()
-            .filter(|job| is_wanted(job.name) && !(names.is_empty() && KUBE.contains(&job.name)))
-            .try_for_each(|job| self.job(job, input, file))
+        let mut jobs = jobs(program, &self.peers, input, self.work);
+        jobs.retain(|job| is_wanted(job.name) && !(names.is_empty() && KUBE.contains(&job.name)));
+        for job in &jobs {
+            self.job(job, Cache::Warm, input, file)?;
+            if *cold {
+                self.job(job, Cache::Cold, input, file)?;
+            }
+        }
+        Ok(())
     }
 
-    fn job(&self, job: Job, input: Input<'_>, file: &mut FileAnswer) -> Result<()> {
-        let Job { name, ours, peers } = job;
-        // The server only runs while it is measured, so that it does not slow down other jobs.
-        let server = if name == SAVE { self.serve(input)? } else { None };
-        let live = server.iter().map(|(server, etcdctl)| live(etcdctl, server, self.work));
-        let contenders = [ours].into_iter().chain(peers).chain(live);
+    fn job(&self, job: &Job, cache: Cache, input: Input<'_>, file: &mut FileAnswer) -> Result<()> {
+        let is_warm = cache == Cache::Warm;
+        // Servers only run while they are measured, so that they do not slow down other jobs. They map their db, so it
+        // cannot be cold.
+        let servers =
+            if job.name == SAVE && is_warm { self.serve(input, file)? } else { Vec::new() };
+        let live = servers.iter().map(|(server, etcdctl)| live(etcdctl, server, self.work));
+        let threads = self.threads.iter().filter(|_| is_warm && job.etcd().is_none());
+        let ours = [job.ours.clone()].into_iter().chain(threads.map(|n| job.ours.with_threads(*n)));
+        let contenders = ours.chain(job.peers.clone()).chain(live);
         let mut measured: Vec<_> = contenders.map(|one| (one, Measured::default())).collect();
         let mut limits = Limits::default();
-        let ended = self.rounds(name, input, &mut measured, &mut limits);
-        file.jobs.extend(JobAnswer::new(name, file.bytes, measured, limits.of(name)));
+        let ended = self.rounds(job, cache, input, &mut measured, &mut limits);
+        file.failures.extend(measured.iter().filter_map(|(one, measured)| {
+            let why = measured.failure.clone()?;
+            Some(Failure { job: label(job.name, job.etcd(), cache), who: one.label(), why })
+        }));
+        file.jobs.extend(JobAnswer::new(job, cache, file.bytes, measured, limits.of(job.name)));
         ended
     }
 
     /// Runs all contenders in each round. The first one of a round is the last one of the next.
     fn rounds(
         &self,
-        name: &'static str,
+        job: &Job,
+        cache: Cache,
         input: Input<'_>,
         measured: &mut [(Contender, Measured)],
         limits: &mut Limits,
     ) -> Result<()> {
+        let name = label(job.name, job.etcd(), cache);
         for round in 1..=self.options.rounds {
             let order: Box<dyn Iterator<Item = _>> = match round % 2 {
                 1 => Box::new(measured.iter_mut()),
                 _ => Box::new(measured.iter_mut().rev()),
             };
-            for (contender, measured) in order {
+            for (contender, measured) in order.filter(|(_, measured)| measured.failure.is_none()) {
                 self.progress.go_on()?;
-                (self.tell)(&format!("round {round}: {name} by {}", contender.who));
-                contender.run(&[input.given, input.db], measured, self.progress)?;
+                (self.tell)(&format!("round {round}: {name} by {}", contender.label()));
+                contender.prepare(&[input.given, input.db], cache)?;
+                match contender.run(measured, self.progress) {
+                    Ok(()) => {}
+                    Err(error) if contender.is_ours() && !error.is::<NotServing>() => {
+                        return Err(error);
+                    }
+                    // One release that cannot read the file must not cost the results of all others.
+                    Err(error) => {
+                        let failure = Some(self.excuse(&error)?);
+                        *measured = Measured { failure, ..Measured::default() };
+                    }
+                }
+                contender.clear()?;
             }
             self.progress.go_on()?;
-            limits.measure(name, input, self.work)?;
+            if cache == Cache::Warm {
+                limits.measure(job.name, input, self.work)?;
+            }
         }
         Ok(())
     }
 
-    /// Starts a server with `input`, and returns it with its etcdctl. Returns `None` if no server starts on the data;
-    /// `save` is then measured without one.
-    fn serve(&self, input: Input<'_>) -> Result<Option<(Server, &Path)>> {
-        let Options { program, peers, .. } = self.options;
-        let Some((etcd, etcdctl)) = &peers.server else { return Ok(None) };
-        (self.tell)("starting a server with the data");
-        match Server::start(program, etcd, etcdctl, input.given, self.work, self.progress) {
-            Ok(server) => Ok(Some((server, etcdctl))),
-            Err(error) => {
-                self.progress.go_on()?;
-                (self.tell)(&format!("note: save is not compared with a server: {error:#}"));
-                Ok(None)
+    /// Starts a server of each installation with `input`, and returns those that serve, with their etcdctl.
+    fn serve(&self, input: Input<'_>, file: &mut FileAnswer) -> Result<Vec<(Server, &Peer)>> {
+        let mut servers = Vec::new();
+        for (at, one) in self.peers.installations.iter().enumerate() {
+            let (Some(etcd), Some(etcdctl)) = (&one.etcd, &one.etcdctl) else { continue };
+            let who = format!("etcd {}", etcd.version());
+            (self.tell)(&format!("starting {who} with the data"));
+            let data = self.work.join(format!("served-{at}"));
+            let restore = restore_for_server(&self.options.program, input, &data);
+            let restored = command::run(&restore, false, self.progress);
+            match restored.and_then(|_| Server::start(etcd, &data, self.progress)) {
+                Ok(server) => servers.push((server, etcdctl)),
+                Err(error) => {
+                    let why = self.excuse(&error)?;
+                    file.failures.push(Failure { job: SAVE.to_owned(), who, why });
+                }
             }
         }
+        Ok(servers)
     }
+
+    /// Reports the error of another program, and returns its first line. Fails if the caller has cancelled.
+    fn excuse(&self, error: &anyhow::Error) -> Result<String> {
+        self.progress.go_on()?;
+        let why = format!("{error:#}").lines().next().unwrap_or_default().to_owned();
+        (self.tell)(&format!("note: not compared: {why}"));
+        Ok(why)
+    }
+}
+
+/// Returns the SHA-256 of a file in hex.
+fn sha256(path: &Path, progress: &dyn Progress) -> Result<String> {
+    let (mut file, mut hasher, mut buffer) = (File::open(path)?, Sha256::new(), vec![0; 1 << 20]);
+    while let len @ 1.. = file.read(&mut buffer)? {
+        progress.go_on()?;
+        hasher.update(&buffer[..len]);
+    }
+    Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Returns the path of the database without a digest. This is `input` if the database of `bytes` fills the file, and

@@ -1,8 +1,9 @@
-//! Runs a server with the data, to measure `etcdctl snapshot save`.
+//! Runs a server with the data, to measure `etcdctl snapshot save` and the time until a restored member serves.
 
 use std::{
-    ffi::{OsStr, OsString},
-    net::TcpListener,
+    fmt,
+    io::{self, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
@@ -12,12 +13,24 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::progress::Progress;
 
-use super::command::run;
+use super::peers::Peer;
 
 /// Maximum time for a server to start, which includes reading its whole key space.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// The pause between two questions to a starting server.
+const TICK: Duration = Duration::from_millis(5);
 
-/// A server on the loopback interface. Dropping it stops the server.
+/// The context of every error of a starting server.
+#[derive(Debug)]
+pub struct NotServing;
+
+impl fmt::Display for NotServing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("etcd does not serve the restored data")
+    }
+}
+
+/// A server on the loopback interface. Dropping it stops the server and removes its data dir.
 pub struct Server {
     child: Child,
     data: PathBuf,
@@ -26,25 +39,17 @@ pub struct Server {
 }
 
 impl Server {
-    /// Restores `input` with `program`, starts `etcd` with the result, and waits until `etcdctl` reports it as
-    /// healthy.
+    /// Starts `etcd` on the data dir `data`, and waits until it is healthy.
     ///
     /// # Errors
-    /// If one of these steps fails, the server does not become healthy in time, or the caller cancels.
-    pub fn start(
-        program: &Path,
-        etcd: &Path,
-        etcdctl: &Path,
-        input: &Path,
-        work: &Path,
-        progress: &dyn Progress,
-    ) -> Result<Self> {
-        let data = work.join("served");
-        let restore = [program.as_os_str(), "restore".as_ref(), input.as_os_str()];
-        let flags = ["--quiet", "--skip-hash-check", "--data-dir"].map(OsStr::new);
-        let words = restore.into_iter().chain(flags).chain([data.as_os_str()]);
-        let words: Vec<OsString> = words.map(OsStr::to_owned).collect();
-        run(&words, false, progress).context("restore the data of the server")?;
+    /// [`NotServing`], if the server ends or does not become healthy in time, or the caller cancels.
+    pub fn start(etcd: &Peer, data: &Path, progress: &dyn Progress) -> Result<Self> {
+        let mut server = Self::spawn(&etcd.path, data.to_owned()).context(NotServing)?;
+        server.wait(progress).context(NotServing)?;
+        Ok(server)
+    }
+
+    fn spawn(etcd: &Path, data: PathBuf) -> Result<Self> {
         let [client, peer] = addresses()?.map(|address| format!("http://{address}"));
         let mut child = Command::new(etcd);
         child.arg("--data-dir").arg(&data);
@@ -61,29 +66,34 @@ impl Server {
         }
         child.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child = child.spawn().with_context(|| format!("run {}", etcd.display()))?;
-        let mut server = Self { child, data, endpoint: client };
-        server.wait(etcdctl, progress)?;
-        Ok(server)
+        Ok(Self { child, data, endpoint: client })
     }
 
-    fn wait(&mut self, etcdctl: &Path, progress: &dyn Progress) -> Result<()> {
+    /// Asks for `/health`, which needs a leader and a read through raft. etcdctl would distort the time, because it
+    /// waits for a second after a refused connection.
+    fn health(&self) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.endpoint.trim_start_matches("http://"))?;
+        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+        stream.write_all(b"GET /health HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).map(|_| answer)
+    }
+
+    fn wait(&mut self, progress: &dyn Progress) -> Result<()> {
         let start = Instant::now();
         while start.elapsed() < PATIENCE {
             progress.go_on()?;
-            let health = Command::new(etcdctl)
-                .args(["--endpoints", &self.endpoint, "endpoint", "health"])
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status()
-                .with_context(|| format!("run {}", etcdctl.display()))?;
-            if health.success() {
+            let health = self.health().unwrap_or_default();
+            if health.contains(r#""health":"true""#) {
                 return Ok(());
+            }
+            if health.contains("ALARM") {
+                return Err(anyhow!("the data has an active alarm"));
             }
             if let Some(ended) = self.child.try_wait().context("wait for the server")? {
                 return Err(anyhow!("the server ended with {ended} before it served"));
             }
-            thread::sleep(Duration::from_millis(200));
+            thread::sleep(TICK);
         }
         Err(anyhow!("the server did not serve within {} s", PATIENCE.as_secs()))
     }

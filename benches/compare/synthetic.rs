@@ -24,6 +24,28 @@ pub struct Synthetic {
 }
 
 impl Synthetic {
+    /// Parses a size such as `2GiB`.
+    ///
+    /// # Errors
+    /// If it is no size, or one that cannot be generated.
+    pub fn parse_size(text: &str) -> Result<u64> {
+        let bytes =
+            parse_size::parse_size(text).ok().filter(|bytes| (65_536..=1 << 46).contains(bytes));
+        bytes.context("expected a size from 64KiB to 64TiB, such as 2GiB")
+    }
+
+    /// Parses the lengths of values, such as `100-3000`.
+    ///
+    /// # Errors
+    /// If it is no range, or one that cannot be generated.
+    pub fn parse_value_bytes(text: &str) -> Result<(u64, u64)> {
+        let range = text.split_once('-').and_then(|(least, greatest)| {
+            let range = (least.trim().parse::<u64>().ok()?, greatest.trim().parse::<u64>().ok()?);
+            (range.0 <= range.1 && range.1 <= 1 << 30).then_some(range)
+        });
+        range.context("expected two lengths in bytes, such as 100-3000")
+    }
+
     /// Checks that the snapshot fits at `target`, and returns its approximate size.
     ///
     /// # Errors

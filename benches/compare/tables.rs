@@ -3,8 +3,8 @@
 use etcdsnap_engine::{finding::counted, jobs::compacted, text::size};
 
 use super::{
-    answer::{Answer, FileAnswer, JobAnswer},
-    jobs::NAMES,
+    answer::{Answer, Failure, FileAnswer, JobAnswer, ScaledAnswer},
+    cache::Cache,
     machine::Machine,
 };
 
@@ -39,16 +39,28 @@ impl Answer {
     }
 }
 
+impl JobAnswer {
+    fn label(&self) -> String {
+        label(self.name, self.etcd.as_deref(), self.cache)
+    }
+}
+
+/// Names a job with the conditions that distinguish it from others of its name.
+pub fn label(name: &str, etcd: Option<&str>, cache: Cache) -> String {
+    let etcd = etcd.map(|version| format!(" {version}")).unwrap_or_default();
+    format!("{name}{etcd}{}", if cache == Cache::Cold { ", cold" } else { "" })
+}
+
 fn machine(machine: &Machine) -> [Block; 2] {
-    let Machine { cpu, cores, kernel, filesystem, version, .. } = machine;
+    let Machine { cpu, arch, cores, kernel, filesystem, program, .. } = machine;
     let load: Vec<String> = machine.load_average.iter().map(|load| format!("{load:.2}")).collect();
     let (memory, load) = (size(machine.memory_bytes), load.join(" "));
-    let programs = [&[format!("etcdsnap {version}")], machine.peers.as_slice()].concat();
-    [
-        format!("{cpu}, {cores} cores, {memory} memory, Linux {kernel}, {filesystem}, load {load}"),
-        programs.join(", "),
-    ]
-    .map(Block::Line)
+    let disk = machine.disk.as_ref().map(|disk| format!(" on {disk}")).unwrap_or_default();
+    let system = format!("Linux {kernel}, {filesystem}{disk}, load {load}");
+    let build = if machine.debug_build { " (a debug build, which is much slower)" } else { "" };
+    let programs = [&[format!("{program}{build}")], machine.peers.as_slice()].concat();
+    [format!("{cpu}, {arch}, {cores} cores, {memory} memory, {system}"), programs.join("; ")]
+        .map(Block::Line)
 }
 
 fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
@@ -64,26 +76,43 @@ fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
     let table = Block::table(&headers, file.jobs.iter().flat_map(rows));
     let mut blocks = vec![Block::GAP, Block::Line(title), table];
     for job in file.jobs.iter().filter(|job| job.ours.seconds.len() < rounds) {
-        let (name, done) = (job.name, job.ours.seconds.len());
+        let (name, done) = (job.label(), job.ours.seconds.len());
         blocks.push(Block::Line(format!("{name} was stopped after {done} of {rounds} rounds")));
     }
+    for Failure { job, who, why } in &file.failures {
+        blocks.push(Block::Line(format!("{job} has no result for {who}: {why}")));
+    }
+    blocks.extend(scaling(&file.jobs));
     blocks
+}
+
+/// Shows the seconds and the speedup of each job for each number of threads, if they were measured.
+fn scaling(jobs: &[JobAnswer]) -> Vec<Block> {
+    let Some(first) = jobs.iter().find(|job| !job.scaling.is_empty()) else { return Vec::new() };
+    let threads = first.scaling.iter().map(|one| counted(one.threads as u64, "THREAD", "THREADS"));
+    let headers = ["SECONDS (SPEEDUP)".to_owned()].into_iter().chain(threads).collect();
+    let rows = jobs.iter().filter(|job| job.scaling.len() == first.scaling.len()).map(|job| {
+        let cell =
+            |one: &ScaledAnswer| format!("{:.3} ({:.1})", one.figures.median_seconds, one.speedup);
+        [job.label()].into_iter().chain(job.scaling.iter().map(cell)).collect()
+    });
+    vec![Block::GAP, Block::Table { headers, rows: rows.collect() }]
 }
 
 /// Formats a row for each tool and for the theoretical limit. The first row also has the results of this program.
 fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
     let ours = [
-        job.name.to_owned(),
+        job.label(),
         format!("{:.3}", job.ours.median_seconds),
         format!("{}/s", size(job.bytes_per_second as u64)),
         size(job.ours.rss_anon_bytes),
     ];
     let peers = job.peers.iter().map(|peer| {
         [
-            format!("{} {}", peer.who, peer.command),
+            format!("{} {} {}", peer.who, peer.version, peer.command),
             format!("{:.3}", peer.figures.median_seconds),
             size(peer.figures.rss_anon_bytes),
-            format!("{:.1}", peer.ratio),
+            format!("{:.*}", if peer.ratio < 1.0 { 2 } else { 1 }, peer.ratio),
         ]
     });
     let limit = job.limit.iter().map(|limit| {
@@ -100,17 +129,15 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
 
 /// Describes how the time of each job grows with the size of the file, if there are several.
 fn growth(files: &[FileAnswer]) -> Vec<Block> {
-    if files.len() < 2 {
-        return Vec::new();
-    }
+    let [first, _, ..] = files else { return Vec::new() };
     let sizes = files.iter().map(|file| size(file.bytes));
     let headers = ["SECONDS PER GB".to_owned()].into_iter().chain(sizes).collect();
-    let rows = NAMES.into_iter().filter_map(|name| {
+    let rows = first.jobs.iter().map(JobAnswer::label).filter_map(|name| {
         let seconds = |file: &FileAnswer| {
-            let job = file.jobs.iter().find(|job| job.name == name)?;
+            let job = file.jobs.iter().find(|job| job.label() == name)?;
             Some(format!("{:.3}", job.ours.median_seconds * 1e9 / file.bytes as f64))
         };
-        [Some(name.to_owned())].into_iter().chain(files.iter().map(seconds)).collect()
+        [Some(name.clone())].into_iter().chain(files.iter().map(seconds)).collect()
     });
     vec![Block::GAP, Block::Table { headers, rows: rows.collect() }]
 }

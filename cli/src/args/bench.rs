@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdsnap_benches::compare::Synthetic;
 
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
@@ -11,14 +12,14 @@ pub struct Bench {
     #[arg(conflicts_with_all = ["size", "keys", "value_size", "seed", "make"])]
     pub path: Option<PathBuf>,
     /// Approximate size of the synthetic snapshot. Several sizes, separated by commas, show how time grows. [default: 2GiB]
-    #[arg(long, value_delimiter = ',', value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_delimiter = ',', value_name = "SIZE", value_parser = Synthetic::parse_size)]
     pub size: Vec<u64>,
     /// Number of distinct keys in it. [default: derived from the size]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=500_000_000))]
     pub keys: Option<u64>,
     /// Minimum and maximum length of its values, in bytes.
-    #[arg(long, value_name = "A-B", default_value = "100-3000", value_parser = value_size)]
-    pub value_size: ValueSize,
+    #[arg(long, value_name = "A-B", default_value = "100-3000", value_parser = Synthetic::parse_value_bytes)]
+    pub value_size: (u64, u64),
     /// Random seed. The same seed and sizes give the same snapshot.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
@@ -37,23 +38,16 @@ pub struct Bench {
     /// Working directory; needs two to five times the size of the file. [default: the temporary directory]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-}
-
-/// Minimum and maximum length of values, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub struct ValueSize(pub (u64, u64));
-
-fn size(text: &str) -> Result<u64, String> {
-    match parse_size::parse_size(text) {
-        Ok(bytes) if (65_536..=1 << 46).contains(&bytes) => Ok(bytes),
-        _ => Err("expected a size from 64KiB to 64TiB, such as 2GiB".to_owned()),
-    }
-}
-
-fn value_size(text: &str) -> Result<ValueSize, String> {
-    let range = text.split_once('-').and_then(|(least, greatest)| {
-        let range = (least.trim().parse::<u64>().ok()?, greatest.trim().parse::<u64>().ok()?);
-        (range.0 <= range.1 && range.1 <= 1 << 30).then_some(ValueSize(range))
-    });
-    range.ok_or_else(|| "expected two lengths in bytes, such as 100-3000".to_owned())
+    /// Also measure each job with its input evicted from the page cache.
+    #[arg(long)]
+    pub cold: bool,
+    /// Also measure each job with 1, 2, 4, 8 and 16 threads, as far as there are cores.
+    #[arg(long)]
+    pub scaling: bool,
+    /// Directories with one release of etcd and its tools each, separated by commas. [default: PATH]
+    #[arg(long, value_delimiter = ',', value_name = "DIR")]
+    pub etcd: Vec<PathBuf>,
+    /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower beyond noise.
+    #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"])]
+    pub compare: Vec<PathBuf>,
 }

@@ -218,9 +218,9 @@ pub enum Command {
         after_help = "Example:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d"
     )]
     Kube(Kube),
-    /// Measure how long each job takes, and compare with etcdutl, bbolt and etcd if they are on PATH.
+    /// Measure how long each job takes, and compare with etcd's tools, bbolt, zstd, sha256sum and cat.
     #[command(
-        after_help = "Jobs: status, hashkv, check, verify, top, carve, diff (with a copy without digest), save, restore, restore-all (three members), compact. Each job runs alone, as a command, with the input in the page cache; etcdsnap and the other tools take turns. RSSANON is the peak of memory that maps no file. Ctrl-C prints the rounds that are done.\n\nExample:\n  etcdsnap bench backup.db --rounds 7"
+        after_help = "Jobs: status, hashkv, check, verify, top, carve, diff (with a copy without digest), save, restore, restore-all (three members), compact, compress, restore-serve (until etcd serves the restored data). Each job runs alone, as a command, with the input in the page cache; etcdsnap and the other tools on PATH take turns. RSSANON is the peak of memory that maps no file. Ctrl-C prints the rounds that are done.\n\nExample:\n  etcdsnap bench backup.db --rounds 7\n  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7\n  etcdsnap bench --compare old.json new.json"
     )]
     Bench(Bench),
     /// Explain what a finding means and what to do about it.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use etcdsnap_benches::compare::{Block, Options, Peers, Subject, Synthetic, compare};
+use etcdsnap_benches::compare::{Block, Changes, Options, Subject, Synthetic, compare};
 
 use super::{
     Context,
@@ -20,12 +20,18 @@ use crate::{
 /// Default size of the synthetic snapshot.
 const DEFAULT_SIZE: u64 = 2 << 30;
 
-/// Runs the benchmark, or only writes the synthetic snapshot.
+/// Runs the benchmark, compares two results, or only writes the synthetic snapshot.
 pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
+    if let [before, after] = args.compare.as_slice() {
+        let changes = Changes::between(before, after)?;
+        changes.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
+        let exit = if changes.has_slower() { Exit::Damage } else { Exit::Sound };
+        return Ok(exit::Answer::new(render(context, &changes, changes.blocks())?, exit));
+    }
     let synthetic = |size_bytes| Synthetic {
         size_bytes,
         keys: args.keys,
-        value_bytes: args.value_size.0,
+        value_bytes: args.value_size,
         seed: args.seed,
     };
     let sizes = if args.size.is_empty() { &[DEFAULT_SIZE] } else { args.size.as_slice() };
@@ -40,7 +46,9 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     let reading = Reading { no_wal: true, ..Reading::default() };
     let options = Options {
         program: std::env::current_exe().context("find this program")?,
-        peers: Peers::on_path(),
+        installations: args.etcd.clone(),
+        cold: args.cold,
+        scaling: args.scaling,
         rounds: args.rounds.into(),
         jobs: args.job.clone(),
         dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
@@ -49,11 +57,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     let answer = compare(&subject, &options, &context.ui, &|note| context.warn(note))?;
     answer.ended.iter().for_each(say_error);
     let exit = answer.ended.as_ref().map_or(Exit::Sound, fail_code);
-    let text = match context.global.format {
-        Format::Json => output::json(&answer)?,
-        _ => render(answer.blocks()),
-    };
-    Ok(exit::Answer::new(text, exit))
+    Ok(exit::Answer::new(render(context, &answer, answer.blocks())?, exit))
 }
 
 /// Writes a synthetic snapshot to `target`. A dry run only checks the target and its space.
@@ -82,7 +86,7 @@ fn make(
     }))
 }
 
-fn render(blocks: Vec<Block>) -> String {
+fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -> Result<String> {
     let render = |block| match block {
         Block::Line(line) => output::for_terminal(line.as_bytes()) + "\n",
         Block::Table { headers, rows } => {
@@ -91,5 +95,8 @@ fn render(blocks: Vec<Block>) -> String {
             table.render()
         }
     };
-    blocks.into_iter().map(render).collect()
+    match context.global.format {
+        Format::Json => output::json(json),
+        _ => Ok(blocks.into_iter().map(render).collect()),
+    }
 }

@@ -24,6 +24,7 @@ mod advice;
 mod all_members;
 mod authority;
 mod backups;
+mod benched;
 mod book;
 mod boot;
 #[path = "../../../engine/tests/it/broken.rs"]
@@ -167,6 +168,7 @@ fn main() {
     nights::trials(&mut suite);
     power_cut::trials(&mut suite);
     guide::trials(&mut suite);
+    benched::trials(&mut suite);
     book::trials(&mut suite);
     completion::trials(&mut suite);
     security::trials(&mut suite);

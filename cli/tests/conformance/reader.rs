@@ -16,7 +16,7 @@ use crate::server::{Member, Spec, free_url, tied};
 use crate::serving::Serving;
 
 const FILES: &str = r#"
-    mkdir -p bin backup backups var/lib/prometheus/node-exporter etc/kubernetes/pki/etcd copy/member/snap
+    mkdir -p bin opt backup backups var/lib/prometheus/node-exporter etc/kubernetes/pki/etcd copy/member/snap
     rm fixture/data/member/wal/0.tmp; mv fixture/data var/lib/etcd; mv fixture/encryption.json etc/kubernetes/enc.yaml
     for name in backup.db backup/night.db broken.db copy/member/snap/db IN; do cp fixture/snapshot.db $name; done
     for n in 1 2 3; do cp "$TESTDATA/kubeadm/1.36.3-cp$n.yaml" cp$n.yaml; done
@@ -60,6 +60,7 @@ impl Reader {
         symlink(ours::command().get_program(), dir.join("bin/etcdsnap"))?;
         symlink(&programs(Line::V37)?.etcdctl, dir.join("bin/etcdctl"))?;
         symlink(&programs(Line::V37)?.etcdutl, dir.join("bin/etcdutl"))?;
+        symlink(programs(Line::V37)?.etcd.with_file_name(""), dir.join("opt/etcd-3.7"))?;
         symlink(bbolt()?, dir.join("bin/bbolt"))?;
         if let Ok(kube) = kube() {
             symlink(&kube.kubectl, dir.join("bin/kubectl"))?;

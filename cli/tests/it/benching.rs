@@ -23,7 +23,11 @@ fn bench_measures_a_synthetic_file() {
     let work = dir.path().join("work");
     fs::create_dir(&work).unwrap();
     let args = ["bench", text(&made), "--rounds", "2", "--dir", text(&work), "-w", "json"];
-    let said = json(&args);
+    // The conformance tests measure the other programs.
+    let ran =
+        Command::new(env!("CARGO_BIN_EXE_etcdsnap")).args(args).env("PATH", "").output().unwrap();
+    assert!(ran.status.success(), "{ran:?}");
+    let said: Value = serde_json::from_slice(&ran.stdout).unwrap();
     let jobs = said["files"][0]["jobs"].as_array().unwrap();
     let names: Vec<&str> = jobs.iter().map(|job| job["name"].as_str().unwrap()).collect();
     let all = [
@@ -38,6 +42,7 @@ fn bench_measures_a_synthetic_file() {
         "restore",
         "restore-all",
         "compact",
+        "compress",
     ];
     assert_eq!(names, all);
     for job in jobs {
@@ -51,6 +56,8 @@ fn bench_measures_a_synthetic_file() {
     for (args, why) in [
         (["bench", text(&made), "--job", "nothing"].as_slice(), "no job nothing"),
         (&["bench", "--size", "1", "--make", text(&made)], "64KiB"),
+        (&["bench", text(&made), "--etcd", text(&work)], "a directory with etcd"),
+        (&["bench", "--compare", text(&made), text(&made)], "the JSON of a benchmark"),
     ] {
         let refused = etcdsnap(args);
         let said = String::from_utf8_lossy(&refused.stderr);
@@ -88,4 +95,64 @@ fn an_interrupted_bench_prints_the_finished_rounds() {
     let rounds = jobs[0]["seconds"].as_array().unwrap().len();
     assert!((2..200).contains(&rounds), "{answer}");
     assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "something is left behind");
+}
+
+/// Five rounds with little noise.
+const STEADY: [f64; 5] = [1.0, 1.001, 1.002, 1.003, 1.004];
+
+/// Returns a result with one job, without the fields that an earlier release may lack.
+fn recorded(seconds: &[f64]) -> Value {
+    let peers = serde_json::json!([{ "who": "cat", "seconds": STEADY }]);
+    let jobs = serde_json::json!([{ "name": "status", "seconds": seconds, "peers": peers }]);
+    serde_json::json!({
+        "machine": { "cores": 2, "memoryBytes": 1_000_000 },
+        "files": [{ "bytes": 4096, "revision": 7, "jobs": jobs }],
+    })
+}
+
+fn compared(a: &Value, b: &Value) -> (Option<i32>, Value, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (dir.path().join("a"), dir.path().join("b"));
+    fs::write(&first, a.to_string()).unwrap();
+    fs::write(&second, b.to_string()).unwrap();
+    let ran = etcdsnap(&["bench", "--compare", text(&first), text(&second), "-w", "json"]);
+    let answer = serde_json::from_slice(&ran.stdout).unwrap_or_default();
+    (ran.status.code(), answer, String::from_utf8(ran.stderr).unwrap())
+}
+
+#[test]
+fn only_a_change_beyond_noise_is_faster_or_slower() {
+    for (seconds, verdict, code) in [
+        (STEADY.as_slice(), "within-noise", 0),
+        (&[1.1; 5], "slower", 1),
+        (&[0.9; 5], "faster", 0),
+        (&[1.04; 5], "within-noise", 0),
+        (&[0.9, 1.3, 1.4, 1.5, 9.0], "within-noise", 0),
+        (&[2.0; 4], "too-few-rounds", 0),
+    ] {
+        let (exit, answer, said) = compared(&recorded(&STEADY), &recorded(seconds));
+        assert_eq!((exit, said.as_str()), (Some(code), ""), "{seconds:?}");
+        assert_eq!(answer["jobs"][0]["verdict"], verdict, "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_comparison_warns_of_other_inputs_and_machines() {
+    let mut a = recorded(&STEADY);
+    a["files"][0]["sha256"] = "aa".into();
+    a["files"][0]["jobs"][0]["cache"] = "warm".into();
+    for (field, value, wanted) in [
+        ("/machine/cores", Value::from(4), "cores is 2 in A, 4 in B"),
+        ("/machine/memoryBytes", 2_000_000.into(), "memoryBytes"),
+        ("/machine/memoryBytes", 1_000_100.into(), ""),
+        ("/files/0/sha256", "\x1b[2J".into(), "the inputs differ"),
+        ("/files/0/jobs/0/peers/0/seconds", vec![2.0; 5].into(), "the time of cat changed"),
+        ("/files/0/jobs/0/cache", "cold".into(), "no job in common"),
+    ] {
+        let mut b = a.clone();
+        *b.pointer_mut(field).unwrap() = value;
+        let (_, _, said) = compared(&a, &b);
+        assert!(said.contains(wanted) && said.is_empty() == wanted.is_empty(), "{field}: {said}");
+        assert!(!said.contains('\x1b'), "{said:?}");
+    }
 }
