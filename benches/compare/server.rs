@@ -52,6 +52,10 @@ impl Server {
     fn spawn(etcd: &Path, data: PathBuf) -> Result<Self> {
         let [client, peer] = addresses()?.map(|address| format!("http://{address}"));
         let mut child = Command::new(etcd);
+        // On a real node, a variable such as ETCD_WAL_DIR would direct this server to the files of the real member.
+        let is_setting = |name: &str| name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH";
+        let others = std::env::vars_os().filter(|(name, _)| !is_setting(&name.to_string_lossy()));
+        child.env_clear().envs(others);
         child.arg("--data-dir").arg(&data);
         for (flag, value) in [
             ("--listen-client-urls", client.as_str()),

@@ -41,6 +41,7 @@ fn peers_of(answer: &Value, name: &str) -> String {
 fn releases(dir: &Path) -> Result<()> {
     let mut desk = Desk::new(dir);
     desk.variables.push(("PATH", format!("{}:{}", dir.display(), std::env::var("PATH")?)));
+    desk.variables.push(("ETCD_WAL_DIR", "real-wal".to_owned()));
     symlink(bbolt()?, dir.join("bbolt"))?;
     for line in Line::ALL {
         let (programs, installed) = (programs(line)?, dir.join(line.tag()));
@@ -52,6 +53,7 @@ fn releases(dir: &Path) -> Result<()> {
     let digest = desk.ok("etcdsnap bench --make in.db --size 256KiB >&2; sha256sum in.db")?;
     let answer = desk.json("bench in.db --rounds 1 --etcd 34,35,36,37")?;
     ensure!(desk.ok("sha256sum in.db")? == digest, "a program changed the input");
+    ensure!(!dir.join("real-wal").exists(), "a server used the WAL dir of the environment");
     let file = &answer["files"][0];
     ensure!(file["sha256"] == digest[..64] && list(&file["failures"]).is_empty(), "{file}");
     let tools = "etcdctl-3.4 etcdutl-3.5 etcdutl-3.6 etcdutl-3.7";
