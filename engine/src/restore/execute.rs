@@ -207,7 +207,10 @@ struct Site<'s> {
 impl Site<'_> {
     /// Creates the temporary file or directory of a unit, and missing parent directories.
     fn begin(&mut self, unit: &Unit) -> Result<(), Error> {
-        self.directories(parent(&unit.target))?;
+        // A loss of power must not take a new parent away, and the unit with it.
+        for created in self.directories(parent(&unit.target))? {
+            sync_directory(parent(created))?;
+        }
         self.progress.step(Step::Create, &unit.target);
         let stage = match unit.kind {
             UnitKind::File => Stage::file(&unit.target)?,
@@ -229,11 +232,12 @@ impl Site<'_> {
         if seat.inside.as_os_str().is_empty() { stage } else { stage.join(&seat.inside) }
     }
 
-    /// Creates the directory `path` and its missing parents.
-    fn directories(&self, path: &Path) -> Result<(), Error> {
+    /// Creates the directory `path` and its missing parents. Returns those that were missing.
+    fn directories<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, Error> {
         let missing =
             path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.is_dir());
-        for directory in missing.collect::<Vec<_>>().into_iter().rev() {
+        let missing: Vec<_> = missing.collect();
+        for &directory in missing.iter().rev() {
             self.progress.step(Step::Create, directory);
             let at = |source| IoError::at("create", directory)(source);
             match DirBuilder::new().mode(0o700).create(directory) {
@@ -246,7 +250,7 @@ impl Site<'_> {
                 owner.take(&open).map_err(IoError::at("set the owner of", directory))?;
             }
         }
-        Ok(())
+        Ok(missing)
     }
 
     fn create(&self, path: &Path, mode: u32) -> Result<File, Error> {
@@ -364,7 +368,7 @@ fn take_after(stage: &Stage, replaced: &Path) -> Result<(), Error> {
 /// Collects `directory` and all directories in it, in path order, which puts the outermost first. Does nothing for a
 /// file.
 fn directories_of(directory: &Path, found: &mut BTreeSet<PathBuf>) -> io::Result<()> {
-    if !directory.is_dir() {
+    if !fs::metadata(directory)?.is_dir() {
         return Ok(());
     }
     found.insert(directory.to_path_buf());

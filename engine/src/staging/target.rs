@@ -246,7 +246,7 @@ impl Target {
 /// If it is not a directory, or not writable.
 pub fn check_parent(target: &Path) -> Result<(), IoError> {
     let mut above = parent(target);
-    while fs::metadata(above).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+    while !above.try_exists().map_err(IoError::at("write into", above))? {
         let next = parent(above);
         if next == above {
             break;
