@@ -94,14 +94,19 @@ pub enum Error {
     },
 }
 
+/// The keys and values of the bucket of members.
+type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+
 /// A plan for a repaired data dir.
 #[derive(Debug)]
 pub struct Plan {
     changes: Vec<Change>,
     committed: Committed,
     db: Opened,
+    /// The member with its log. It stays open, so that a change of the copied files is noticed.
+    whole: Opened,
     files: MemberFiles,
-    records: BTreeMap<Vec<u8>, Vec<u8>>,
+    records: Records,
 }
 
 impl Plan {
@@ -111,9 +116,24 @@ impl Plan {
     /// If the member cannot be opened, the log does not contain raft's configuration, or raft has a member that the db
     /// does not list.
     pub fn new(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
+        let db = member::open(path, &Options { no_wal: true, ..options.clone() }, progress)?;
+        let whole = member::open(path, options, progress)?;
+        let compared = Self::compare(path, &db, options, progress);
+        // If the files changed, an error may only be a consequence of that.
+        db.check().and_then(|()| whole.check())?;
+        let (changes, records) = compared?;
+        let files = whole.files().cloned().ok_or_else(|| Error::NoProof { path: path.into() })?;
+        // The repaired dir contains the whole log, so its server will show the same state as the member.
+        Ok(Self { changes, committed: whole.committed(), db, whole, files, records })
+    }
+
+    fn compare(
+        path: &Path,
+        db: &Opened,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<(Vec<Change>, Records), Error> {
         let no_proof = || Error::NoProof { path: path.to_path_buf() };
-        let alone = Options { no_wal: true, ..options.clone() };
-        let db = member::open(path, &alone, progress)?;
         let contained = {
             let store = Store::new(db.database()?);
             crate::schema::MetaRecords::read(&store)?.0.consistent_index.ok_or_else(no_proof)?
@@ -121,11 +141,8 @@ impl Plan {
         // Use raft's configuration at the time of the db, because a server applies later changes when it starts.
         let then = Options { to: Some(contained), ..options.clone() };
         let judged = member::open(path, &then, progress)?;
-        let conf = judged.report().map(|report| report.conf().clone()).ok_or_else(no_proof)?;
-        let files = judged.files().cloned().ok_or_else(no_proof)?;
-        // The repaired dir contains the whole log, so its server will show the same state as the member.
-        let committed = member::open(path, options, progress)?.committed();
         judged.check()?;
+        let conf = judged.report().map(|report| report.conf()).ok_or_else(no_proof)?;
         if conf.voters.is_empty() {
             return Err(no_proof());
         }
@@ -152,7 +169,7 @@ impl Plan {
             member.is_learner = learns && !votes;
             records.insert(id.to_string().into_bytes(), json::member(&member).into_bytes());
         }
-        Ok(Self { changes, committed, db, files, records })
+        Ok((changes, records))
     }
 
     /// The corrections, in the order of the db.
@@ -171,6 +188,12 @@ impl Plan {
     /// # Errors
     /// If writing fails, or an input file changed.
     pub fn write(&self, target: &Path) -> Result<(), Error> {
+        let stage = self.stage(target);
+        self.db.check().and_then(|()| self.whole.check())?;
+        Ok(stage?.commit_new()?)
+    }
+
+    fn stage(&self, target: &Path) -> Result<Stage, Error> {
         let db = self.db.database()?;
         let mut patch = Patch::new(&db)?;
         patch.replace_bucket(
@@ -200,12 +223,10 @@ impl Plan {
         for (path, directory) in segments.chain(snapfiles).chain(received) {
             copy(path, &directory.join(path.file_name().unwrap_or_default()))?;
         }
-        for directory in [&snap, &wal, &member] {
+        for directory in [&snap, &wal, &member, stage.path()] {
             sync_directory(directory)?;
         }
-        self.db.check()?;
-        stage.commit_new()?;
-        Ok(())
+        Ok(stage)
     }
 }
 
