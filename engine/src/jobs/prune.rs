@@ -18,7 +18,7 @@ use crate::{
     member,
     progress::Progress,
     shelf::Policy,
-    staging::IoError,
+    staging::{IoError, sync_directory},
 };
 
 /// What to keep.
@@ -84,6 +84,9 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     for (file, _) in files.iter().zip(&backups).filter(|(_, one)| one.removed && !options.dry_run) {
         progress.go_on()?;
         remove(file, &options.reading)?;
+    }
+    if !options.dry_run && !is_url(dir) && backups.iter().any(|one| one.removed) {
+        sync_directory(dir)?;
     }
     Ok(Pruned { dry_run: options.dry_run, backups })
 }
