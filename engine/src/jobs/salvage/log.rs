@@ -41,6 +41,11 @@ impl MemberLog {
         Ok(Some(Self { files, raft }))
     }
 
+    /// Checks that the WAL could be read and did not change. Otherwise it may only look short or damaged.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        Ok(self.raft.check()?)
+    }
+
     /// Finds the entry from which the WAL continues the db, or explains why it does not. Runs before anything is saved.
     pub(super) fn connect<'r>(
         &'r self,
@@ -161,11 +166,10 @@ impl Connected<'_> {
         report: &Report,
         progress: &dyn Progress,
     ) -> Result<Result<Replayed, String>, Error> {
-        match replay::replay(db, &self.log, &self.boot, self.until, progress) {
-            Ok(replayed) => {
-                self.raft.check()?;
-                Ok(Ok(replayed))
-            }
+        let replayed = replay::replay(db, &self.log, &self.boot, self.until, progress);
+        self.raft.check()?;
+        match replayed {
+            Ok(replayed) => Ok(Ok(replayed)),
             Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),
             // If a meta page was lost, the salvage ignored the pages of its last commit because the WAL contains the
             // same changes. Without the WAL, the result would therefore lack data.

@@ -28,9 +28,15 @@ pub(super) fn rebuilt(
     let opened = match member::open(&input.located().path, &reading, progress) {
         Ok(opened) => opened,
         Err(member::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
+        Err(
+            error @ (member::Error::Open { .. }
+            | member::Error::Wal(_)
+            | member::Error::Moved { .. }),
+        ) => return Err(error.into()),
         // The salvage goes on with what the db has.
         Err(_) => return Ok(None),
     };
+    opened.check()?;
     let is_complete = opened.wal().is_some_and(WalFacts::is_complete)
         && opened.report().is_some_and(|log| log.broken.is_none() && log.unsynced == 0);
     let saved = Db::from_bytes(saved, options.limits)?;

@@ -120,10 +120,10 @@ struct Salvaging<'s> {
 impl Salvaging<'_> {
     fn run(&self, place: &Place) -> Result<Salvaged, Error> {
         let Self { input, destination, options, progress } = *self;
-        let log = MemberLog::open(input, options)?;
+        let files = MemberLog::open(input, options)?;
         let survey = Survey::read(self.input.image().database(), progress);
         let survey = survey.map_err(|error| self.name(error))?;
-        let log = log.as_ref().map(|log| log.connect(&survey, options)).transpose()?;
+        let log = files.as_ref().map(|log| log.connect(&survey, options)).transpose()?;
         let wanted = salvage::Options {
             include_freed: options.include_freed,
             log_follows: matches!(log, Some(Ok(_))),
@@ -146,6 +146,7 @@ impl Salvaging<'_> {
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
         };
+        files.iter().try_for_each(MemberLog::check)?;
         let mut judged = Judged::new(&saved, report, options, progress)?;
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
