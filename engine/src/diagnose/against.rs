@@ -75,6 +75,16 @@ fn whole(
     from_log.from_wal = true;
     from_log.to = Some(report.applied_to());
     let made = member::open(&opened.located().path, &from_log, progress)?;
+    let compared = both(opened, &made, progress);
+    made.check()?;
+    compared
+}
+
+fn both(
+    opened: &Opened,
+    made: &Opened,
+    progress: &dyn Progress,
+) -> Result<Option<Against>, AgainstError> {
     let (Some(replayed), Ok(ours), Ok(theirs)) =
         (made.report(), opened.database(), made.database())
     else {

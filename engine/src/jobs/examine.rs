@@ -128,7 +128,8 @@ impl<'e> Examiner<'e> {
             && let Err(error) = input.file_db()
             && error.kind() != ErrorKind::Damage
         {
-            // This is not a database: return before reading all of its bytes.
+            // This is not a database, unless its pages could not be read: return before reading all of its bytes.
+            input.settle()?;
             return Err(error);
         }
         Ok(Examined::new(path, input.into_opened(), reading, self.progress)?)

@@ -111,6 +111,7 @@ pub fn answer<E: From<AgainstError>>(
             .to
             .map(|to| reopen(&Again { place: comparable.place, lent: None, to: Some(to) }));
         let again = again.transpose()?;
+        again.iter().try_for_each(Opened::check).map_err(moved)?;
         compared.push((comparable.place, again));
     }
     let mut spaces = Vec::new();
@@ -137,8 +138,9 @@ pub fn answer<E: From<AgainstError>>(
         let Some(wal_dir) = log.wal_dir.clone() else { continue };
         let lent = Lent { wal_dir, after_own: pair.after_own };
         let opened = reopen(&Again { place: pair.db, lent: Some(lent.clone()), to: None })?;
-        if let Some(both) = together(log, db, lent, &opened, progress).map_err(failed)? {
-            opened.check().map_err(moved)?;
+        let both = together(log, db, lent, &opened, progress);
+        opened.check().map_err(moved)?;
+        if let Some(both) = both.map_err(failed)? {
             survey.use_pair(&facts, pair);
             paired = Some((both, opened));
             break;
