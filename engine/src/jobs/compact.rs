@@ -125,11 +125,11 @@ fn compact_input(
         file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;
     }
     let on = target.file().map(Filesystem::of);
+    let source_bytes = input.db()?.size_bytes();
     let (written, verification) = write(input, target, stream, options, progress)?;
     let files = vec![(out.to_path_buf(), written.bytes)];
     let planned = Planned::new(files, Space::of(on.iter().map(|on| (on, written.bytes))));
-    let db = input.db()?;
-    let space = KeySpace::open(&Store::new(db))?;
+    let (revision, compacted) = input.revisions()?;
     if options.dry_run {
         planned.check()?;
         input.settle()?;
@@ -139,9 +139,9 @@ fn compact_input(
         kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
         bytes: written.bytes,
         digest: written.digest,
-        source_bytes: db.size_bytes(),
-        revision: space.current_revision(),
-        compact_revision: options.revision.unwrap_or(space.compact_revision()),
+        source_bytes,
+        revision,
+        compact_revision: options.revision.unwrap_or(compacted),
         removed: Removed { records: written.records_removed, ..Removed::default() },
         planned,
         committed: input.committed(),

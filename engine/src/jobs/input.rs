@@ -10,6 +10,7 @@ use crate::{
     diagnose::cluster::Again,
     error::{Cause, Error, ErrorKind, Hint},
     finding::{Finding, Purpose},
+    ids::{ClusterId, MemberId},
     member::{self, DbState, NotReplayed, Opened, Options},
     mvcc::{self, KeySpace, View},
     progress::Progress,
@@ -234,6 +235,23 @@ impl Input {
         }
         let (_, member) = self.located().member.as_ref()?;
         datadir::raft_identity(&reading.wal_dir.clone().unwrap_or_else(|| member.join("wal")))
+            // This second read can fail although the first one succeeded.
+            .or_else(|| {
+                let owner = self.wal()?.metadata?;
+                Some(RaftIdentity {
+                    member: MemberId(owner.node_id()),
+                    cluster: ClusterId(owner.cluster_id()),
+                })
+            })
+    }
+
+    /// Returns the current and the compacted revision. After [`Input::settle`], this does not read a sound file again.
+    pub(super) fn revisions(&self) -> Result<(i64, i64), Error> {
+        if let Some(known) = self.known_revisions() {
+            return Ok(known);
+        }
+        let space = KeySpace::open(&Store::new(self.db()?))?;
+        Ok((space.current_revision(), space.compact_revision()))
     }
 
     /// Returns raft's configuration by the log. Without a log, returns the db's copy in `meta`, which is out of date after
@@ -340,5 +358,10 @@ pub(super) fn of_archive<E: Into<archive::Error>>(path: &Path) -> impl Fn(E) -> 
 }
 
 pub(super) fn moved(path: &Path, cause: impl Into<Cause>) -> Error {
-    Error::new(cause).at(path).while_doing("what was read cannot be trusted").hint(Hint::StopServer)
+    let error = Error::new(cause).at(path).while_doing("what was read cannot be trusted");
+    match error.cause() {
+        // An unreadable page is no sign of a running server.
+        Cause::Source(crate::source::Error::Fault { .. }) => error,
+        _ => error.hint(Hint::StopServer),
+    }
 }

@@ -152,10 +152,10 @@ fn restore_input(
     let restoring = Restoring { input, plan, options, progress };
     // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
     let (committed, verified) = (input.committed(), restoring.covered());
-    let (outcome, verification) = restoring.run()?;
-    let findings = warnings(&store, plan, &outcome, origin)?;
-    let start = restore::start(plan, &options.plan, &outcome, &old);
     let state = StateRead::of(input);
+    let (outcome, verification, findings) =
+        restoring.run(|outcome| Ok(warnings(&store, plan, outcome, origin)?))?;
+    let start = restore::start(plan, &options.plan, &outcome, &old);
     let removed = Removed {
         records: outcome.records_removed,
         keys: outcome.cut.keys_dropped,
@@ -211,7 +211,11 @@ struct Restoring<'r> {
 }
 
 impl Restoring<'_> {
-    fn run(&self) -> Result<(Outcome, Verification), Error> {
+    /// `warn` reads the input, so it runs before the last check of the input and before anything gets its name.
+    fn run(
+        &self,
+        warn: impl Fn(&Outcome) -> Result<Vec<Finding>, Error>,
+    ) -> Result<(Outcome, Verification, Vec<Finding>), Error> {
         let Self { input, plan, options, progress } = *self;
         let db = input.db()?;
         let data_dir = plan.targets().last().filter(|_| !options.dry_run);
@@ -235,16 +239,18 @@ impl Restoring<'_> {
         if let (Some(verification), true) = (&before, options.dry_run) {
             let outcome = prepared.outcome(progress).map_err(restore_error)?;
             Planned::new(Vec::new(), outcome.space.clone()).check()?;
+            let findings = warn(&outcome)?;
             input.settle()?;
-            return Ok((outcome, verification.clone()));
+            return Ok((outcome, verification.clone(), findings));
         }
         let (written, verification) = match before {
             Some(verification) => (prepared.write(progress), verification),
             None => write_while_verifying(progress, |progress| prepared.write(progress), verify)?,
         };
         let written = written?;
+        let findings = warn(written.outcome())?;
         input.settle()?;
-        Ok((written.publish(progress)?, verification))
+        Ok((written.publish(progress)?, verification, findings))
     }
 
     /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.

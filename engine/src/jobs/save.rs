@@ -20,10 +20,8 @@ use crate::{
     error::Error,
     finding::Finding,
     member::{self, Committed},
-    mvcc::KeySpace,
     progress::Progress,
     rewrite::Rewrite,
-    schema::Store,
     snapshot::{self, Digest, Form, Verification},
     staging::Filesystem,
     v2store::Summary,
@@ -159,7 +157,7 @@ impl<'o> Order<'o> {
         verification: Verification,
     ) -> Result<Saved, Error> {
         let planned = self.outlet.planned(self.on.as_ref(), written.bytes);
-        let revision = KeySpace::open(&Store::new(input.db()?))?.current_revision();
+        let (revision, _) = input.revisions()?;
         if self.options.dry_run {
             // The size after compression is not known.
             self.level.map_or_else(|| planned.check(), |_| Ok(()))?;

@@ -33,10 +33,15 @@ impl Opened {
                 revision_committed: Some(report.revision_committed),
             };
         }
-        let revision = || {
-            let store = Store::new(self.database().ok()?);
-            KeySpace::open(&store).ok().map(|space| space.current_revision())
-        };
-        Committed { entries_uncommitted: 0, revision_committed: revision() }
+        let revision_committed = self.known_revisions().map(|(current, _)| current);
+        Committed { entries_uncommitted: 0, revision_committed }
+    }
+
+    /// The current and the compacted revision, if the key space can be opened. They are read only once.
+    pub(crate) fn known_revisions(&self) -> Option<(i64, i64)> {
+        *self.revisions.get_or_init(|| {
+            let space = KeySpace::open(&Store::new(self.database().ok()?)).ok()?;
+            Some((space.current_revision(), space.compact_revision()))
+        })
     }
 }

@@ -268,7 +268,15 @@ fn with_log(
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { located, source, unused, raft: Some(raft), unpacked: None, outline: None })
+    Ok(Opened {
+        located,
+        source,
+        unused,
+        raft: Some(raft),
+        unpacked: None,
+        outline: None,
+        revisions: OnceLock::new(),
+    })
 }
 
 /// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running

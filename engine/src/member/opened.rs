@@ -36,6 +36,7 @@ pub struct Opened {
     pub(super) unpacked: Option<Unpacked>,
     /// Set if `source` is only the outline of a compressed snapshot.
     pub(super) outline: Option<Box<Outline>>,
+    pub(super) revisions: OnceLock<Option<(i64, i64)>>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -155,7 +156,15 @@ impl AsRef<Opened> for Opened {
 impl Opened {
     /// A file without a log.
     pub(crate) fn alone(located: Located, source: Source) -> Self {
-        Self { located, source, unused: None, raft: None, unpacked: None, outline: None }
+        Self {
+            located,
+            source,
+            unused: None,
+            raft: None,
+            unpacked: None,
+            outline: None,
+            revisions: OnceLock::new(),
+        }
     }
 
     /// The files that belong to the path.
@@ -346,6 +355,8 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check(&self) -> Result<(), Error> {
+        // Jobs add the revisions to their answers after this check, so it must cover them.
+        self.known_revisions();
         let raft = self.raft.as_ref().map_or(Ok(()), |raft| {
             raft.files.check()?;
             if raft.member.has_new_segment() {
