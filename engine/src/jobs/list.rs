@@ -17,6 +17,7 @@ use crate::{
     member,
     progress::Progress,
     shelf::State,
+    source,
     staging::{IoError, final_name, in_use},
     time::Time,
 };
@@ -77,6 +78,13 @@ pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Ve
     for (file, mut backup) in by_manifests(dir, &options.reading, progress)? {
         if backup.facts.is_none() && backup.problem.is_none() && !is_url(dir) {
             backup.read_content(&options.reading, progress)?;
+        }
+        // The size and the note belong to the file that the directory listed, which must be the one that was read.
+        if !is_url(dir)
+            && local_file(&file.path).is_ok_and(|now| now.is_some_and(|now| now != file))
+        {
+            let (path, change) = (file.path.clone(), source::Change::Written);
+            backup.note(source::Error::Changed { path, change }.into())?;
         }
         let note = state.note(&file);
         backup.damaged |= note.damaged;
