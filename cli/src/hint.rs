@@ -43,9 +43,19 @@ pub fn said(hint: Hint) -> String {
 
 /// Returns what to do about a failed system call. It reads the message, because some errors arrive only as text.
 pub fn of_system(text: &str) -> Option<&'static str> {
+    const DISK: &str = "the disk may be failing: see `dmesg`, and work on another disk";
+    const SPACE: &str = "free some space, or write to another disk";
+    // The check of the free space and a mapped page fail without an error number.
+    if text.ends_with(" are free") {
+        return Some(SPACE);
+    }
+    if text.ends_with("the disk failed or the file was cut short") {
+        return Some(DISK);
+    }
     match Errno::from_raw(text.strip_suffix(')')?.rsplit_once("(os error ")?.1.parse().ok()?) {
-        Errno::EIO => Some("the disk may be failing: see `dmesg`, and work on another disk"),
-        Errno::ENOSPC | Errno::EDQUOT => Some("free some space, or write to another disk"),
+        Errno::EIO => Some(DISK),
+        Errno::EROFS => Some("write to another disk; `dmesg` shows whether this one has failed"),
+        Errno::ENOSPC | Errno::EDQUOT => Some(SPACE),
         Errno::EACCES => Some("check the owner and mode of the file and its directory"),
         _ => None,
     }
