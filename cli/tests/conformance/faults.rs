@@ -2,31 +2,25 @@
 //!
 //! Guards against half an output under its final name, a lost older file, a swallowed error, and an error without advice.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use etcdsnap_engine::crc32c::Crc32c;
 
-use crate::desk::Desk;
-use crate::files::{entries, names, traces};
-use crate::markdown::repository;
-use crate::suite::{Suite, flag, is_long};
+use crate::fault_tables::{Table, cell};
+use crate::files::{names, traces};
+use crate::outputs::{State, check_whole};
+use crate::suite::{Suite, is_long};
 use crate::tracer::{CHANGES, Fault, Traced, Tracer};
 use crate::writing_commands::{ALL, Prepared, Writing};
 
-const CHAPTER: &str = "cli/docs/faults.md";
-const NO_CALL: &str = "–";
 const KILLED: i32 = 128 + 9;
 
 const FAULTS: [(&str, Fault); 13] = [
     ("open EACCES", Fault { kinds: "open,create", effect: "EACCES" }),
     ("create ENOSPC", Fault { kinds: "create", effect: "ENOSPC" }),
     ("stat EIO", Fault { kinds: "stat", effect: "EIO" }),
-    ("read EIO", Fault { kinds: "read", effect: "EIO" }),
+    ("read EIO", Fault { kinds: "read,map", effect: "EIO" }),
     ("short read", Fault { kinds: "read", effect: "short" }),
     ("write ENOSPC", Fault { kinds: "write", effect: "ENOSPC" }),
     ("write EIO", Fault { kinds: "write", effect: "EIO" }),
@@ -80,96 +74,28 @@ fn sweep(writing: Writing, dir: &Path) -> Result<()> {
                     .push(format!("{place}: {error:#}; exit code {}: {:?}", ran.code, ran.said)),
             }
         }
-        let letters: Vec<_> =
-            ["N", "L", "S"].into_iter().filter(|one| results.contains(one)).collect();
-        cells.push(if calls == 0 { NO_CALL.to_owned() } else { letters.join(" ") });
+        ensure!(calls == 0 || !results.is_empty() || !broken.is_empty(), "{title} never occurred");
+        cells.push(cell(&results));
     }
     eprintln!("conformance: {runs} faults in {}", writing.title);
     ensure!(broken.is_empty(), "{}", broken.join("\n"));
-    compare(writing.title, &cells)
+    Table::of_writing(&FAULTS.map(|(title, _)| title)).compare(writing.title, &cells)
 }
 
-/// What is in `out`.
-struct State {
-    /// A description of the content of each output.
-    outputs: BTreeMap<PathBuf, String>,
-    temporary: BTreeSet<String>,
-}
-
-impl State {
-    fn of(desk: &Desk) -> Result<Self> {
-        let mut state = Self { outputs: BTreeMap::new(), temporary: BTreeSet::new() };
-        let out = desk.dir.join("out");
-        for (path, is_dir) in entries(&out)? {
-            let name = path.strip_prefix(&out)?;
-            if let Some(part) =
-                name.iter().filter_map(|part| part.to_str()).find(|part| part.contains(".tmp-"))
-            {
-                state.temporary.insert(part.to_owned());
-            } else if let Some(top) = name.iter().next() {
-                let content = if is_dir { String::new() } else { content(desk, &path)? };
-                // The manifests in the directory of all members are outputs of their own.
-                let is_manifest = top == "all" && name.extension().is_some_and(|end| end == "yaml");
-                let output = if is_manifest { name } else { Path::new(top) };
-                *state.outputs.entry(output.into()).or_default() +=
-                    &format!("{} {content}\n", name.display());
-            }
-        }
-        Ok(state)
-    }
-}
-
-/// Describes a file without what differs from run to run: times, and the randomness of encryption.
-fn content(desk: &Desk, path: &Path) -> Result<String> {
-    let extension = path.extension().and_then(|end| end.to_str());
-    match extension {
-        Some("age") => desk.ok(&format!("age -d -i in/key '{}' | cksum", path.display())),
-        // A state file may have a note about a backup that was not verified.
-        Some("json") => {
-            let state = serde_json::from_slice::<serde_json::Value>(&fs::read(path)?)?.to_string();
-            Ok(format!(
-                "{:?}",
-                [r#""verified":""#, r#""damaged":true"#].map(|mark| state.matches(mark).count())
-            ))
-        }
-        Some("prom") => Ok(fs::read_to_string(path)?
-            .replace("success 0\n", "failed\n")
-            .replace(|letter: char| letter.is_ascii_digit() || letter == '.', "")),
-        _ => {
-            // The rest of a new segment is 64 MB of allocated space.
-            let limit = if extension == Some("wal") { 1 << 16 } else { u64::MAX };
-            let (mut bytes, mut crc) = (Vec::new(), Crc32c::new());
-            fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
-            crc.update(&bytes);
-            Ok(format!("{} {}", path.metadata()?.len(), crc.value()))
-        }
-    }
-}
-
-struct Judge<'p> {
-    prepared: &'p Prepared,
-    before: State,
+pub struct Judge<'p> {
+    pub prepared: &'p Prepared,
+    pub before: State,
     /// The state after a run without a fault.
-    after: State,
+    pub after: State,
 }
 
 impl Judge<'_> {
     /// Checks the promises of the chapter, and returns the letter for its table.
-    fn result(&self, fault: Fault, ran: &Traced) -> Result<&'static str> {
+    pub fn result(&self, fault: Fault, ran: &Traced) -> Result<&'static str> {
         let desk = &self.prepared.desk;
         let (before, after) = (&self.before.outputs, &self.after.outputs);
-        let State { outputs: mut now, temporary } = State::of(desk)?;
-        // Metrics are meant to record a failure.
-        now.retain(|_, content| !content.contains("etcdsnap_save_failed"));
-        for name in now.keys().chain(before.keys()) {
-            let is_whole = [before.get(name), after.get(name)].contains(&now.get(name));
-            ensure!(is_whole, "{} is neither as before nor complete", name.display());
-        }
-        let (data, wal) = (Path::new("data"), Path::new("wal"));
-        ensure!(
-            !now.contains_key(data) || now.get(wal) == after.get(wal),
-            "a data dir lacks its WAL"
-        );
+        let State { outputs: now, temporary } = State::of(desk)?;
+        check_whole(&now, before, after)?;
         ensure!(names(&desk.dir.join("tmp"))?.is_empty(), "files remain in TMPDIR");
         ensure!(
             temporary.is_empty() || ran.code == KILLED || fault.kinds == "remove",
@@ -183,8 +109,12 @@ impl Judge<'_> {
                     "EIO" => ("Input/output error", "the disk may be failing"),
                     "ENOSPC" => ("No space left", "free some space"),
                     "EACCES" => ("Permission denied", "check the owner and mode"),
+                    "EROFS" => ("Read-only file system", "write to another disk"),
                     _ => return Err(anyhow!("it must continue")),
                 };
+                // On a disk that is really full, the check of the free space comes first.
+                let reason =
+                    if ran.said.contains("bytes are needed") { "are free" } else { reason };
                 ensure!(code == 2, "a fault is not damage");
                 let line = ran
                     .said
@@ -222,36 +152,4 @@ impl Judge<'_> {
             _ => "L",
         })
     }
-}
-
-/// Compares a row with the book. A short run sees only some of the results.
-fn compare(title: &str, cells: &[String]) -> Result<()> {
-    static EDITING: Mutex<()> = Mutex::new(());
-    let _editing = EDITING.lock();
-    let path = repository().join(CHAPTER);
-    let text = fs::read_to_string(&path)?;
-    let row_of = |title: &str| text.lines().find(|line| line.starts_with(&format!("| {title} |")));
-    let head = format!("| command | {} |", FAULTS.map(|(title, _)| title).join(" | "));
-    let found = format!("| {title} | {} |", cells.join(" | "));
-    if is_long() && flag("ETCDSNAP_BLESS") {
-        let old =
-            text.split("\n\n").find(|part| part.starts_with("| command |")).context("no table")?;
-        let rows = ALL
-            .iter()
-            .filter_map(|one| if one.title == title { Some(&*found) } else { row_of(one.title) });
-        let rule = " --- |".repeat(FAULTS.len() + 1);
-        let new = format!("{head}\n|{rule}\n{}", Vec::from_iter(rows).join("\n"));
-        return Ok(fs::write(path, text.replace(old, &new))?);
-    }
-    let row = row_of(title).filter(|_| text.contains(&head)).unwrap_or_default();
-    let written: Vec<_> = row.split(" | ").skip(1).collect();
-    let has = |(written, cell): (&&str, &String)| {
-        !cell.is_empty() && cell.split(' ').all(|one| written.contains(one))
-    };
-    let is_part = written.len() == cells.len() && written.iter().zip(cells).all(has);
-    ensure!(
-        row == found || !is_long() && is_part,
-        "{CHAPTER} has\n{row}\nbut the result is\n{found}"
-    );
-    Ok(())
 }

@@ -24,6 +24,15 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Removes everything in `dir`, which may be a mount point.
+pub fn clear(dir: &Path) -> Result<()> {
+    for name in names(dir)? {
+        let path = dir.join(name);
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+    }
+    Ok(())
+}
+
 /// Returns `root` and everything in it, in path order with parents first.
 pub fn entries(root: &Path) -> Result<Vec<(PathBuf, bool)>> {
     let mut found = Vec::new();

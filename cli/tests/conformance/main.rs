@@ -14,6 +14,7 @@
 //! | `ETCDSNAP_PROGRAM` | another `etcdsnap` than the one just built, as from a package |
 //! | `ETCDSNAP_SEED` | repeat a run's random choices |
 //! | `ETCDSNAP_LONG=1` | every byte, every pair of versions |
+//! | `ETCDSNAP_COMMANDS='info;kube get'` | only these rows of the table of read faults |
 //! | `ETCDSNAP_KEEP=1` | leave the files of failed tests where they are |
 //!
 //! Start reading at `suite.rs`, which runs the tests, and `dataset.rs`, which creates the data for most of them.
@@ -44,8 +45,10 @@ mod dataset;
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod defaults;
 mod desk;
+mod disk_model;
 mod estate;
 mod facts;
+mod fault_tables;
 mod faults;
 mod files;
 mod filtered;
@@ -84,15 +87,20 @@ mod nights;
 mod numbers;
 mod oracles;
 mod ours;
+mod outputs;
 mod partial_logs;
 mod peers;
 mod places;
 mod planned;
 mod point_in_time;
 mod power_cut;
+mod power_loss;
 mod promoted;
 mod proxy;
+mod read_faults;
 mod reader;
+mod reading_commands;
+mod real_disks;
 mod rebuilt;
 mod recorder;
 mod records;
@@ -156,6 +164,9 @@ fn main() {
     threads::trials(&mut suite);
     killed::trials(&mut suite);
     faults::trials(&mut suite);
+    power_loss::trials(&mut suite);
+    read_faults::trials(&mut suite);
+    real_disks::trials(&mut suite);
     written::trials(&mut suite);
     inside::trials(&mut suite);
     redacted::trials(&mut suite);

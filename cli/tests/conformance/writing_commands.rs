@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::desk::Desk;
-use crate::files::copy_tree;
+use crate::files::{clear, copy_tree};
 use crate::markdown::repository;
 use crate::peers::Needs;
 use crate::serving::Serving;
@@ -54,6 +54,8 @@ pub const ALL: &[Writing] = &[
     row("restore, into an empty dir", "restore in/s.db --data-dir out/data --compact", "mkdir -m 700 out/data"),
     row("restore, compressed", "restore in/s.zst --data-dir out/data", "etcdsnap save in/s.db in/s.zst"),
     row("restore --wal-dir", "restore in/s.db --data-dir out/data --wal-dir out/wal", ""),
+    row("restore --wal-dir, into empty dirs", "restore in/s.db --data-dir out/data --wal-dir out/wal", "mkdir -m 700 out/data out/wal"),
+    row("restore, with new parents", "restore in/s.db --data-dir out/parent-a/parent-b/data --wal-dir out/parent-c/wal", ""),
     row("restore --all-members", "restore in/s.db --all-members out/all --initial-cluster a=http://a:1,b=http://b:1", ""),
     row("restore --manifest", "restore in/s.db --manifest in/cp1.yaml --initial-cluster-token t", MANIFESTS),
     row("restore --plan-from", "restore in/s.db --plan-from in/cp1.yaml in/cp2.yaml --all-members out/all --initial-cluster-token t", MANIFESTS),
@@ -74,7 +76,7 @@ pub const ALL: &[Writing] = &[
 pub struct Prepared {
     pub desk: Desk,
     words: String,
-    tracer: Tracer,
+    pub tracer: Tracer,
     _endpoint: Option<Serving>,
 }
 
@@ -96,21 +98,30 @@ impl Writing {
         let serve = || Serving::start(&dir.join("n1"), &[]);
         let endpoint = self.words.contains("URL").then(serve).transpose()?;
         let words = self.words.replace("URL", endpoint.as_ref().map_or("", |one| &one.url));
-        Ok(Prepared { desk, words, tracer: Tracer::build(dir)?, _endpoint: endpoint })
+        Ok(Prepared { tracer: Tracer::new(&desk.dir)?, desk, words, _endpoint: endpoint })
     }
 }
 
 impl Prepared {
+    /// Makes `out` as it was at the beginning.
+    pub fn reset(&self) -> Result<()> {
+        let out = self.desk.dir.join("out");
+        clear(&out)?;
+        copy_tree(&self.desk.dir.join("../before"), &out)
+    }
+
     /// Runs the command on `out` as it was at the beginning.
     pub fn run(&self, fault: Fault, nth: usize) -> Result<Traced> {
-        let dir = &self.desk.dir;
-        fs::remove_dir_all(dir.join("out"))?;
-        copy_tree(&dir.join("../before"), &dir.join("out"))?;
-        self.tracer.run(dir, &self.words, fault, nth)
+        self.reset()?;
+        self.run_without_reset(fault, nth)
+    }
+
+    pub fn run_without_reset(&self, fault: Fault, nth: usize) -> Result<Traced> {
+        self.tracer.run(&self.words, fault, nth)
     }
 
     /// Runs the command without a fault on what the last run left.
     pub fn run_again(&self) -> Result<Traced> {
-        self.tracer.run(&self.desk.dir, &self.words, Fault::default(), 0)
+        self.run_without_reset(Fault::default(), 0)
     }
 }
