@@ -35,6 +35,8 @@ pub enum Damage {
         records: u64,
         /// The lowest and the highest index of the entries in these records.
         entries: Option<(u64, u64)>,
+        /// Whether a server finds an invalid record here, instead of an interrupted write.
+        is_refused: bool,
     },
     /// The length word of the previous record has a wrong padding count, so it does not lead to the next frame. Servers
     /// treat this like a wrong length, or refuse the log.
@@ -44,6 +46,8 @@ pub enum Damage {
         records: u64,
         /// The lowest and the highest index of the entries in these records.
         entries: Option<(u64, u64)>,
+        /// Whether a server finds an invalid record here, instead of an interrupted write.
+        is_refused: bool,
     },
     /// There are zeros where records were written: entries of a later write follow, or the db contains one of these
     /// entries, which only happens after the write was synced. Servers mistake the zeros for an interrupted write or for the end
@@ -101,8 +105,15 @@ impl Damage {
             Self::Length { says, left, .. } if says > left => {
                 "a server of 3.5 or later starts and silently cuts the log off at this place; 3.4 refuses the log"
             }
-            Self::Length { says: 0, .. } | Self::Zeros { .. } => {
-                "a server starts and silently cuts the log off at this place"
+            Self::Padding { is_refused: false, .. } => {
+                "a server of 3.5 or later starts and silently cuts the log off at this place"
+            }
+            Self::Length { is_refused: false, .. }
+            | Self::Record(Error::Front { .. })
+            | Self::Zeros { .. } => "a server starts and silently cuts the log off at this place",
+            // No checksum covers the type.
+            Self::Record(Error::WrongKind { .. }) => {
+                "a server refuses this log, or silently misreads the record"
             }
             Self::LostEnd { .. } => "a server starts without the lost entries",
             _ => "a server refuses this log",

@@ -271,6 +271,8 @@ impl<'a> Log<'a> {
             (Frame::Incomplete, LogEnd::Torn(_) | LogEnd::Damaged(_, Damage::Cut)) => true,
             _ => false,
         };
+        // Up to here, the end is the one that a server finds.
+        let is_refused = matches!(self.end, LogEnd::Damaged(_, Damage::Record(_)));
         if let (Some(_), LogEnd::Torn(_), false) = (gap.recovered, &self.end, wrong_length) {
             // A value can contain a sector of zeros, too.
             self.end = LogEnd::Damaged(at, Damage::Record(Error::Front { offset: stop.offset }));
@@ -278,11 +280,12 @@ impl<'a> Log<'a> {
         let BehindFacts { records, indexes: entries, .. } = behind.facts();
         let here = gap.to.segment == segment.name;
         if here && !stop.offset.is_multiple_of(frame::WORD_BYTES) {
-            self.end = LogEnd::Damaged(at, Damage::Padding { records, entries });
+            self.end = LogEnd::Damaged(at, Damage::Padding { records, entries, is_refused });
         } else if here && wrong_length {
             let says = frame::length(Raw::new(rest).u64_le(0).unwrap_or_default());
             let left = (rest.len() as u64).saturating_sub(frame::WORD_BYTES);
-            self.end = LogEnd::Damaged(at, Damage::Length { says, left, records, entries });
+            self.end =
+                LogEnd::Damaged(at, Damage::Length { says, left, records, entries, is_refused });
         } else if !matches!(self.end, LogEnd::Damaged(..)) && behind.has_later_write {
             self.end = LogEnd::Damaged(at, Damage::Zeros { records, entries });
         } else if matches!(self.end, LogEnd::Clean(_)) {
