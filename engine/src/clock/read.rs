@@ -84,7 +84,7 @@ impl Clock {
         let Some(since) = since else {
             return self.written(revision).not_after.map(|bound| bound.time);
         };
-        let later = u64::try_from(revision - since.revision).unwrap_or_default();
+        let later = u64::try_from(revision.saturating_sub(since.revision)).unwrap_or_default();
         let moment = since.bound.time.plus(Duration::from_micros(later));
         let latest = self.written(revision).not_after;
         Some(latest.map_or(moment, |latest| moment.min(latest.time)))

@@ -107,7 +107,7 @@ pub(crate) fn parts<'a>(db: &Db<'a>) -> Result<(Vec<u8>, &'a [u8]), Error> {
 
 /// The length of the snapshot of `db` in bytes.
 pub fn length(db: &Db<'_>) -> u64 {
-    db.size_bytes() + TRAILER as u64
+    db.size_bytes().saturating_add(TRAILER as u64)
 }
 
 /// The two meta pages of a snapshot: the active meta for transaction T on page 0, and for T − 1 on page 1.

@@ -29,15 +29,15 @@ use crate::{
 /// Only [`Interrupted`].
 pub fn check(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Interrupted> {
     let freelist = Freelist::read(db);
-    if freelist.is_ok() && db.missing_tail().is_none() {
-        let sound = fast::is_sound(db, freelist.as_ref().ok().and_then(Option::as_ref), progress)?;
-        if sound {
-            return Ok(meta_findings(db));
-        }
-    }
+    let is_sound = match &freelist {
+        Ok(list) if db.missing_tail().is_none() => fast::is_sound(db, list.as_ref(), progress)?,
+        _ => false,
+    };
     let mut findings = meta_findings(db);
-    findings.extend(tail_finding(db));
-    findings.extend(exact::findings(db, freelist, progress)?);
+    if !is_sound {
+        findings.extend(tail_finding(db));
+        findings.extend(exact::findings(db, freelist, progress)?);
+    }
     finding::sort(&mut findings);
     Ok(findings)
 }
