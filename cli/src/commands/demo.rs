@@ -10,7 +10,7 @@ use crate::{
 use anyhow::{Context as _, Result};
 
 /// A member of etcd 3.6 that was killed when its db lacked a third of the WAL entries; see `testdata/README.md`.
-const MEMBER: &[u8] = include_bytes!("../../../testdata/members/crashed-36.tar.zst");
+const MEMBER: &[u8] = include_bytes!("../../../testdata/demo/member.tar.zst");
 
 /// Unpacks the member into a temporary directory and runs doctor, info, verify, save and restore on it.
 pub fn run(context: &Context) -> Result<Answer> {
