@@ -89,7 +89,9 @@ fn segments(
     let ((sender, receiver), typed_bytes) = (mpsc::channel(), typed.len());
     let cut = move |kv: KeyValue| segment(&kv.key, typed_bytes);
     // The process ends without waiting for this thread.
-    thread::spawn(move || sender.send(keys(&path, &options, &Silent, cut, |_| Vec::new()).ok()));
+    thread::spawn(move || {
+        sender.send(keys(&path, &options, &Silent, cut, |_| Vec::new()).ok()).ok()
+    });
     let mut found =
         Vec::from_iter(receiver.recv_timeout(timeout).ok()??.answer.sink.into_iter().flatten());
     found.dedup();
