@@ -117,6 +117,7 @@ pub mod member;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod mend;
 pub mod mvcc;
+mod os;
 mod outline;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod pb;

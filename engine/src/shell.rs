@@ -1,13 +1,13 @@
 //! Quoting for POSIX shells.
 
-use std::{borrow::Cow, ffi::OsStr, os::unix::ffi::OsStrExt as _, path::Path};
+use std::{borrow::Cow, ffi::OsStr, path::Path};
 
 /// Quotes `word` so that it can be pasted into a command line, whatever bytes it contains.
 ///
 /// A word with control or invisible characters is written as octal escapes for `printf`, so that the text on the
 /// terminal is what will be pasted.
 pub fn quote(word: impl AsRef<OsStr>) -> String {
-    let bytes = word.as_ref().as_bytes();
+    let bytes = word.as_ref().as_encoded_bytes();
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./:=,@%+".contains(byte);
     if !bytes.is_empty() && bytes.iter().all(plain) && !bytes.starts_with(b"=") {
         return String::from_utf8_lossy(bytes).into_owned();
@@ -25,7 +25,7 @@ pub fn quote(word: impl AsRef<OsStr>) -> String {
 /// Returns `path` as a word that no program takes for a flag: with `./` before it if it begins with a dash.
 pub fn operand(path: &(impl AsRef<Path> + ?Sized)) -> Cow<'_, OsStr> {
     let path = path.as_ref();
-    if path.as_os_str().as_bytes().starts_with(b"-") {
+    if path.as_os_str().as_encoded_bytes().starts_with(b"-") {
         Cow::Owned(Path::new(".").join(path).into_os_string())
     } else {
         Cow::Borrowed(path.as_os_str())

@@ -11,20 +11,25 @@
 //! fall within the resolution of the file system's clock (a few milliseconds), and writers that reset the times.
 //!
 //! Start at [`Source`]. This module does not know what the bytes mean.
-#![expect(
-    unsafe_code,
-    reason = "maps, and the signal handler that makes them safe to read, are only here"
+#![cfg_attr(
+    any(target_os = "linux", target_arch = "x86_64"),
+    expect(
+        unsafe_code,
+        reason = "maps, and the signal handler that makes them safe to read, are only here"
+    )
 )]
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use memmap2::{Advice, Mmap, MmapOptions};
-use rustix::fs::{Mode, OFlags};
+use crate::os::{self, FileTypeExt as _, MetadataExt as _};
 
 mod error;
+#[cfg(not(target_os = "linux"))]
+#[path = "source/without_maps.rs"]
+mod guard;
 mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
@@ -63,7 +68,7 @@ struct Seen {
     len: u64,
     dev: u64,
     ino: u64,
-    mtime: (i64, i64),
+    mtime: Option<SystemTime>,
     ctime: (i64, i64),
 }
 
@@ -185,7 +190,10 @@ impl Source {
                 Bytes::Mapped(guard::Mapping::overlaid(file, path, of_file, len, &all)?)
             }
             _ => {
-                let Bytes::Owned(mut owned) = self.bytes else { return Err(too_large()) };
+                let mut owned = match self.bytes {
+                    Bytes::Owned(owned) => owned,
+                    Bytes::Mapped(_) => return Err(too_large()),
+                };
                 owned.truncate(keep);
                 owned
                     .try_reserve_exact(len - keep)
@@ -328,13 +336,7 @@ impl Opened {
         let open_error = |source| Error::Open { path: path.to_path_buf(), source };
         // Check the type before opening: opening a device can have side effects.
         expect_bytes(path, &std::fs::metadata(path).map_err(open_error)?)?;
-        // If a pipe replaces the file between the check and the open, NONBLOCK keeps us from waiting for a writer.
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
-        // Only the owner of a file may open it with O_NOATIME.
-        let file = rustix::fs::open(path, flags | OFlags::NOATIME, Mode::empty())
-            .or_else(|_| rustix::fs::open(path, flags, Mode::empty()))
-            .map_err(|errno| open_error(errno.into()))?;
-        Self::new(File::from(file), path, true)
+        Self::new(os::open_input(path).map_err(open_error)?, path, true)
     }
 
     fn handed_in(file: &File, label: &Path) -> Result<Self, Error> {
@@ -362,7 +364,7 @@ impl Opened {
         let too_large =
             |limit_bytes| Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes };
         // An allocator may promise more memory than there is; the kernel would then kill the process while it fills it.
-        let limit = memory_bytes();
+        let limit = os::memory_bytes();
         if len_bytes > limit {
             return Err(too_large(limit));
         }
@@ -430,7 +432,7 @@ impl Seen {
             len,
             dev: metadata.dev(),
             ino: metadata.ino(),
-            mtime: (metadata.mtime(), metadata.mtime_nsec()),
+            mtime: metadata.modified().ok(),
             ctime: (metadata.ctime(), metadata.ctime_nsec()),
         })
     }
@@ -448,21 +450,15 @@ fn expect_bytes(path: &Path, metadata: &Metadata) -> Result<(), Error> {
     Err(Error::NotAFile { path: path.to_path_buf(), kind })
 }
 
-/// Total memory and swap of this machine.
-fn memory_bytes() -> u64 {
-    let info = rustix::system::sysinfo();
-    // These fields have the width of the platform's `unsigned long`.
-    let total = (info.totalram as u64).saturating_add(info.totalswap as u64);
-    total.saturating_mul(u64::from(info.mem_unit.max(1)))
-}
-
 /// The signal handler, the table of maps that it reads, and the maps.
+#[cfg(target_os = "linux")]
 mod guard {
     use super::*;
     use std::sync::atomic::{AtomicUsize, Ordering, fence};
     use std::sync::{Mutex, OnceLock, PoisonError};
 
     use libc::{c_int, c_void, siginfo_t};
+    use memmap2::{Advice, Mmap, MmapOptions};
     use rustix::mm::{MapFlags, ProtFlags};
 
     /// Proof that the SIGBUS handler is installed, which is required to map files.

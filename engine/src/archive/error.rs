@@ -39,6 +39,16 @@ pub enum Error {
     /// Not even the beginning of a compressed file can be read.
     #[error("the compressed file is truncated or damaged: {0}")]
     Undecodable(String),
+    /// A small file holds so much that reading it could fill the disk or the memory.
+    #[error(
+        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, like a decompression bomb; if you trust it, unpack it with `zstd -d` first"
+    )]
+    Bomb {
+        /// The length of the compressed file.
+        stored_bytes: u64,
+        /// How much a file of this length may hold.
+        most_bytes: u64,
+    },
     /// The path is a URL, and the caller has no object stores.
     #[error("this build has no support for object stores")]
     NoStores,

@@ -4,11 +4,10 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io,
-    os::unix::fs::FileExt as _,
     sync::{Mutex, PoisonError},
 };
 
-use crate::snapshot::Hashed;
+use crate::{os::FileExt as _, snapshot::Hashed};
 
 /// Hashes the beginning of a file whose pieces are written in any order.
 pub(super) struct Hashing<'f> {

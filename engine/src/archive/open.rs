@@ -13,7 +13,7 @@ use super::{
     hashing::Hashing,
     is_url,
     stores::ReadAhead,
-    stream::{Compression, Cursor, StandardInput, copy},
+    stream::{Compression, Cursor, StandardInput, copy, refuse_bomb},
 };
 use crate::{
     container::{Checked, Container, Manifest, ReadAt},
@@ -249,9 +249,11 @@ impl Archive {
     /// Opens the compressed snapshot, or returns `None` if the file is anything else.
     ///
     /// # Errors
-    /// Those of [`Container::open`].
+    /// Those of [`Container::open`], and [`Error::Bomb`].
     pub fn container(&self) -> Result<Option<Container>, Error> {
-        Ok(Container::open(Arc::clone(self.content()))?)
+        let container = Container::open(Arc::clone(self.content()))?;
+        refuse_bomb(self.file.size(), container.as_ref().map_or(0, Container::plain_bytes))?;
+        Ok(container)
     }
 
     /// Checks that the file did not change since it was opened.

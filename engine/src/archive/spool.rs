@@ -3,15 +3,14 @@
 use std::{
     fs::File,
     io::{self, Seek, SeekFrom, Write},
-    num::NonZeroU64,
-    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{Advice, MemfdFlags, Mode, OFlags, fadvise, fstatvfs, memfd_create};
-
 use super::Error;
-use crate::source::{Access, Source};
+use crate::{
+    os::{self, FileExt as _},
+    source::{Access, Source},
+};
 
 /// An unnamed temporary file. Its I/O errors contain an [`Error::Spool`] or an [`Error::Unpack`].
 #[derive(Debug)]
@@ -28,17 +27,15 @@ impl Spool {
     /// # Errors
     /// If both fail.
     pub fn new() -> io::Result<Self> {
-        let in_memory = || memfd_create("snapshot", MemfdFlags::CLOEXEC).map(File::from);
-        let file = tempfile::tempfile().or_else(|error| in_memory().map_err(|_| error));
+        let file = tempfile::tempfile().or_else(|error| os::memory_file().map_err(|_| error));
         Ok(Self { file: file.map_err(|error| failed(None, error))?, chosen: None })
     }
 
     /// Creates a file that can later get a name on the file system of `directory`. Without one, or if its file system
     /// cannot do that, this is [`Spool::new`].
     pub(super) fn within(directory: Option<&Path>) -> io::Result<Self> {
-        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        match directory.map(|path| rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)) {
-            Some(Ok(file)) => Ok(Self { file: file.into(), chosen: directory.map(Into::into) }),
+        match directory.map(os::unnamed_file) {
+            Some(Ok(file)) => Ok(Self { file, chosen: directory.map(Into::into) }),
             _ => Self::new(),
         }
     }
@@ -54,9 +51,7 @@ impl Spool {
 
     /// Fails at once if this many `bytes` would fill the file system.
     pub(super) fn require_space(&self, bytes: u64) -> io::Result<()> {
-        // A file in memory reports no blocks.
-        let space = fstatvfs(&self.file).ok().filter(|space| space.f_blocks > 0);
-        match space.map(|space| space.f_bavail.saturating_mul(space.f_frsize)) {
+        match os::free_bytes_for(&self.file) {
             Some(free) if free < bytes => {
                 Err(self
                     .failed(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))))
@@ -69,8 +64,7 @@ impl Spool {
         self.file.write_all_at(bytes, offset).map_err(|error| self.failed(error))?;
         if self.chosen.is_some() {
             // Linux begins to write dirty pages after this advice, and keeps them. The final sync then has little to do.
-            let _ =
-                fadvise(&self.file, offset, NonZeroU64::new(bytes.len() as u64), Advice::DontNeed);
+            os::drop_cache(&self.file, offset, bytes.len());
         }
         Ok(())
     }

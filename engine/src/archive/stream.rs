@@ -7,19 +7,29 @@ use std::io::{
 };
 use std::path::Path;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
 use super::{Error, Spool};
 use crate::{
     bolt::meta,
-    container::{Checked, ReadAt},
+    container::{Checked, ReadAt, zstd},
     datadir::is_tar,
     finding::{Code, Finding, Place, counted},
+    os,
     progress::Progress,
 };
 
 /// How many bytes are read and written at a time.
 const STEP: usize = 1 << 20;
+
+/// Refuses a small file that expands too far.
+///
+/// A fixed ratio would also refuse large backups of uniform values. So the allowed ratio grows with the file, and reaches
+/// the highest that zstd has, 32,768, at 256 KiB. Deflate never exceeds the limit.
+pub(super) fn refuse_bomb(stored_bytes: u64, plain_bytes: u64) -> Result<(), Error> {
+    /// bbolt grows its file by 16 MiB, so even an empty db can end with that many zeros.
+    const ALWAYS: u64 = 17 << 20;
+    let most_bytes = ALWAYS.max(stored_bytes.saturating_pow(2) / 8);
+    if plain_bytes > most_bytes { Err(Error::Bomb { stored_bytes, most_bytes }) } else { Ok(()) }
+}
 
 /// How a file is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,24 +65,22 @@ impl Compression {
     ) -> Result<Option<(Spool, Checked)>, Error> {
         progress.begin("unpack", file.size());
         let input = BufReader::with_capacity(STEP, Cursor::new(file, progress));
+        let unpack = |decoder: &mut dyn Read| database(decoder, file.size(), directory, progress);
         match self {
-            Self::Zstd => database(&mut zstd::Decoder::with_buffer(input)?, directory, progress),
+            Self::Zstd => unpack(&mut zstd::decoder(input)?),
             #[cfg(feature = "deflate")]
-            Self::Gzip => {
-                database(&mut flate2::bufread::MultiGzDecoder::new(input), directory, progress)
-            }
+            Self::Gzip => unpack(&mut flate2::bufread::MultiGzDecoder::new(input)),
             #[cfg(feature = "deflate")]
-            Self::Zip => unzip(input, directory, progress),
+            Self::Zip => unzip(input, unpack),
         }
     }
 }
 
 #[cfg(feature = "deflate")]
-fn unzip(
+fn unzip<T>(
     input: impl Read + Seek,
-    directory: Option<&Path>,
-    progress: &dyn Progress,
-) -> Result<Option<(Spool, Checked)>, Error> {
+    unpack: impl FnOnce(&mut dyn Read) -> Result<Option<T>, Error>,
+) -> Result<Option<T>, Error> {
     let mut zip = zip::ZipArchive::new(input).map_err(|error| match error {
         zip::result::ZipError::Io(error) => Error::from(error),
         other => Error::Undecodable(other.to_string()),
@@ -81,7 +89,7 @@ fn unzip(
     let files: Vec<usize> = (0..MOST_ENTRIES).filter(is_file).collect();
     // Of several files, none is the right one: the db of a data dir, for example, needs its log.
     let (&[only], true) = (files.as_slice(), zip.len() <= MOST_ENTRIES) else { return Ok(None) };
-    zip.by_index(only).map_or(Ok(None), |mut file| database(&mut file, directory, progress))
+    zip.by_index(only).map_or(Ok(None), |mut file| unpack(&mut file))
 }
 
 /// A zip archive with one file has an entry for it, and may have one for each directory above it.
@@ -90,6 +98,7 @@ const MOST_ENTRIES: usize = 32;
 
 fn database(
     decoder: &mut dyn Read,
+    stored_bytes: u64,
     directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> Result<Option<(Spool, Checked)>, Error> {
@@ -108,6 +117,7 @@ fn database(
         }
         spool.write_at(done, &step)?;
         done += step.len() as u64;
+        refuse_bomb(stored_bytes, done)?;
         if let Some(damage) = damage {
             let done = counted(done, "byte", "bytes");
             let message = format!("decompression fails after {done} of the snapshot: {damage}");
@@ -149,12 +159,7 @@ pub(super) struct StandardInput;
 
 impl Read for StandardInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
-        let input = io::stdin();
-        match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&PATIENCE))? {
-            0 => Err(WouldBlock.into()),
-            _ => Ok(rustix::io::read(input, buffer)?),
-        }
+        os::read_standard_input(buffer)
     }
 }
 

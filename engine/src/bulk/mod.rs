@@ -11,13 +11,12 @@ mod pipeline;
 use std::{
     fs::File,
     io::{self, Seek, SeekFrom, Write},
-    os::unix::fs::FileExt as _,
     path::Path,
 };
 
-use rustix::fs::{Advice, OFlags};
-
 use self::pipeline::{Piece, Pipeline, Reading};
+
+use crate::os::{self, FileExt as _, set_direct};
 
 /// How many bytes one system call writes.
 const STEP: usize = 4 << 20;
@@ -165,9 +164,8 @@ impl<'f> Bulk<'f> {
         let Some(back) = &mut self.back else { return Ok(()) };
         let mut found = Vec::new();
         for (offset, written) in std::mem::take(&mut back.kept) {
-            let len = std::num::NonZeroU64::new(written.len() as u64);
             // Drop the range from the cache, so that the disk is read. If the kernel refuses, the cache answers.
-            let _ = rustix::fs::fadvise(&back.file, offset, len, Advice::DontNeed);
+            os::drop_cache(&back.file, offset, written.len());
             found.resize(written.len(), 0);
             back.file.read_exact_at(&mut found, offset)?;
             pipeline::compare(offset, &written, &found)?;
@@ -251,12 +249,6 @@ impl Drop for Bulk<'_> {
     }
 }
 
-fn set_direct(file: &File, direct: bool) -> io::Result<()> {
-    let mut flags = rustix::fs::fcntl_getfl(file)?;
-    flags.set(OFlags::DIRECT, direct);
-    Ok(rustix::fs::fcntl_setfl(file, flags)?)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -295,7 +287,7 @@ mod tests {
                 (&file).write_all(b"").unwrap();
                 assert!(fs::read(&path).unwrap() == expected, "{start} {len} {hint}");
                 let flags = rustix::fs::fcntl_getfl(&file).unwrap();
-                assert!(!flags.contains(OFlags::DIRECT), "left past the cache");
+                assert!(!flags.contains(rustix::fs::OFlags::DIRECT), "left past the cache");
             }
         }
     }

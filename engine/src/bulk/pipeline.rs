@@ -4,12 +4,12 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::FileExt as _,
     sync::mpsc::{Receiver, Sender, channel},
     thread::JoinHandle,
 };
 
 use super::{AHEAD, Buffer, Reader, set_direct};
+use crate::os::FileExt as _;
 
 /// A piece of the file: a buffer, how much of it is used, and its offset in the file.
 pub(super) struct Piece {

@@ -2,14 +2,13 @@
 
 use std::{io, ops::Range};
 
-use zstd::zstd_safe;
-
 use super::{
     ReadAt,
     layout::{
         CHUNK_BYTES, HEADER, HEADER_BYTES, MOST_BYTES, SECTION_MAGIC, SKIPPABLE_HEAD, Section,
         TABLE_END, TABLE_MAGIC, length,
     },
+    zstd,
 };
 use crate::raw::Raw;
 
@@ -129,8 +128,8 @@ fn sizes_at(file: &dyn ReadAt, offset: u64) -> io::Result<Option<(u64, u64)>> {
             let len = SKIPPABLE_HEAD + u64::from(len);
             return Ok((len <= left).then_some((len, 0)));
         }
-        let Ok(Some(plain @ 1..)) = zstd_safe::get_frame_content_size(&bytes) else { break };
-        if let Ok(stored) = zstd_safe::find_frame_compressed_size(&bytes) {
+        let Some(plain @ 1..) = zstd::content_bytes(&bytes) else { break };
+        if let Some(stored) = zstd::frame_bytes(&bytes) {
             return Ok(Some((stored as u64, plain)));
         }
     }

@@ -4,7 +4,7 @@ use std::{io, ops::Range};
 
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::layout::MOST_BYTES;
+use super::{layout::MOST_BYTES, zstd};
 
 /// A block ends after this many bytes of keys.
 const BLOCK_BYTES: usize = 128 << 10;
@@ -66,11 +66,11 @@ pub(super) fn compress(block: &[Entry<'_>], level: i32) -> io::Result<Vec<u8>> {
     if bytes.len() as u64 > MOST_BYTES {
         return Err(io::Error::other("a key is too long for the index of a compressed snapshot"));
     }
-    zstd::bulk::compress(&bytes, level)
+    zstd::compress(&bytes, level)
 }
 
 /// Decompresses a block. Returns `None` if it is damaged or too long.
 pub(super) fn decompress(stored: &[u8]) -> Option<Vec<u8>> {
-    let len = zstd::zstd_safe::get_frame_content_size(stored).ok()??;
-    zstd::bulk::decompress(stored, len.min(MOST_BYTES) as usize).ok()
+    let len = zstd::content_bytes(stored)?;
+    zstd::decompress(stored, len.min(MOST_BYTES) as usize).ok()
 }

@@ -13,6 +13,8 @@ mod manifest;
 mod read;
 mod window;
 mod write;
+#[cfg_attr(not(feature = "zstd"), path = "without_zstd.rs")]
+pub(crate) mod zstd;
 
 pub use check::Checked;
 pub use index::Entry;

@@ -14,6 +14,7 @@ use super::{
     index,
     layout::{FORMAT, HEADER, HEADER_BYTES, Section},
     window::Recent,
+    zstd,
 };
 use crate::raw::Raw;
 
@@ -94,6 +95,10 @@ impl Container {
     /// # Errors
     /// If the file cannot be read, or has a later version of the format.
     pub fn open(shared: Arc<dyn ReadAt>) -> io::Result<Option<Self>> {
+        if cfg!(not(feature = "zstd")) {
+            // Every chunk would seem damaged.
+            return Ok(None);
+        }
         let file = &*shared;
         let head = file.read(0..HEADER_BYTES)?;
         let has_header = !head.is_empty() && HEADER.concat().starts_with(&head);
@@ -164,7 +169,7 @@ impl Container {
         let stored = self.file.read(chunk.stored.clone())?;
         bytes.resize((chunk.plain.end - chunk.plain.start) as usize, 0);
         // After an error, the buffer has what zstd could decompress before it.
-        let filled = zstd::bulk::decompress_to_buffer(&stored, bytes.as_mut_slice()).ok();
+        let filled = zstd::decompress_to_buffer(&stored, bytes.as_mut_slice()).ok();
         if filled == Some(bytes.len()) && self.matches(number, &stored) {
             return Ok(Plain { bytes, lost: None });
         }

@@ -7,11 +7,11 @@ use std::{
 
 use rayon::prelude::*;
 use sha2::{Digest as _, Sha256};
-use zstd::bulk::Compressor;
 
 use super::{
     Entry, Facts, Manifest, frames, index,
     layout::{CHUNK_BYTES, FORMAT, HEADER, Section},
+    zstd,
 };
 use crate::{progress::Progress, snapshot::Digest};
 
@@ -155,10 +155,7 @@ impl Writer {
         let sum = |bytes: &[u8]| crc32fast::hash(bytes).to_le_bytes();
         let compress = |chunk: &[u8]| {
             let page_sums: Vec<u8> = chunk.chunks(self.page_size).flat_map(sum).collect();
-            let mut compressor = Compressor::new(self.level)?;
-            // With this checksum, `zstd -d` notices damage too.
-            compressor.include_checksum(true)?;
-            let frame = compressor.compress(chunk)?;
+            let frame = zstd::compress_with_checksum(chunk, self.level)?;
             Ok((sum(&frame), frame, chunk.len(), page_sums))
         };
         let chunks: io::Result<Vec<_>> = wave.par_chunks(chunk_bytes).map(compress).collect();

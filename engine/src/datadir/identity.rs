@@ -1,13 +1,10 @@
 //! Determines which member a WAL belongs to.
 
-use std::{
-    fs::{self, File},
-    io::Read as _,
-    path::Path,
-};
+use std::{fs, io::Read as _, path::Path};
 
 use crate::{
     ids::{ClusterId, MemberId},
+    os,
     wal::{self, SegmentName},
 };
 
@@ -35,7 +32,7 @@ pub fn raft_identity(wal_dir: &Path) -> Option<RaftIdentity> {
     segments.sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
     segments.iter().find_map(|(_, path)| {
         let mut head = Vec::new();
-        File::open(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
+        os::open_input(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
         let metadata = wal::metadata(&head).ok()??;
         Some(RaftIdentity {
             member: MemberId(metadata.node_id()),

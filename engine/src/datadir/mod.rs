@@ -18,11 +18,10 @@ pub use running::is_running;
 
 use std::{
     io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
-use crate::staging::IoError;
+use crate::{os::MetadataExt as _, staging::IoError};
 
 /// The type of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

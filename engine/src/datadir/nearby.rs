@@ -2,18 +2,14 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
-    fs::{self, File, OpenOptions},
+    fmt, fs,
     io::Read as _,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-use rustix::fs::OFlags;
-
 use super::{Foreign, Kind, foreign, is_tar};
-use crate::{bolt, raw::Raw, wal::SegmentName};
+use crate::{bolt, os, raw::Raw, wal::SegmentName};
 
 /// How many levels of directories are searched below the path.
 const DEPTH: usize = 4;
@@ -262,11 +258,9 @@ impl Search {
     }
 }
 
-/// Reads the beginning of a file. NONBLOCK prevents waiting in case a pipe has replaced the file.
+/// Reads the beginning of a file.
 fn head(path: &Path) -> Option<Vec<u8>> {
-    let flags = OFlags::NONBLOCK.bits();
-    let file: File =
-        OpenOptions::new().read(true).custom_flags(i32::try_from(flags).ok()?).open(path).ok()?;
+    let file = os::open_input(path).ok()?;
     let mut head = Vec::new();
     file.take(HEAD).read_to_end(&mut head).ok()?;
     Some(head)

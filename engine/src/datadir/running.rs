@@ -1,8 +1,9 @@
 //! Checks whether a server is using a member's files.
 
-use std::{fs, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, path::Path};
 
 use super::{MemberFiles, locate};
+use crate::os;
 
 /// Whether a process holds a lock on the db or on a segment, as a running server does. Returns `None` if the system
 /// does not provide this information. Does not open or lock any of these files.
@@ -22,8 +23,7 @@ pub(crate) fn is_in_use(path: &Path) -> bool {
 
 fn is_locked(locks: &str, path: &Path) -> bool {
     let Ok(metadata) = path.metadata() else { return false };
-    let (major, minor) = (rustix::fs::major(metadata.dev()), rustix::fs::minor(metadata.dev()));
-    let wanted = format!("{major:02x}:{minor:02x}:{}", metadata.ino());
+    let wanted = os::name_in_locks(&metadata);
     // Format: `1: FLOCK  ADVISORY  WRITE 4711 08:01:1234 0 EOF`
     locks.lines().any(|line| line.split_whitespace().any(|field| field == wanted))
 }

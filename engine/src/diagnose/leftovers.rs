@@ -2,7 +2,6 @@
 
 use std::{
     ffi::OsString,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -14,6 +13,7 @@ use crate::{
     datadir::{MemberFiles, size_bytes},
     finding::{Code, Finding, Place, Severity, counted},
     member::{DbState, Stray, StrayKind},
+    os::MetadataExt as _,
     replay::Base,
     shell,
 };

@@ -231,12 +231,12 @@ impl Plan {
 }
 
 fn make(directory: &Path) -> Result<(), IoError> {
-    use std::os::unix::fs::DirBuilderExt as _;
+    use crate::os::DirBuilderExt as _;
     fs::DirBuilder::new().mode(0o700).create(directory).map_err(IoError::at("create", directory))
 }
 
 fn create(path: &Path) -> Result<File, IoError> {
-    use std::os::unix::fs::OpenOptionsExt as _;
+    use crate::os::OpenOptionsExt as _;
     fs::OpenOptions::new()
         .write(true)
         .create_new(true)

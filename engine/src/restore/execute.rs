@@ -8,8 +8,6 @@ use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Read as _, Write as _},
-    os::fd::AsRawFd as _,
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -23,6 +21,7 @@ use super::{
 use crate::{
     bolt::patch::Patched,
     bulk::{Bulk, ReadBack},
+    os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     progress::{Progress, Step},
     rewrite::Rewritten,
     staging::{IoError, Owner, Stage, TargetError, parent, sync_directory},
@@ -267,15 +266,12 @@ impl Site<'_> {
 
     /// Gives an unnamed `file` the name `path`. Returns `None` if the system refuses, as it does without `/proc`.
     fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
-        use rustix::fs::{AtFlags, CWD, linkat};
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = file.try_clone().map_err(IoError::at("create", path))?;
         // If a write has failed, the file must not be copied either.
         file.sync_data().map_err(IoError::at("sync", path))?;
-        let unnamed = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let linked = linkat(CWD, unnamed, CWD, path, AtFlags::SYMLINK_FOLLOW);
-        linked.ok().map(|()| self.owned(file, path)).transpose()
+        os::link(&file, path).ok().map(|()| self.owned(file, path)).transpose()
     }
 
     fn owned(&self, file: File, path: &Path) -> Result<File, Error> {
@@ -361,8 +357,8 @@ fn take_after(stage: &Stage, replaced: &Path) -> Result<(), Error> {
         let owner = Owner { uid: old.uid(), gid: old.gid() };
         owner.take(stage.handle()).map_err(IoError::at("keep the owner of", replaced))?;
     }
-    let mode = fs::Permissions::from_mode(old.mode() & 0o7777);
-    Ok(stage.handle().set_permissions(mode).map_err(IoError::at("keep the mode of", replaced))?)
+    Ok(os::set_mode(stage.handle(), old.mode() & 0o7777)
+        .map_err(IoError::at("keep the mode of", replaced))?)
 }
 
 /// Collects `directory` and all directories in it, in path order, which puts the outermost first. Does nothing for a
@@ -397,11 +393,6 @@ fn unmake(unit: &Unit) -> io::Result<()> {
 
 /// Writes a segment and allocates its full size, as etcd does, so that a full disk is noticed now.
 fn write_segment(file: &mut File, head: &[u8]) -> io::Result<()> {
-    use rustix::{fs::FallocateFlags, io::Errno};
-    match rustix::fs::fallocate(&*file, FallocateFlags::empty(), 0, SEGMENT_BYTES) {
-        Ok(()) => {}
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(SEGMENT_BYTES)?,
-        Err(error) => return Err(error.into()),
-    }
+    os::allocate(file, SEGMENT_BYTES)?;
     file.write_all(head)
 }

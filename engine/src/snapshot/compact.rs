@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, Read, Seek, SeekFrom, Write},
-    os::unix::fs::FileExt as _,
     path::Path,
     sync::{Arc, Mutex},
 };
@@ -13,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use super::{Digest, Error, save::replacing, trailer::TRAILER};
 use crate::{
     bulk::ReadBack,
+    os::FileExt as _,
     progress::{Interrupted, Progress, Step},
     rewrite::{Rewrite, Rewritten, Seen},
     staging::{Filesystem, IoError, Space, Stage, Staged, Target},

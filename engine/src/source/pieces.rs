@@ -1,8 +1,9 @@
 //! Reads pieces of a file, without mapping it or holding it in memory.
 
-use std::{fs::File, os::unix::fs::FileExt as _, path::Path};
+use std::{fs::File, path::Path};
 
 use super::{Error, Opened};
+use crate::os::FileExt as _;
 
 /// A file that is opened as a [`Source`](super::Source) is, but read piece by piece.
 #[derive(Debug)]

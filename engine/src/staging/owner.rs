@@ -2,6 +2,8 @@
 
 use std::{fs::File, io};
 
+use crate::os;
+
 /// The owner and group of a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
@@ -17,6 +19,6 @@ impl Owner {
     /// # Errors
     /// If the kernel refuses; only root may give files to other users.
     pub fn take(self, file: &File) -> io::Result<()> {
-        std::os::unix::fs::fchown(file, Some(self.uid), Some(self.gid))
+        os::set_owner(file, self.uid, self.gid)
     }
 }

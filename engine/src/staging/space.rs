@@ -2,11 +2,11 @@
 
 use std::{
     fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
 use super::parent;
+use crate::os::{self, MetadataExt as _};
 
 /// There is not enough free space.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,8 +34,7 @@ impl Filesystem {
     pub fn of(file: &Path) -> Self {
         let path = existing(file);
         let device = fs::metadata(&path).map_or(0, |metadata| metadata.dev());
-        let stat = rustix::fs::statvfs(&path).ok();
-        let available = stat.map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize));
+        let available = os::free_bytes(&path);
         Self { path, device, available }
     }
 

@@ -9,10 +9,8 @@ use std::{
 
 use rustix::fs::{FlockOperation, RenameFlags};
 
-use super::{IoError, Refusal, Target, TargetError};
+use super::{IoError, Refusal, Target, TargetError, final_name, names::MARK, parent};
 
-/// Separates the target's name from the number in a temporary name.
-const MARK: &str = ".tmp-";
 /// How many bytes a temporary name is longer than its target's name: the mark and a number, which starts at the process
 /// id.
 pub(super) const NAME_ROOM: usize = MARK.len() + 10;
@@ -164,15 +162,6 @@ impl Drop for Stage {
     }
 }
 
-/// The parent directory of `target`, or `.`.
-pub fn parent(target: &Path) -> &Path {
-    match target.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        None if target.has_root() => target,
-        _ => Path::new("."),
-    }
-}
-
 fn temporary(target: &Path, number: u64) -> PathBuf {
     let mut name = target.file_name().unwrap_or_default().to_os_string();
     name.push(format!("{MARK}{number}"));
@@ -217,13 +206,6 @@ pub fn remains(target: &Path) -> Vec<PathBuf> {
         .collect();
     found.sort();
     found
-}
-
-/// If `name` is the temporary name of an output, returns the name that the output will have.
-pub(crate) fn final_name(name: &std::ffi::OsStr) -> Option<&[u8]> {
-    let name = name.as_encoded_bytes();
-    let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
-    name.get(..name.len() - digits)?.strip_suffix(MARK.as_bytes()).filter(|_| digits > 0)
 }
 
 /// Whether a run is still working on the output with this temporary name.

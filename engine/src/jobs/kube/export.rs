@@ -26,6 +26,7 @@ use crate::{
         view::yaml::{Place, write, write_stored},
         with_group,
     },
+    os,
     progress::{Progress, Step},
     staging::{IoError, Stage},
 };
@@ -108,11 +109,7 @@ pub fn export(
 
 /// Syncs the whole filesystem once. Syncing thousands of files one by one would take minutes.
 fn sync(stage: &Stage) -> Result<(), IoError> {
-    #[cfg(target_os = "linux")]
-    let synced = rustix::fs::syncfs(stage.handle()).map_err(io::Error::from);
-    #[cfg(not(target_os = "linux"))]
-    let synced = Ok(rustix::fs::sync());
-    synced.map_err(IoError::at("sync", stage.path()))
+    os::sync_file_system(stage.handle()).map_err(IoError::at("sync", stage.path()))
 }
 
 /// Returns the path of an object's file. Names come from the input and can be any text, so characters with a meaning in
@@ -232,7 +229,7 @@ fn create(path: &Path, text: &str) -> io::Result<bool> {
 
 /// Creates a file, and its directory if necessary. Objects can contain secrets, so only the owner may read the file.
 fn open(path: &Path) -> io::Result<fs::File> {
-    use std::os::unix::fs::OpenOptionsExt as _;
+    use crate::os::OpenOptionsExt as _;
     let create = || fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     match (create(), path.parent()) {
         (Err(error), Some(directory)) if error.kind() == io::ErrorKind::NotFound => {
@@ -246,7 +243,7 @@ fn open(path: &Path) -> io::Result<fs::File> {
 /// Creates a private directory and its parents. Unlike `create_dir_all`, it never fails with `AlreadyExists`, which
 /// [`create`] would take for a second object of the same name.
 fn create_directory(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt as _;
+    use crate::os::DirBuilderExt as _;
     let create = || match fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created,

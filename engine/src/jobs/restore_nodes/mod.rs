@@ -6,9 +6,7 @@ mod steps;
 use std::{
     borrow::Cow,
     ffi::OsString,
-    fs::Permissions,
     io::Write as _,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -28,6 +26,7 @@ use super::{
 use crate::{
     error::{Cause, Error},
     manifest::Change,
+    os,
     progress::Progress,
     restore::{InitialCluster, Target},
     staging::{IoError, Owner, Stage, parent},
@@ -264,9 +263,8 @@ fn write(node: &Node) -> Result<(), Error> {
     let stage = Stage::file(path)?;
     let mut file = stage.handle();
     let written = file.write_all(node.text.as_bytes());
-    let permissions = Permissions::from_mode(node.mode & 0o777);
     written
-        .and_then(|()| file.set_permissions(permissions))
+        .and_then(|()| os::set_mode(file, node.mode & 0o777))
         .and_then(|()| file.sync_all())
         .map_err(IoError::at("write", path))?;
     Ok(stage.commit()?)

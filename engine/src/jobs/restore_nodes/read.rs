@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -11,6 +10,7 @@ use crate::{
     error::Error,
     jobs::kube_read::small_text,
     manifest::{self, Change, Directory, Edited, Manifest},
+    os::MetadataExt as _,
     restore::{InitialCluster, PeerUrl},
     staging::{IoError, is_mount_point},
 };
@@ -34,7 +34,7 @@ impl Read {
     pub(super) fn new(path: &Path, given: &Given) -> Result<Self, Error> {
         let of = |error: manifest::Error| refused(error.to_string()).at(path);
         let text = small_text(path, "a manifest")?;
-        let mode = fs::metadata(path).map_err(IoError::at("open", path))?.permissions().mode();
+        let mode = fs::metadata(path).map_err(IoError::at("open", path))?.mode();
         let manifest = Manifest::parse(text).map_err(of)?;
         let mut overruled = Vec::new();
         let mut choose = |flag, given: &Option<String>, default: &str| -> Result<String, Error> {

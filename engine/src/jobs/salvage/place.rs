@@ -143,7 +143,7 @@ impl DbFile {
         let DbFile::Staged(stage, owner) = self else { return Ok(None) };
         let file = stage.handle();
         for (offset, bytes) in patched.iter().flat_map(|patched| patched.writes()) {
-            use std::os::unix::fs::FileExt as _;
+            use crate::os::FileExt as _;
             let written = file.write_all_at(bytes, offset);
             written.map_err(IoError::at("write the WAL's changes", stage.path()))?;
         }

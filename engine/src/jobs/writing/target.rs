@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::Write as _,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -12,6 +11,7 @@ use crate::{
     archive::is_url,
     datadir::data_dir_of,
     error::{Cause, Error},
+    os,
     progress::Progress,
     staging::{IoError, Stage, Target, check_parent, followed, remains},
 };
@@ -111,7 +111,7 @@ pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error
     let stage = Stage::of(target)?;
     let mut file = stage.handle();
     file.write_all(bytes)
-        .and_then(|()| file.set_permissions(fs::Permissions::from_mode(mode)))
+        .and_then(|()| os::set_mode(file, mode))
         .and_then(|()| file.sync_all())
         .map_err(IoError::at("write", stage.path()))?;
     Ok(stage.commit()?)

@@ -3,7 +3,7 @@
 //! First the slots of each shard are written to the file. Then the shards are processed one after the other, each with
 //! its own table. A shard with many keys is processed in several rounds, each with some of its keys.
 
-use std::{fs::File, io, os::unix::fs::FileExt as _};
+use std::{fs::File, io};
 
 use hashbrown::HashTable;
 use rayon::prelude::*;
@@ -12,6 +12,7 @@ use super::{Fingerprints, Part, SHARDS, Slot, Watch, cut, take};
 use crate::{
     bolt::Bucket,
     mvcc::{Error, Record, Scan},
+    os::FileExt as _,
     progress::Progress,
 };
 

@@ -1,0 +1,33 @@
+//! Takes the place of `zstd.rs` without the feature `zstd`, which needs a C compiler.
+
+use std::io;
+
+pub use compress as compress_with_checksum;
+
+fn unsupported<T>() -> io::Result<T> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "this build has no support for zstd"))
+}
+
+pub fn compress(_: &[u8], _: i32) -> io::Result<Vec<u8>> {
+    unsupported()
+}
+
+pub fn decompress(_: &[u8], _: usize) -> io::Result<Vec<u8>> {
+    unsupported()
+}
+
+pub fn decompress_to_buffer(_: &[u8], _: &mut [u8]) -> io::Result<usize> {
+    unsupported()
+}
+
+pub fn content_bytes(_: &[u8]) -> Option<u64> {
+    None
+}
+
+pub fn frame_bytes(_: &[u8]) -> Option<usize> {
+    None
+}
+
+pub fn decoder(_: impl io::BufRead) -> io::Result<io::Empty> {
+    unsupported()
+}

@@ -1,0 +1,28 @@
+//! The calls of the zstd library.
+
+use std::io::{self, BufRead, Read};
+
+pub use zstd::bulk::{compress, decompress, decompress_to_buffer};
+use zstd::{Decoder, bulk::Compressor, zstd_safe};
+
+/// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too.
+pub fn compress_with_checksum(bytes: &[u8], level: i32) -> io::Result<Vec<u8>> {
+    let mut compressor = Compressor::new(level)?;
+    compressor.include_checksum(true)?;
+    compressor.compress(bytes)
+}
+
+/// How many bytes the first frame holds, if its header says so.
+pub fn content_bytes(frames: &[u8]) -> Option<u64> {
+    zstd_safe::get_frame_content_size(frames).ok()?
+}
+
+/// The length of the first frame, if it is complete.
+pub fn frame_bytes(frames: &[u8]) -> Option<usize> {
+    zstd_safe::find_frame_compressed_size(frames).ok()
+}
+
+/// Decompresses all frames in order.
+pub fn decoder(frames: impl BufRead) -> io::Result<impl Read> {
+    Decoder::with_buffer(frames)
+}

@@ -1,0 +1,116 @@
+//! System calls of Linux.
+
+use std::{
+    fs::{File, Metadata, Permissions},
+    io,
+    num::NonZeroU64,
+    os::{
+        fd::AsRawFd as _,
+        unix::fs::{MetadataExt as _, PermissionsExt as _},
+    },
+    path::Path,
+};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    fs::{self, Advice, AtFlags, CWD, FallocateFlags, MemfdFlags, Mode, OFlags},
+    io::Errno,
+};
+
+/// Opens a file for reading, and keeps its access time if this user may.
+pub fn open_input(path: &Path) -> io::Result<File> {
+    // If a pipe has replaced the file, NONBLOCK keeps us from waiting for a writer.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
+    // Only the owner of a file may open it with O_NOATIME.
+    let file = fs::open(path, flags | OFlags::NOATIME, Mode::empty())
+        .or_else(|_| fs::open(path, flags, Mode::empty()))?;
+    Ok(file.into())
+}
+
+/// Reads standard input. Fails with `WouldBlock` after a moment, so that the caller can look for an interruption.
+pub fn read_standard_input(buffer: &mut [u8]) -> io::Result<usize> {
+    const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+    let input = io::stdin();
+    match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&PATIENCE))? {
+        0 => Err(io::ErrorKind::WouldBlock.into()),
+        _ => Ok(rustix::io::read(input, buffer)?),
+    }
+}
+
+/// Total memory and swap of this machine.
+pub fn memory_bytes() -> u64 {
+    let info = rustix::system::sysinfo();
+    // These fields have the width of the platform's `unsigned long`.
+    let total = (info.totalram as u64).saturating_add(info.totalswap as u64);
+    total.saturating_mul(u64::from(info.mem_unit.max(1)))
+}
+
+/// Free space on the file system of `path`, if the file system reports it.
+pub fn free_bytes(path: &Path) -> Option<u64> {
+    fs::statvfs(path).ok().map(|space| space.f_bavail.saturating_mul(space.f_frsize))
+}
+
+/// Like [`free_bytes`], for an open file.
+pub fn free_bytes_for(file: &File) -> Option<u64> {
+    // A file in memory reports no blocks.
+    let space = fs::fstatvfs(file).ok().filter(|space| space.f_blocks > 0)?;
+    Some(space.f_bavail.saturating_mul(space.f_frsize))
+}
+
+/// The name of a file in `/proc/locks`.
+pub fn name_in_locks(file: &Metadata) -> String {
+    format!("{:02x}:{:02x}:{}", fs::major(file.dev()), fs::minor(file.dev()), file.ino())
+}
+
+/// Creates a file in memory.
+pub fn memory_file() -> io::Result<File> {
+    Ok(fs::memfd_create("snapshot", MemfdFlags::CLOEXEC)?.into())
+}
+
+/// Creates a private file on the file system of `directory`. [`link`] can give it a name.
+pub fn unnamed_file(directory: &Path) -> io::Result<File> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    Ok(fs::open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+/// Gives an [`unnamed_file`] a name. This needs `/proc`.
+pub fn link(file: &File, path: &Path) -> io::Result<()> {
+    let unnamed = format!("/proc/self/fd/{}", file.as_raw_fd());
+    Ok(fs::linkat(CWD, unnamed, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
+}
+
+/// Asks the kernel to drop the clean pages of a range from its cache, and to begin writing the dirty ones.
+pub fn drop_cache(file: &File, offset: u64, len: usize) {
+    let _refused = fs::fadvise(file, offset, NonZeroU64::new(len as u64), Advice::DontNeed);
+}
+
+/// Makes reads and writes bypass the page cache, or use it again.
+pub fn set_direct(file: &File, direct: bool) -> io::Result<()> {
+    let mut flags = fs::fcntl_getfl(file)?;
+    flags.set(OFlags::DIRECT, direct);
+    Ok(fs::fcntl_setfl(file, flags)?)
+}
+
+/// Extends a file, and reserves its blocks if the file system can.
+pub fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
+    match fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(len_bytes),
+        allocated => Ok(allocated?),
+    }
+}
+
+/// Sets the permission bits.
+pub fn set_mode(file: &File, mode: u32) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+/// Sets the user and the group.
+pub fn set_owner(file: &File, uid: u32, gid: u32) -> io::Result<()> {
+    std::os::unix::fs::fchown(file, Some(uid), Some(gid))
+}
+
+/// Syncs the whole file system of `file`.
+#[cfg(feature = "kube")]
+pub fn sync_file_system(file: &File) -> io::Result<()> {
+    Ok(fs::syncfs(file)?)
+}

@@ -1,0 +1,17 @@
+//! What the engine needs from the operating system beyond `std`.
+//!
+//! On systems other than Linux, the engine reads files into memory and writes only temporary ones. Two modules have
+//! their own parts for Linux: `source` maps files, and `staging` creates outputs. Start at `linux.rs`.
+
+#[cfg_attr(target_os = "linux", path = "linux.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "other.rs")]
+mod calls;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+pub use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
+
+pub use calls::*;
+#[cfg(windows)]
+pub use windows::*;

@@ -1,0 +1,72 @@
+//! Takes the place of `linux.rs` on other systems. That file documents the functions.
+
+use std::{
+    fs::{File, Metadata},
+    io::{self, Read as _},
+    path::Path,
+};
+
+/// The error of everything that writes an output.
+pub fn unsupported() -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, "etcdsnap writes files only on Linux")
+}
+
+pub fn open_input(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
+pub fn read_standard_input(buffer: &mut [u8]) -> io::Result<usize> {
+    io::stdin().read(buffer)
+}
+
+/// Only the allocator limits the size of an input.
+pub fn memory_bytes() -> u64 {
+    isize::MAX as u64
+}
+
+pub fn free_bytes(_: &Path) -> Option<u64> {
+    None
+}
+
+pub fn free_bytes_for(_: &File) -> Option<u64> {
+    None
+}
+
+pub fn name_in_locks(_: &Metadata) -> String {
+    String::new()
+}
+
+pub fn drop_cache(_: &File, _: u64, _: usize) {}
+
+pub fn memory_file() -> io::Result<File> {
+    Err(unsupported())
+}
+
+pub fn unnamed_file(_: &Path) -> io::Result<File> {
+    Err(unsupported())
+}
+
+pub fn link(_: &File, _: &Path) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn set_direct(_: &File, _: bool) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn allocate(_: &File, _: u64) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn set_mode(_: &File, _: u32) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn set_owner(_: &File, _: u32, _: u32) -> io::Result<()> {
+    Err(unsupported())
+}
+
+#[cfg(feature = "kube")]
+pub fn sync_file_system(_: &File) -> io::Result<()> {
+    Err(unsupported())
+}

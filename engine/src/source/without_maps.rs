@@ -1,0 +1,58 @@
+//! Takes the place of the maps on systems other than Linux. Nothing guards a map there, so files are read into memory.
+
+use std::{fs::File, io, path::Path};
+
+use super::Error;
+
+/// Proof that files may be mapped. No such value exists on this system.
+#[derive(Clone, Copy, Debug)]
+pub enum FaultGuard {}
+
+impl FaultGuard {
+    /// Refuses to install a handler; use [`Access::Read`](super::Access::Read).
+    ///
+    /// # Errors
+    /// Always [`Error::Guard`].
+    pub fn install() -> Result<Self, Error> {
+        Err(unsupported())
+    }
+}
+
+fn unsupported() -> Error {
+    Error::Guard { source: io::ErrorKind::Unsupported.into() }
+}
+
+#[derive(Debug)]
+pub(super) enum Mapping {}
+
+impl Mapping {
+    pub fn new(_: &File, _: &Path, _: u64, guard: FaultGuard) -> Result<Self, Error> {
+        match guard {}
+    }
+
+    pub fn overlaid(
+        _: &File,
+        _: &Path,
+        _: usize,
+        _: usize,
+        _: &[(u64, &[u8])],
+    ) -> Result<Self, Error> {
+        Err(unsupported())
+    }
+
+    pub fn overlay(&self, _: usize) -> (usize, Vec<(u64, &[u8])>) {
+        match *self {}
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        match *self {}
+    }
+
+    pub fn fault(&self) -> Option<u64> {
+        match *self {}
+    }
+
+    pub fn advise_sequential(&self) {
+        match *self {}
+    }
+}
