@@ -29,6 +29,10 @@ use anyhow::Context as _;
 use clap::Parser;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     exit::on_panic(|| {
         allow_open_files();

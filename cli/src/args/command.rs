@@ -65,7 +65,7 @@ Example:
 /// Inspect, verify, snapshot and restore etcd data offline. Needs no etcd and no network, and never changes its input.
 #[derive(Debug, Parser)]
 #[command(
-    version,
+    version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("COMMIT"), ")"),
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = false,

@@ -92,9 +92,9 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
 
 /// Formats the version of the program.
 fn version(format: Format) -> Result<String> {
-    let version = env!("CARGO_PKG_VERSION");
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("COMMIT"));
     Ok(match format {
-        Format::Json => output::json(&serde_json::json!({ "version": version }))?,
-        Format::Simple | Format::Table | Format::Fields => format!("etcdsnap {version}\n"),
+        Format::Json => output::json(&serde_json::json!({ "version": version, "commit": commit }))?,
+        _ => <Arguments as clap::CommandFactory>::command().render_version(),
     })
 }

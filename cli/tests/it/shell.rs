@@ -97,7 +97,9 @@ fn both_spellings_have_the_same_flags() {
 fn the_version_is_on_stdout_with_code_0() {
     let (code, stdout, stderr) = run(&["--version"]);
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
-    assert_eq!(stdout, format!("etcdsnap {}\n", env!("CARGO_PKG_VERSION")));
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("COMMIT"));
+    assert_eq!(stdout, format!("etcdsnap {version} (commit {commit})\n"));
+    assert_eq!(run(&["version"]).1, stdout);
 }
 
 #[test]
