@@ -8,7 +8,7 @@ pub const COST: u32 = 10;
 /// The lowest cost that servers accept.
 const MIN_COST: u32 = 4;
 /// The number of rounds for all users together, unless that would require a cost below the minimum.
-const ROUNDS: usize = 8 << COST;
+const ROUNDS: usize = 4 << COST;
 
 /// The bcrypt hash in a request of 3.5 or later, or `None` if it is not valid base64.
 pub(super) fn from_base64(hashed: &[u8]) -> Option<Vec<u8>> {
@@ -25,6 +25,10 @@ pub(super) fn cost(users: usize) -> u32 {
 /// Hashes a password that is in clear text. The salt is derived from the user's name and the password, so that the same
 /// log always gives the same result. A member would use a random salt.
 pub(super) fn salted(name: &[u8], password: &[u8], cost: u32) -> Vec<u8> {
+    // Rounds of bcrypt would take nearly all the time of a fuzzer.
+    if cfg!(fuzzing) {
+        return password.to_vec();
+    }
     let digest =
         Sha256::new().chain_update(name).chain_update([0]).chain_update(password).finalize();
     let salt = digest.first_chunk::<16>().copied().unwrap_or_default();
@@ -55,7 +59,7 @@ mod tests {
 
     #[test]
     fn many_passwords_cost_little_more_than_a_few() {
-        assert_eq!([0, 1, 8, 9, 16, 512, 513, 1 << 30].map(cost), [10, 10, 10, 9, 9, 4, 4, 4]);
+        assert_eq!([0, 1, 4, 5, 8, 256, 257, 1 << 30].map(cost), [10, 10, 10, 9, 9, 4, 4, 4]);
         let text = String::from_utf8(salted(b"alice", b"secret", MIN_COST)).unwrap();
         assert!(text.starts_with("$2a$04$") && bcrypt::verify("secret", &text).unwrap());
     }

@@ -19,6 +19,7 @@ mod defaults;
 mod encryption;
 mod examples;
 mod foreign;
+mod fuzzed;
 mod hostile;
 mod inside;
 mod jobs;

@@ -1,0 +1,3 @@
+#![no_main]
+
+etcdsnap_fuzz::target!(requests::requests, mutate::message, seeds::requests);

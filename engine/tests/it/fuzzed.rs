@@ -1,0 +1,75 @@
+//! Runs the fuzz targets on every input that once made them fail, and on their corpora. Guards against defects that
+//! return, and against those that only other platforms have.
+
+#[path = "../../fuzz/src/targets/mod.rs"]
+mod targets;
+
+use std::{
+    env, fs,
+    io::{self, Write as _},
+    panic,
+    path::{Path, PathBuf},
+};
+
+fn fuzz_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<_> =
+        fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+fn run(name: &str, target: fn(&[u8])) {
+    if name.starts_with("against_") && targets::peers::oracle().is_none() {
+        assert!(env::var_os("ETCDSNAP_REQUIRE_PEERS").is_none(), "the oracle is not built");
+        // The test runner would hide what `eprintln!` prints.
+        let line = format!("SKIPPED fuzzed::{name}: testdata/peers/build makes the oracle\n");
+        return io::stderr().write_all(line.as_bytes()).unwrap();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let packed = fs::File::open(fuzz_dir().join(format!("corpora/{name}.tar.zst"))).unwrap();
+    tar::Archive::new(zstd::Decoder::new(packed).unwrap()).unpack(dir.path()).unwrap();
+    let mut corpus = files(dir.path());
+    assert!(!corpus.is_empty());
+    if env::var_os("ETCDSNAP_LONG").is_none() {
+        // The names are hashes, so this is a sample.
+        corpus.truncate(30);
+    }
+    let mut failed = [files(&fuzz_dir().join("artifacts").join(name)), corpus].concat();
+    failed.retain(|path| panic::catch_unwind(|| target(&fs::read(path).unwrap())).is_err());
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+macro_rules! targets {
+    ($($module:ident: $($name:ident)+;)+) => {
+        const TARGETS: &[&str] = &[$($(stringify!($name)),+),+];
+        $($(
+            #[test]
+            fn $name() {
+                run(stringify!($name), targets::$module::$name);
+            }
+        )+)+
+    };
+}
+
+targets! {
+    archives: age container;
+    bolt: carve check db freelist meta page salvage;
+    jobs: file_jobs kube_jobs member_jobs;
+    kube: cbor certs encryption jsonpath manifest object;
+    peers: against_bbolt against_store against_wal;
+    raft: replay snapfile wal;
+    requests: requests;
+}
+
+#[test]
+fn every_target_has_a_test_and_a_row_in_the_readme() {
+    let readme = fs::read_to_string(fuzz_dir().join("README.md")).unwrap();
+    for path in files(&fuzz_dir().join("fuzz_targets")) {
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        assert!(TARGETS.contains(&name) && readme.contains(&format!("| `{name}` |")), "{name}");
+    }
+}
