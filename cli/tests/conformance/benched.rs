@@ -111,7 +111,7 @@ fn cold() -> Result<()> {
     let answer = desk.json(bench)?;
     ensure!(jobs(&answer).iter().map(|job| text(&job["cache"])).eq(["warm", "cold"]), "{answer}");
     let read: u64 = desk.ok("cat read")?.trim().parse()?;
-    let mapped = Source::open(&dir.path().join("in.db"), Access::Map(FaultGuard::install()?))?;
+    let mapped = Source::open(dir.path().join("in.db"), Access::Map(FaultGuard::install()?))?;
     ensure!(read >= mapped.bytes().len() as u64 * 9 / 10, "only {read} bytes came from the disk");
     // The kernel does not evict pages that a process has mapped and read.
     std::hint::black_box(mapped.bytes().to_vec());

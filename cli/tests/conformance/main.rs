@@ -37,6 +37,8 @@ mod clients;
 mod clock;
 mod compacted;
 mod completion;
+mod costly_files;
+mod costs;
 mod crash;
 mod crashed;
 mod damage;
@@ -182,6 +184,7 @@ fn main() {
     benched::trials(&mut suite);
     book::trials(&mut suite);
     completion::trials(&mut suite);
+    costs::trials(&mut suite);
     security::trials(&mut suite);
     hot_copies::trials(&mut suite);
     histories::trials(&mut suite);

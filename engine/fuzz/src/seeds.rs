@@ -231,9 +231,9 @@ pub fn dbs() -> Seeds {
     seeds.push(read("cases/page-size-512/ps512.db.zst"));
     // A replay leaves the older pages in the file, as a server does.
     seeds.extend(
-        small_members()
-            .step_by(4)
-            .filter_map(|member| saved(|path| member.write(path), &save::Options::default())),
+        small_members().step_by(4).filter_map(|member| {
+            saved(|path| member.write(path).unwrap(), &save::Options::default())
+        }),
     );
     // Every change would invalidate a digest.
     seeds.iter_mut().rev().skip(1).for_each(|db| db.truncate(db.len() & !511));

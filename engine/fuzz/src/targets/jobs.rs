@@ -89,7 +89,7 @@ fn with_member(recipe: &[u8], run: impl FnOnce(&Path, &Path)) {
     let Ok(recipe) = Recipe::decode(recipe) else { return };
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("input");
-    recipe.write(&path);
+    recipe.write(&path).unwrap();
     run(&path, dir.path());
 }
 

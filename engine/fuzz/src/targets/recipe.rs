@@ -3,7 +3,12 @@
 //! A changed byte in a real file rarely gets past checksums, lengths and the page tree. The files of a recipe always
 //! do, so every change reaches the code that interprets records and entries.
 
-use std::{collections::BTreeMap, fs, io::Cursor, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Cursor},
+    path::Path,
+};
 
 use etcdsnap_engine::{
     bolt::{
@@ -86,20 +91,21 @@ impl Recipe {
     }
 
     /// Writes a data dir.
-    pub fn write(&self, data_dir: &Path) {
+    pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         let (snap, wal) = (data_dir.join("member/snap"), data_dir.join("member/wal"));
-        fs::create_dir_all(&snap).unwrap();
+        fs::create_dir_all(&snap)?;
         if let Some(db) = self.db(FreelistKind::Absent) {
-            fs::write(snap.join("db"), db).unwrap();
+            fs::write(snap.join("db"), db)?;
         }
         if !self.log.is_empty() {
-            fs::create_dir(&wal).unwrap();
-            fs::write(wal.join(SEGMENT.to_string()), self.segment()).unwrap();
+            fs::create_dir(&wal)?;
+            fs::write(wal.join(SEGMENT.to_string()), self.segment())?;
         }
         if let Some(snapshot) = &self.snapfile {
             let metadata = snapshot.metadata.clone().unwrap_or_default();
             let name = SnapfileName { term: metadata.term(), index: metadata.index() };
-            fs::write(snap.join(name.to_string()), snapfile::encode(snapshot)).unwrap();
+            fs::write(snap.join(name.to_string()), snapfile::encode(snapshot))?;
         }
+        Ok(())
     }
 }
