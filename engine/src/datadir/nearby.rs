@@ -303,7 +303,7 @@ mod tests {
 
     fn age(path: &Path, seconds: u64) {
         let then = SystemTime::now() - std::time::Duration::from_secs(seconds);
-        File::options().write(true).open(path).unwrap().set_modified(then).unwrap();
+        fs::File::options().write(true).open(path).unwrap().set_modified(then).unwrap();
     }
 
     #[test]
