@@ -1,6 +1,9 @@
 //! A set of pages.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use super::PageId;
 
@@ -51,6 +54,21 @@ impl PageSet {
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The first page that the set cannot contain.
+    pub fn limit(&self) -> PageId {
+        PageId(self.pages)
+    }
+
+    /// The runs of pages below the limit that are not in the set, in order.
+    pub fn gaps(&self) -> impl Iterator<Item = Range<u64>> {
+        let mut end = 0;
+        std::iter::from_fn(move || {
+            let start = (end..self.pages).find(|id| !self.contains(PageId(*id)))?;
+            end = (start..self.pages).find(|id| self.contains(PageId(*id))).unwrap_or(self.pages);
+            Some(start..end)
+        })
     }
 
     fn word(&self, id: PageId) -> Option<&AtomicU64> {

@@ -6,7 +6,7 @@ use super::{
     proof::Step,
     record::{END, START, has_hole, without_empty_field},
     report::{Doubt, Hole, KeyLosses, RecordCounts, Run},
-    sources::{Range, Sources},
+    sources::{Hidden, Range, Sources},
     tree_records::{Stored, TreeRecords},
 };
 use crate::{
@@ -277,7 +277,7 @@ impl<'s, 'a> Merge<'s, 'a> {
         let open_end = self.sources.gaps.iter().any(|gap| gap.to.is_none());
         let broken = self.tree.broken;
         let is_misplaced = self.sources.misplaced_at(END).is_some();
-        if open_end && !self.sources.trust.nothing_unknown || is_misplaced || broken {
+        if open_end && self.sources.trust.hidden != Hidden::Nothing || is_misplaced || broken {
             let after = self.before.map(|(last, _)| last.revision);
             self.hole(Hole { after, before: None, certain: broken }, END);
             self.out.unproven.push((self.before.map_or(START, |(last, _)| last), END));

@@ -28,6 +28,7 @@ mod headless;
 mod intact;
 mod json;
 mod judged;
+mod leftover;
 mod loose;
 mod loose_records;
 mod merge;
@@ -40,6 +41,7 @@ mod small;
 mod sources;
 mod survey;
 mod tree_records;
+mod unfinished;
 mod unknown;
 mod write;
 

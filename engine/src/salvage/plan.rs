@@ -12,7 +12,8 @@ use super::{
     proof::was_branch,
     record::{START, revision},
     report::{BucketFrom, BucketReport, LostPages, MisnamedPage, PageLosses, SourceFacts, Tree},
-    sources::{Sources, Trust},
+    sources::{Hidden, Sources, Trust},
+    unfinished::has_no_trace,
     unknown::census,
 };
 use crate::{
@@ -45,6 +46,8 @@ pub struct Options {
     pub include_freed: bool,
     /// Whether a WAL continues from the newest valid meta. If the other meta is lost, the WAL has any newer changes.
     pub log_follows: bool,
+    /// How many entries that WAL has after those in the db. An unfinished commit may contain their changes.
+    pub entries_after: u64,
     /// What checksums say about zeros in values.
     pub zeros: Zeros,
     /// Limits the lengths of the lists in the report.
@@ -85,7 +88,7 @@ impl<'a> Plan<'a> {
         let reached = older.as_ref().map(|older| &older.reached);
         let loose = Loose::read(&pages, &candidates, reached, progress)?;
         let mut census = census(&pages, base.as_ref(), older.as_ref(), &candidates, &lost_root);
-        let losses = page_losses(&pages, base.as_ref(), census.unknown, &lost_root);
+        let losses = page_losses(&pages, base.as_ref(), census.unknown(), &lost_root);
         let source = SourceFacts {
             page_size: pages.page_size(),
             sizing: pages.sizing(),
@@ -99,6 +102,8 @@ impl<'a> Plan<'a> {
         let all_explained = loose.explained
             && !is_truncated
             && base.as_ref().is_none_or(|base| is_explained(&pages, base, older.as_ref()));
+        let is_last_commit = source.tree.is_newest()
+            && base.as_ref().is_some_and(|base| has_no_trace(&pages, base, &candidates));
         let marks = Marks::of(base.as_ref(), older.as_ref());
         let own = base.as_mut().map(|base| std::mem::take(&mut base.small)).unwrap_or_default();
         let in_older = older.as_ref().map(|older| &older.small);
@@ -112,11 +117,12 @@ impl<'a> Plan<'a> {
             scheduled: finished.max(scheduled).unwrap_or(-1),
             mark_certain: source.tree.is_newest() && marks.whole,
             marks_agree: marks.agree,
-            nothing_unknown: false,
+            hidden: Hidden::Anything,
             include_freed: options.include_freed,
             zeros: options.zeros,
             most_told: options.limits.max_findings,
             committed_to: committed_to(&pages, source.tree, older.as_ref()),
+            most_unfinished: is_last_commit.then_some(options.entries_after),
         };
         let adjacent = Adjacent::of(&pages, older.as_ref(), base.as_ref());
         let tree_pages = base.as_ref().map_or(0, |base| base.reached.len());
@@ -129,7 +135,9 @@ impl<'a> Plan<'a> {
                 census.explain(gap.page);
             }
         }
-        keys.trust.nothing_unknown = all_explained && census.unknown == 0;
+        if all_explained {
+            keys.trust.hidden = census.hidden(&keys, &losses.lost);
+        }
         Ok(Self { pages, keys, small, buckets, source, losses, tree_pages })
     }
 

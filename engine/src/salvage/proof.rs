@@ -5,7 +5,7 @@
 //!
 //! bbolt's pages have no checksum and no transaction id, so the proofs also assume two things about the file. Damage
 //! does not turn a page into another valid page with the right id. And the file has the pages of at most one unfinished
-//! commit.
+//! commit. `unfinished` says when they assume that it has none, and `unknown` how they treat pages without a header.
 
 use super::{
     followed::KeyTree,
@@ -13,7 +13,7 @@ use super::{
     loose_records::Copy,
     record::{END, START, revision},
     report::{Doubt, Report},
-    sources::{Range, Sources},
+    sources::{Hidden, Range, Sources},
 };
 use crate::{
     bolt::{
@@ -127,7 +127,13 @@ impl Step<'_, '_> {
     /// They belong to consecutive transactions. Only a later change of the first transaction could be missing, and
     /// every page that may have contained it was read.
     fn is_next_revision(&self) -> bool {
-        self.sources.trust.nothing_unknown && self.counts_on() && !self.broken
+        // A branch that names a record between the two shows that a page has such changes.
+        let (last, key) = (self.last_revision(), self.key.revision);
+        let is_named = self.gap.is_some_and(|it| last < it.from.revision && it.from.revision < key);
+        self.sources.trust.hidden != Hidden::Anything
+            && self.counts_on()
+            && !self.broken
+            && !is_named
     }
 
     fn last(&self) -> RecordKey {
@@ -173,7 +179,9 @@ pub(super) fn written_twice(leaves: &[LooseLeaf], high_water_mark: u64) -> Recor
 /// Returns whether the unreadable page of `gap` was a branch, provided that the use of all other pages is known. A
 /// branch has no records, so every record is then in a leaf that was read.
 ///
-/// Proof: suppose that it was a leaf. The next page has another use, so the leaf had one page. It had every committed
+/// If the tree has other leaves, their depth decides, because all leaves have the same.
+///
+/// Otherwise, suppose that it was a leaf. The next page has another use, so the leaf had one page. It had every committed
 /// record in the range of the gap that no compaction can have reached. If intact leaves show more such records than
 /// fit into a page, that is impossible. Leaves that overlap count once.
 pub(super) fn was_branch(
@@ -184,6 +192,10 @@ pub(super) fn was_branch(
     let Sources { pages, loose, trust, committed, .. } = sources;
     if gap.why != Why::NoNode || !trust.mark_certain || may_be_unwritten(sources, gap, older) {
         return false;
+    }
+    let tree = &sources.tree.tree;
+    if !tree.leaves.is_empty() {
+        return tree.lost_branches.binary_search(&gap.page).is_ok();
     }
     let Range { from, to } = Range::of(gap);
     let to = to.unwrap_or(END);

@@ -6,12 +6,12 @@ use super::{
     followed::KeyTree,
     loose::LooseLeaf,
     proof::written_twice,
-    record::{START, revision},
+    record::{END, START, revision},
     tree_records::Stored,
 };
 use crate::{
     bolt::salvage::{Gap, Pages},
-    schema::RecordKey,
+    schema::{RecordKey, Revision},
 };
 
 /// What is known about the tree, and how reliable it is.
@@ -29,8 +29,8 @@ pub(super) struct Trust {
     pub(super) mark_certain: bool,
     /// Whether the older tree has the same finished compaction.
     pub(super) marks_agree: bool,
-    /// Whether every page that may have contained records was read completely.
-    pub(super) nothing_unknown: bool,
+    /// Which records may have been on pages that could not be read.
+    pub(super) hidden: Hidden,
     /// Whether to save records from free pages.
     pub(super) include_freed: bool,
     pub(super) zeros: Zeros,
@@ -38,6 +38,18 @@ pub(super) struct Trust {
     pub(super) most_told: usize,
     /// The last record of the tree that is known to be committed; `None` if all are.
     pub(super) committed_to: Option<RecordKey>,
+    /// How many of the last main revisions in loose leaves may come from an unfinished commit; `None` if all may.
+    pub(super) most_unfinished: Option<u64>,
+}
+
+/// Which records the pages of unknown use may have had. A lost leaf is visible anyway if it had a whole transaction and
+/// a later one follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hidden {
+    Nothing,
+    /// Those after the last record that was found.
+    End,
+    Anything,
 }
 
 /// A range of records that the tree may lack, from the first to the exclusive end; the end is `None` for the end of
@@ -103,7 +115,13 @@ impl<'a> Sources<'a> {
         };
         loose.retain(|leaf| trust.include_freed || gaps.iter().any(|gap| may_fill(leaf, gap)));
         loose.sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
-        let committed = written_twice(&loose, high_water_mark).max(in_tree.unwrap_or(START));
+        let last = loose.iter().filter(|leaf| leaf.whole).map(|leaf| leaf.last).max();
+        let finished = last.zip(trust.most_unfinished).map(|(last, most)| {
+            let main = last.revision.main.saturating_sub_unsigned(most);
+            last.min(RecordKey { revision: Revision { main, ..END.revision }, ..END })
+        });
+        let committed =
+            written_twice(&loose, high_water_mark).max(in_tree.max(finished).unwrap_or(START));
         let tree = tree.unwrap_or_default();
         Self { pages, tree, gaps, loose, headless, committed, adjacent, trust }
     }

@@ -1,22 +1,64 @@
 //! Finds the pages whose use is unknown.
 
-use super::followed::Followed;
+use super::{
+    followed::Followed,
+    leftover::Leftovers,
+    report::LostPages,
+    sources::{Hidden, Sources},
+};
 use crate::bolt::{
     PageId, layout,
     page_set::PageSet,
     salvage::{Candidate, Gap, NodeAt, Pages},
 };
 
-/// The pages of the database whose use is known, and the number of the others.
+/// The pages of the database whose use is known.
 pub(super) struct Census {
     known: PageSet,
-    pub(super) unknown: u64,
 }
 
 impl Census {
+    /// Returns the number of pages whose use is unknown.
+    pub(super) fn unknown(&self) -> u64 {
+        self.known.limit().0 - self.known.len()
+    }
+
     /// Notes that the use of `page` has been proven.
     pub(super) fn explain(&mut self, page: PageId) {
-        self.unknown = self.unknown.saturating_sub(u64::from(self.known.insert(page)));
+        self.known.insert(page);
+    }
+
+    /// Judges the pages of unknown use, given the pages that the trees have `lost`.
+    ///
+    /// Most files have such pages, which are the rest of freed leaves. A destroyed leaf can look the same, but only after
+    /// a second fault, because the neighbours of a damaged page never count as such a rest. Between two records, that leaf
+    /// must also have had nothing but the end of a transaction. At the end of the history, any leaf would do. So there, all
+    /// visible damage must be zeros, which cannot be mistaken for the rest of a leaf.
+    pub(super) fn hidden(&self, sources: &Sources<'_>, lost: &[LostPages]) -> Hidden {
+        if self.unknown() == 0 {
+            return Hidden::Nothing;
+        }
+        let pages = &sources.pages;
+        let metas = (0..2).filter(|slot| pages.metas().iter().all(|meta| meta.slot != *slot));
+        let mut damaged = metas.map(u64::from).chain(lost.iter().map(|lost| lost.first.0));
+        let is_unknown =
+            |page| PageId(page) < self.known.limit() && !self.known.contains(PageId(page));
+        let has_unknown_neighbour =
+            |page: u64| (page.saturating_sub(1)..=page.saturating_add(1)).any(is_unknown);
+        let is_zeroed = |page| {
+            let bytes = pages.from(PageId(page), 1);
+            !bytes.is_empty() && bytes.iter().all(|byte| *byte == 0)
+        };
+        let leftovers = Leftovers::new(sources);
+        if damaged.clone().any(has_unknown_neighbour)
+            || !self.known.gaps().all(|run| leftovers.are_at(&run))
+        {
+            Hidden::Anything
+        } else if damaged.all(is_zeroed) {
+            Hidden::Nothing
+        } else {
+            Hidden::End
+        }
     }
 }
 
@@ -57,7 +99,7 @@ pub(super) fn census(
         cover(page, count);
         page = page.saturating_add(count.max(1));
     }
-    Census { unknown: high - known.len().min(high), known }
+    Census { known }
 }
 
 /// Returns the number of pages that the freelist, empty leaf or branch at `page` occupies. These contain no records.

@@ -139,7 +139,11 @@ impl File {
 
     /// Returns the keys that a salvage saves without a mark, and those with one.
     fn salvaged(&self) -> (Vec<u8>, Vec<u8>) {
-        let (out, report) = saved(&self.bytes, Options::default()).unwrap();
+        self.salvaged_with(Options::default())
+    }
+
+    fn salvaged_with(&self, options: Options) -> (Vec<u8>, Vec<u8>) {
+        let (out, report) = saved(&self.bytes, options).unwrap();
         let doubts = doubts(&out, &report);
         live(&out)
             .into_keys()
@@ -173,7 +177,7 @@ impl File {
 fn a_lost_branch_loses_no_key_unless_a_leaf_is_lost_too() {
     let leaves = [puts(2..=4), puts(5..=7), vec![delete(7, 1, 2)], puts(8..=10)];
     let (file, branch) = File::of(&leaves, &[puts(8..=9)], [1, 1]);
-    assert_eq!(file.without(branch).salvaged(), ((3..=9).collect(), vec![10]));
+    assert_eq!(file.without(branch).salvaged(), ((3..=10).collect(), vec![]));
     // The main revisions have no gap without this leaf.
     assert!(file.without(branch).without(4).doubts(2));
 }
@@ -204,7 +208,7 @@ fn a_branch_that_was_never_written_proves_nothing() {
     let new = [file.leaf(&puts(8..=10)), file.leaf(&[delete(11, 0, 2)])];
     let branch = file.branch(&[2, 3, new[0], new[1]]);
     file.commit(branch);
-    assert_eq!(file.without(branch).sure(), [3, 4, 5, 6, 7, 8, 9]);
+    assert_eq!(file.without(branch).sure(), [3, 4, 5, 6, 7, 8, 9, 10]);
     let unwritten = |file: &File, id| file.with(id, &leaf(id, 0, &puts(2..=3)));
     let one = unwritten(&file, new[1]);
     assert!(one.with(branch, &[]).doubts(2));
@@ -347,4 +351,75 @@ fn a_lost_commit_may_have_added_pages() {
     for root_or_meta in [branch + 1, 0] {
         assert!(file.without(root_or_meta).with(last, &[]).doubts(2), "page {root_or_meta}");
     }
+}
+
+#[test]
+fn a_lost_page_above_the_leaves_was_a_branch() {
+    let (mut file, _) =
+        File::of(&[puts(2..=4), puts(5..=7), puts(8..=8), puts(9..=9)], &[], [1, 1]);
+    let (left, right) = (file.branch(&[2, 3]), file.branch(&[4, 5]));
+    let top = file.branch(&[left, right]);
+    file.commit(top);
+    file.commit(top);
+    // Both records would fit into one leaf.
+    assert_eq!(file.without(right).salvaged(), ((2..=9).collect(), vec![]));
+    assert!(file.without(5).doubts(2));
+}
+
+#[test]
+fn a_higher_consistent_index_or_a_log_shows_that_the_last_leaves_may_be_uncommitted() {
+    let leaves = [puts(2..=4), puts(5..=7), puts(8..=10)];
+    let (file, branch) = File::of(&leaves, &[puts(11..=12), puts(2..=2)], [1, 1]);
+    let (file, spare) = (file.without(branch), branch - 1);
+    let index = |index: u64| [(b"consistent_index".to_vec(), index.to_be_bytes().to_vec())];
+    let root = |at| [(b"meta".to_vec(), [vec![0; 16], leaf(0, 0, &index(at))].concat())];
+    for (at, is_doubted) in [(file.txid - 1, false), (file.txid, true)] {
+        assert_eq!(file.with(spare, &leaf(spare, 0, &index(at))).doubts(11), is_doubted);
+        assert_eq!(file.with(spare, &leaf(spare, 1, &root(at))).doubts(11), is_doubted);
+    }
+    let options = Options { log_follows: true, entries_after: 2, ..Options::default() };
+    assert_eq!(file.salvaged_with(options), ((2..=10).collect(), vec![11, 12]));
+}
+
+#[test]
+fn the_rest_of_a_freed_leaf_is_not_taken_for_a_lost_one() {
+    let leaves = [puts(2..=4), puts(5..=7), puts(8..=10)];
+    let (file, branch) = File::of(&leaves, &[puts(2..=2), puts(2..=2)], [1, 1]);
+    let file = file.with(branch, &[]);
+    let doubts = |page: &[u8]| file.with(5, page).doubts(2);
+    let ending = |(key, value): Record| [vec![b'v'; 100], key, value].concat();
+    assert!(!doubts(&[b'v'; 3000]));
+    assert!(!doubts(&ending(put(3, 0, 3))));
+    let record = ending(put(3, 0, 3));
+    assert!(!doubts(&[vec![b'v'; PAGE - record.len()], record].concat()), "no room for padding");
+
+    assert!(doubts(&[b'v'; PAGE]), "no padding");
+    assert!(doubts(&[vec![0; 512], vec![b'v'; 2000]].concat()), "a lost sector");
+    assert!(doubts(&ending(delete(11, 0, 2))), "the last leaf");
+    assert!(doubts(&ending(delete(7, 1, 2))), "the end of a transaction");
+}
+
+#[test]
+fn damage_beside_the_rest_of_a_leaf_or_with_other_bytes_than_zeros_leaves_it_unknown() {
+    let rest = [b'v'; 3000];
+    let (file, branch) = File::of(&[puts(2..=4), puts(5..=7), vec![delete(8, 0, 2)]], &[], [1, 1]);
+    assert!(file.with(branch, &[]).with(branch - 1, &rest).doubts(2), "one write hit both pages");
+    let leaves = [puts(2..=4), puts(5..=7), vec![delete(8, 0, 2)]];
+    let (file, branch) = File::of(&leaves, &[puts(2..=2)], [1, 1]);
+    assert!(file.without(branch).with(4, &rest).doubts(2), "two writes hit them");
+    // A tree refers to this page, so it was not free.
+    assert!(file.with(4, &rest).doubts(2));
+}
+
+#[test]
+fn the_rest_of_a_leaf_hides_nothing_in_the_middle_of_the_history() {
+    let leaves = [puts(2..=4), puts(5..=7), puts(8..=8), puts(9..=9)];
+    let (mut file, _) = File::of(&leaves, &[puts(2..=2)], [1, 1]);
+    let (left, right) = (file.branch(&[2, 3]), file.branch(&[4, 5]));
+    let top = file.branch(&[left, right]);
+    file.commit(top);
+    file.commit(top);
+    let file = file.with(6, &[b'v'; 3000]);
+    assert_eq!(file.without(left).salvaged(), ((2..=9).collect(), vec![]));
+    assert!(file.without(right).doubts(2));
 }

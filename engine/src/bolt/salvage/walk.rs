@@ -22,6 +22,8 @@ pub struct Tree<'a> {
     pub misnamed: Vec<(PageId, u64)>,
     /// The ranges of the leaves among them, in key order.
     pub misnamed_leaves: Vec<Gap<'a>>,
+    /// The pages of the gaps that are less deep than all leaves, in ascending order. They must have been branches.
+    pub lost_branches: Vec<PageId>,
 }
 
 /// A range of keys that the tree no longer reaches.
@@ -106,6 +108,8 @@ struct Walker<'p, 'a> {
     tree: Tree<'a>,
     /// The depth of each leaf.
     depths: Vec<u8>,
+    /// The page and the depth of each gap.
+    gap_depths: Vec<(PageId, usize)>,
 }
 
 /// A page to visit, and the range of keys that it may contain.
@@ -141,6 +145,7 @@ pub fn walk<'a>(
         high_water_mark,
         tree: Tree::default(),
         depths: Vec::new(),
+        gap_depths: Vec::new(),
     };
     let mut stack = vec![Visit { page: root, from: &[], to: None, depth: 0 }];
     let mut visited = 0_u32;
@@ -162,7 +167,8 @@ impl<'a> Walker<'_, 'a> {
         to.is_none_or(|to| to > low) && high.is_none_or(|high| from < high)
     }
 
-    fn missing(&mut self, Visit { page, from, to, .. }: Visit<'a>, why: Why) {
+    fn missing(&mut self, Visit { page, from, to, depth }: Visit<'a>, why: Why) {
+        self.gap_depths.push((page, depth));
         self.tree.gaps.push(Gap { at: self.tree.leaves.len(), from, to, page, why });
     }
 
@@ -171,6 +177,9 @@ impl<'a> Walker<'_, 'a> {
     fn level(mut self) -> Tree<'a> {
         let deepest = self.depths.iter().copied().max().unwrap_or(0);
         if self.depths.iter().all(|depth| *depth == deepest) {
+            let above = self.gap_depths.iter().filter(|(_, depth)| *depth < usize::from(deepest));
+            self.tree.lost_branches = above.map(|(page, _)| *page).collect();
+            self.tree.lost_branches.sort_unstable();
             return self.tree;
         }
         let walked = std::mem::take(&mut self.tree.leaves);

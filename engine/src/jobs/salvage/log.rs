@@ -159,6 +159,11 @@ impl Saved {
 }
 
 impl Connected<'_> {
+    /// Returns how many entries the WAL has after the last one in the db.
+    pub(super) fn entries_after(&self) -> u64 {
+        self.log.last_index().unwrap_or_default().saturating_sub(self.after)
+    }
+
     /// Applies the WAL to the saved db `db`, or explains why it cannot be applied.
     fn apply(
         &self,

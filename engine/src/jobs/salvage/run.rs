@@ -6,7 +6,7 @@ use super::{
     Salvaged,
     answer::Made,
     judged::Judged,
-    log::{MemberLog, Saved},
+    log::{Connected, MemberLog, Saved},
     place::{DbFile, Destination, Place},
     rebuilt::rebuilt,
 };
@@ -127,6 +127,7 @@ impl Salvaging<'_> {
         let wanted = salvage::Options {
             include_freed: options.include_freed,
             log_follows: matches!(log, Some(Ok(_))),
+            entries_after: log.iter().flatten().map(Connected::entries_after).sum(),
             zeros: zeros(input),
             limits: options.limits,
         };
