@@ -33,6 +33,7 @@ mod guard;
 mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
+pub(crate) use guard::prefer_huge_pages;
 pub(crate) use pieces::Pieces;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
@@ -274,14 +275,6 @@ impl Source {
         self.file.as_ref().map(|opened| opened.path.as_path())
     }
 
-    /// Tells the kernel that the bytes will be read sequentially. This is only a hint, and does nothing for bytes in
-    /// memory.
-    pub fn advise_sequential(&self) {
-        if let Bytes::Mapped(mapping) = &self.bytes {
-            mapping.advise_sequential();
-        }
-    }
-
     /// Checks that everything read from [`Source::bytes`] so far is valid.
     ///
     /// # Errors
@@ -458,8 +451,8 @@ mod guard {
     use std::sync::{Mutex, OnceLock, PoisonError};
 
     use libc::{c_int, c_void, siginfo_t};
-    use memmap2::{Advice, Mmap, MmapOptions};
-    use rustix::mm::{MapFlags, ProtFlags};
+    use memmap2::{Mmap, MmapOptions};
+    use rustix::mm::{Advice, MapFlags, ProtFlags};
 
     /// Proof that the SIGBUS handler is installed, which is required to map files.
     ///
@@ -487,6 +480,14 @@ mod guard {
                 .map(|()| Self { _installed: () })
                 .map_err(|errno| Error::Guard { source: io::Error::from_raw_os_error(errno) })
         }
+    }
+
+    /// Asks the kernel to back `memory` with huge pages. This is only a hint, and needs an address at a page boundary.
+    pub fn prefer_huge_pages(memory: &mut [u8]) {
+        // SAFETY: the range is borrowed memory, and this advice does not change its content.
+        let _refused = unsafe {
+            rustix::mm::madvise(memory.as_mut_ptr().cast(), memory.len(), Advice::LinuxHugepage)
+        };
     }
 
     /// How many files can be mapped at the same time.
@@ -653,11 +654,6 @@ mod guard {
         pub(super) fn fault(&self) -> Option<u64> {
             let offset = TABLE[self.slot].fault.load(Ordering::SeqCst);
             (offset != usize::MAX).then_some(offset as u64)
-        }
-
-        pub(super) fn advise_sequential(&self) {
-            // If the hint is refused, reading is slower but still correct.
-            let _ = self.map.advise(Advice::Sequential);
         }
     }
 

@@ -4,6 +4,8 @@
 //! The page cache copies the data once more and evicts what other processes use, and the final sync then waits for
 //! gigabytes at once. Small files do use the page cache, because that is faster for them.
 //!
+//! Long pieces that are aligned, as those of a mapped file are, go to the disk without a copy.
+//!
 //! A file can be read back while it is being written: see [`Bulk::reading_back`].
 
 mod pipeline;
@@ -16,12 +18,17 @@ use std::{
 
 use self::pipeline::{Piece, Pipeline, Reading};
 
-use crate::os::{self, FileExt as _, set_direct};
+use crate::{
+    os::{self, FileExt as _, set_direct},
+    source::prefer_huge_pages,
+};
 
 /// How many bytes one system call writes.
 const STEP: usize = 4 << 20;
 /// Alignment of memory and offsets that direct I/O needs.
 const ALIGNMENT: usize = 4096;
+/// Size and alignment of a huge page on most processors.
+const HUGE_PAGE: usize = 2 << 20;
 /// How many pieces may be in progress while the next one is filled.
 const AHEAD: usize = 3;
 /// Files smaller than this use the page cache.
@@ -49,9 +56,16 @@ struct Buffer {
 
 impl Buffer {
     fn new() -> Self {
-        let memory = vec![0; STEP + ALIGNMENT];
-        let start = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
+        let memory = vec![0; STEP + HUGE_PAGE];
+        let start = memory.as_ptr().align_offset(HUGE_PAGE).min(HUGE_PAGE);
         Self { memory, start }
+    }
+
+    /// A buffer for a large file. With small pages, the kernel splits each write into many requests to the disk.
+    fn huge() -> Self {
+        let mut buffer = Self::new();
+        prefer_huge_pages(buffer.bytes());
+        buffer
     }
 
     fn bytes(&mut self) -> &mut [u8] {
@@ -79,6 +93,8 @@ pub struct Bulk<'f> {
     direct: bool,
     /// Whether data that bypasses the page cache is read back.
     all: bool,
+    /// Whether a reader receives the data.
+    is_followed: bool,
     /// Whether the file was opened for direct I/O at first.
     large: bool,
     back: Option<Back>,
@@ -101,7 +117,7 @@ impl<'f> Bulk<'f> {
         Self::begin(file, size_bytes, None)
     }
 
-    /// Like [`Bulk::new`], but also passes everything to `reader` in the order of writing, and refuses to write more
+    /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of writing. It refuses to write more
     /// than twice `size_bytes`. With [`ReadBack::All`], data that bypasses the page cache is first read back from
     /// `path` and compared. Data that went through the cache (the end of the file, and whatever is written out of
     /// order) is read back by [`Bulk::read_back_rest`] after the caller has synced the file.
@@ -113,13 +129,16 @@ impl<'f> Bulk<'f> {
         path: &Path,
         size_bytes: u64,
         read_back: ReadBack,
-        reader: Reader,
+        reader: Option<Reader>,
     ) -> io::Result<Self> {
         // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
         // page cache, the second will not.
+        let is_followed = reader.is_some();
+        let reader = reader.unwrap_or_else(|| Box::new(|_, _| Ok(())));
         let back = (File::open(path)?, File::open(path)?, reader);
         let mut bulk = Self::begin(file, size_bytes, Some(back))?;
         bulk.all = read_back == ReadBack::All;
+        bulk.is_followed = is_followed;
         Ok(bulk)
     }
 
@@ -140,7 +159,7 @@ impl<'f> Bulk<'f> {
         };
         let most = if back.is_some() { size_bytes.saturating_mul(2) } else { u64::MAX };
         let pipeline = Pipeline::new(file.try_clone()?, reading, large);
-        let buffer = Buffer::new();
+        let buffer = if large { Buffer::huge() } else { Buffer::new() };
         Ok(Self {
             file,
             pipeline,
@@ -150,6 +169,7 @@ impl<'f> Bulk<'f> {
             most,
             direct,
             all: false,
+            is_followed: false,
             large: direct,
             back,
         })
@@ -173,17 +193,39 @@ impl<'f> Bulk<'f> {
         Ok(())
     }
 
-    /// Queues the current buffer for writing.
+    /// Writes the first [`STEP`] bytes straight from the caller's memory, if direct I/O can. Returns whether it did.
+    fn write_uncopied(&mut self, bytes: &[u8]) -> io::Result<bool> {
+        let Some(piece) = bytes.get(..STEP) else { return Ok(false) };
+        let offset = self.offset.saturating_add(self.filled as u64);
+        let end = offset.saturating_add(STEP as u64);
+        let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset]
+            .iter()
+            .all(|at| at.is_multiple_of(ALIGNMENT as u64));
+        if !self.direct || self.all || self.is_followed || !is_aligned || end > self.most {
+            return Ok(false);
+        }
+        if self.filled > 0 {
+            self.send(false)?;
+        }
+        match self.file.write_all_at(piece, offset) {
+            Ok(()) => self.offset = end,
+            // A copy lets the guard of a map note an unreadable page. The pipeline handles a refusal of direct I/O.
+            Err(error) if os::is_bad_buffer(&error) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// Queues the current buffer for writing, and decides how it is read back.
     fn emit(&mut self) -> io::Result<()> {
-        let (len, offset) = (std::mem::take(&mut self.filled), self.offset);
-        self.offset = offset.saturating_add(len as u64);
+        let (len, offset) = (self.filled, self.offset);
         if self.direct && (len < STEP || !offset.is_multiple_of(ALIGNMENT as u64)) {
             // Direct I/O cannot write the tail, or a piece that starts within a block.
             self.pipeline.wait_all()?;
             self.direct = false;
             set_direct(self.file, false)?;
         }
-        if self.offset > self.most {
+        if offset.saturating_add(len as u64) > self.most {
             // This happens, for example, if pages of the source overlap. The caller reports that damage.
             return Err(io::ErrorKind::FileTooLarge.into());
         }
@@ -200,14 +242,23 @@ impl<'f> Bulk<'f> {
                 back.kept_bytes += len;
             }
         }
+        self.send(now)
+    }
+
+    fn send(&mut self, read_back: bool) -> io::Result<()> {
+        let (len, offset) = (std::mem::take(&mut self.filled), self.offset);
+        self.offset = offset.saturating_add(len as u64);
         let next = self.pipeline.free_buffer()?;
         let buffer = std::mem::replace(&mut self.buffer, next);
-        self.pipeline.send(Piece { buffer, len, offset, read_back: now })
+        self.pipeline.send(Piece { buffer, len, offset, read_back })
     }
 }
 
 impl Write for Bulk<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.write_uncopied(bytes)? {
+            return Ok(STEP);
+        }
         let filled = self.filled;
         let room = self.buffer.bytes().get_mut(filled..).unwrap_or_default();
         let len = room.len().min(bytes.len());
@@ -254,6 +305,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::source::{self, FaultGuard, Source};
 
     #[test]
     fn what_is_written_is_what_was_given_at_any_size_and_offset() {
@@ -292,6 +344,30 @@ mod tests {
         }
     }
 
+    /// Such pieces are written without a copy, unless the map has lost them.
+    #[test]
+    fn aligned_pieces_of_a_map_arrive_and_a_lost_one_is_the_fault_of_the_source() {
+        let dir = tempfile::tempdir().unwrap();
+        let (input, output) = (dir.path().join("input"), dir.path().join("output"));
+        let bytes: Vec<u8> = (0..3 * STEP + 999).map(|at| (at / 7 % 251) as u8).collect();
+        for (head, kept) in
+            [(0, bytes.len()), (8192, bytes.len()), (100, bytes.len()), (0, STEP + 8192)]
+        {
+            fs::write(&input, &bytes).unwrap();
+            let source = Source::map(&input, FaultGuard::install().unwrap()).unwrap();
+            File::options().write(true).open(&input).unwrap().set_len(kept as u64).unwrap();
+            let file = File::create(&output).unwrap();
+            let mut bulk = Bulk::new(&file, LARGE).unwrap();
+            bulk.write_all(&bytes[..head]).unwrap();
+            source.bytes().chunks(STEP).for_each(|piece| bulk.write_all(piece).unwrap());
+            bulk.flush().unwrap();
+            let expected = [&bytes[..head], &bytes[..kept], &vec![0; bytes.len() - kept]].concat();
+            assert!(fs::read(&output).unwrap() == expected, "{head} {kept}");
+            let is_fault = matches!(source.check(), Err(source::Error::Fault { .. }));
+            assert_eq!(is_fault, kept < bytes.len());
+        }
+    }
+
     fn read_back(dir: &Path, all: ReadBack, spoil: Option<u64>) -> io::Result<(Vec<u8>, Vec<u8>)> {
         use std::sync::{Arc, Mutex};
         let path = dir.join("back");
@@ -308,7 +384,7 @@ mod tests {
             Ok(())
         });
         let bytes: Vec<u8> = (0..LARGE as usize + 999).map(|at| (at / 7 % 251) as u8).collect();
-        let mut bulk = Bulk::reading_back(&file, &path, bytes.len() as u64, all, reader)?;
+        let mut bulk = Bulk::reading_back(&file, &path, bytes.len() as u64, all, Some(reader))?;
         bulk.seek(SeekFrom::Start(8192))?;
         bulk.write_all(&bytes[8192..])?;
         bulk.seek(SeekFrom::Start(0))?;
@@ -351,7 +427,7 @@ mod tests {
             let file = File::create(&path).unwrap();
             let refuse: Reader = Box::new(|_, _| Err(io::Error::other("refused")));
             let mut bulk =
-                Bulk::reading_back(&file, &path, len as u64, ReadBack::Ends, refuse).unwrap();
+                Bulk::reading_back(&file, &path, len as u64, ReadBack::Ends, Some(refuse)).unwrap();
             let written = bulk.write_all(&vec![1; len]).and_then(|()| bulk.flush());
             assert_eq!(written.unwrap_err().to_string(), "refused", "{len}");
         }

@@ -110,7 +110,7 @@ impl Pipeline {
             return Self { steps: Steps::Here { file, back }, spare: Vec::new(), in_progress: 0 };
         }
         let mut spare = Vec::new();
-        spare.resize_with(AHEAD, Buffer::new);
+        spare.resize_with(AHEAD, Buffer::huge);
         Self { steps: Steps::Threads(Threads::start(file, back)), spare, in_progress: 0 }
     }
 

@@ -91,6 +91,11 @@ pub fn set_direct(file: &File, direct: bool) -> io::Result<()> {
     Ok(fs::fcntl_setfl(file, flags)?)
 }
 
+/// Whether a direct write failed because of its buffer: the kernel cannot read it, or needs another alignment.
+pub fn is_bad_buffer(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::FAULT | Errno::INVAL))
+}
+
 /// Extends a file, and reserves its blocks if the file system can.
 pub fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
     match fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes) {

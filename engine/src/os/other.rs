@@ -54,6 +54,10 @@ pub fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(unsupported())
 }
 
+pub fn is_bad_buffer(_: &io::Error) -> bool {
+    false
+}
+
 pub fn allocate(_: &File, _: u64) -> io::Result<()> {
     Err(unsupported())
 }

@@ -241,8 +241,8 @@ impl<'a> Rewrite<'a> {
             let fed = follower.feed(offset, bytes);
             fed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
         });
-        let bulk =
-            Bulk::reading_back(file, path, self.bound(), read_back, reader).map_err(Error::Sync)?;
+        let bulk = Bulk::reading_back(file, path, self.bound(), read_back, Some(reader))
+            .map_err(Error::Sync)?;
         let (unsealed, Written { removed, sum, .. }) = self.write(bulk, progress)?;
         let written = unsealed.summary().size_bytes;
         progress.begin("sync", written);

@@ -151,9 +151,8 @@ pub(crate) fn write_file<T>(
     let stage = Stage::of(target)?;
     progress.step(Step::Write, stage.path());
     let at = |source| Error::Io(IoError::at("write", stage.path())(source));
-    let nobody = Box::new(|_, _: &[u8]| Ok(()));
     let read_back = replacing(target, read_back);
-    let mut file = Bulk::reading_back(stage.handle(), stage.path(), size_bytes, read_back, nobody)
+    let mut file = Bulk::reading_back(stage.handle(), stage.path(), size_bytes, read_back, None)
         .map_err(at)?;
     let saved = fill(&mut file).map_err(|error| match error {
         Error::Stream(source) => at(source),

@@ -18,6 +18,8 @@ impl FaultGuard {
     }
 }
 
+pub fn prefer_huge_pages(_: &mut [u8]) {}
+
 fn unsupported() -> Error {
     Error::Guard { source: io::ErrorKind::Unsupported.into() }
 }
@@ -49,10 +51,6 @@ impl Mapping {
     }
 
     pub fn fault(&self) -> Option<u64> {
-        match *self {}
-    }
-
-    pub fn advise_sequential(&self) {
         match *self {}
     }
 }

@@ -55,7 +55,6 @@ fn mapped_and_read_bytes_equal_the_file() {
     fs::write(&path, &bytes).unwrap();
     for source in both(&path) {
         let source = source.unwrap();
-        source.advise_sequential();
         assert_eq!(source.bytes(), bytes);
         assert_eq!(source.len(), bytes.len());
         assert_eq!(source.path(), Some(path.as_path()));
