@@ -301,17 +301,25 @@ impl Source {
 /// and does nothing on processors other than x86-64.
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub fn prefetch(bytes: &[u8]) {
-    /// Enough cache lines for a page's header and its first elements.
-    const LINES: usize = 2;
+    if let Some(first) = bytes.first() {
+        prefetch_value(first);
+    }
+}
+
+/// Like [`prefetch`], for `value` and the memory after it.
+#[inline]
+pub(crate) fn prefetch_value<T>(value: &T) {
+    /// Two cache lines are enough for a page's header and its first elements.
+    const OFFSETS: [usize; 2] = [0, 64];
     #[cfg(target_arch = "x86_64")]
-    for line in bytes.chunks(64).take(LINES) {
+    for offset in OFFSETS {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: the address is within `bytes`, a prefetch neither reads nor faults, and every x86-64 processor
-        // supports it.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) }
+        let line = std::ptr::from_ref(value).cast::<i8>().wrapping_add(offset);
+        // SAFETY: a prefetch neither reads nor faults, whatever the address, and every x86-64 processor supports it.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(line) }
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = (bytes, LINES);
+    let _ = (value, OFFSETS);
 }
 
 /// Copies each of `writes` to its offset. All of them must be within `bytes`.

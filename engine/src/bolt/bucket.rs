@@ -167,7 +167,8 @@ impl<'a> Bucket<'a> {
     /// Splits the bucket into at least `wanted` subtrees in key order, or fewer if it has fewer leaves. They can be
     /// read in parallel and joined in order. Damage is reported when a subtree is read.
     pub fn subtrees(&self, wanted: usize) -> Vec<Subtree<'a>> {
-        Subtree::of(self).split(wanted)
+        let deferred = self.db.deferred_check().and_then(|check| check.split(self, wanted));
+        deferred.unwrap_or_else(|| Subtree::of(self).split(wanted, &mut |_| {}))
     }
 }
 

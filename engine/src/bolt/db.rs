@@ -2,11 +2,13 @@
 
 use super::{
     bucket::Bucket,
+    check::Deferred,
     error::Error,
     layout,
     meta::{self, Meta, Metas},
-    page::{Page, PageHeader, PageId, TxId},
+    page::{Branch, Page, PageHeader, PageId, TxId},
     salvage::{Pages, Sizing},
+    walk::AHEAD,
 };
 use crate::{limits::Limits, raw::Raw, source};
 
@@ -16,6 +18,7 @@ pub struct Db<'a> {
     file: Raw<'a>,
     metas: Metas,
     limits: Limits,
+    deferred_check: Option<&'a Deferred>,
 }
 
 /// Describes a file that ends before its database does.
@@ -34,7 +37,7 @@ impl<'a> Db<'a> {
     /// If there is no valid meta; see [`meta::choose`].
     pub fn from_bytes(bytes: &'a [u8], limits: Limits) -> Result<Self, Error> {
         let file = Raw::new(bytes);
-        Ok(Self { file, metas: meta::choose(file)?, limits })
+        Ok(Self { file, metas: meta::choose(file)?, limits, deferred_check: None })
     }
 
     /// Opens a file that has no valid meta, so that its pages can be examined one by one. `why` is the error of
@@ -60,7 +63,17 @@ impl<'a> Db<'a> {
             txid: TxId(0),
         };
         let metas = Metas { active, slots: [Err(meta0), Err(meta1)] };
-        Some(Self { file: Raw::new(bytes), metas, limits })
+        Some(Self { file: Raw::new(bytes), metas, limits, deferred_check: None })
+    }
+
+    /// The same database, whose first scan completes `check`.
+    pub(super) fn completing(self, check: &'a Deferred) -> Self {
+        Self { deferred_check: Some(check), ..self }
+    }
+
+    /// The check that a scan of this database completes.
+    pub(super) fn deferred_check(&self) -> Option<&'a Deferred> {
+        self.deferred_check
     }
 
     /// The meta in use.
@@ -194,6 +207,13 @@ impl<'a> Db<'a> {
         let offset = usize::try_from(id.0.saturating_mul(self.page_size())).unwrap_or(usize::MAX);
         if let Some(bytes) = self.bytes().get(offset..) {
             source::prefetch(bytes);
+        }
+    }
+
+    /// Prefetches a child that a scan reaches soon after child `index`. The processor cannot predict its address.
+    pub(super) fn prefetch_after(&self, branch: &Branch<'_>, index: usize) {
+        if let Ok(soon) = branch.child_page(index.saturating_add(AHEAD)) {
+            self.prefetch(soon);
         }
     }
 

@@ -12,30 +12,62 @@ use super::{
 /// Part of a bucket: everything below some adjacent children of a page, everything below one page, or an inline leaf.
 #[derive(Clone, Debug)]
 pub struct Subtree<'a> {
-    db: Db<'a>,
-    top: Top<'a>,
-    depth: usize,
+    pub(super) db: Db<'a>,
+    pub(super) top: Top<'a>,
+    /// Its number in a deferred check, which must pass before the first leaf is read.
+    pub(super) unchecked: Option<usize>,
 }
 
+/// Where a subtree begins.
 #[derive(Clone, Debug)]
-enum Top<'a> {
-    Root(Root<'a>),
-    Children(Branch<'a>, Range<usize>),
+pub(super) enum Top<'a> {
+    Inline(Leaf<'a>),
+    Page(Reference<'a>),
+    Children(Reference<'a>, Branch<'a>, Range<usize>),
+}
+
+/// What its ancestors say about a page of a tree.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reference<'a> {
+    pub(super) page: PageId,
+    /// Number of its ancestors.
+    pub(super) depth: usize,
+    /// Lower bound of its keys, or `None` for a root.
+    pub(super) from: Option<&'a [u8]>,
+    /// Exclusive upper bound of its keys, or `None` at the right edge of the tree.
+    pub(super) to: Option<&'a [u8]>,
+}
+
+impl<'a> Reference<'a> {
+    /// Returns the reference to child `index` of `branch`, which must be this page.
+    pub(super) fn child(&self, branch: &Branch<'a>, index: usize) -> Result<Self, Error> {
+        let child = branch.child(index)?;
+        let next = (index + 1 < branch.count()).then(|| branch.child(index + 1)).transpose()?;
+        let to = next.map(|next| next.key).or(self.to);
+        Ok(Self { page: child.page, depth: self.depth + 1, from: Some(child.key), to })
+    }
 }
 
 impl<'a> Subtree<'a> {
     pub(super) fn of(bucket: &Bucket<'a>) -> Self {
-        Self { db: *bucket.db(), top: Top::Root(bucket.root()), depth: 0 }
+        let top = match bucket.root() {
+            Root::Inline(leaf) => Top::Inline(leaf),
+            Root::Page(page) => Top::Page(Reference { page, depth: 0, from: None, to: None }),
+        };
+        Self { db: *bucket.db(), top, unchecked: None }
     }
 
     /// Its leaves in key order.
     pub fn leaves(&self) -> Leaves<'a> {
-        let (next, stack) = match &self.top {
-            Top::Root(root) => (Some(*root), Vec::new()),
-            Top::Children(branch, children) => (None, vec![(*branch, children.clone())]),
+        let check = self.db.deferred_check().zip(self.unchecked);
+        let is_refused = check.is_some_and(|(check, number)| !check.admits(self, number));
+        let (next, stack, depth) = match &self.top {
+            _ if is_refused => (None, Vec::new(), 0),
+            Top::Inline(leaf) => (Some(Root::Inline(*leaf)), Vec::new(), 0),
+            Top::Page(top) => (Some(Root::Page(top.page)), Vec::new(), top.depth),
+            Top::Children(top, branch, range) => (None, vec![(*branch, range.clone())], top.depth),
         };
-        let budget = self.db.pages_in_file();
-        Leaves { db: self.db, next, stack, depth: self.depth, budget }
+        Leaves { db: self.db, next, stack, depth, budget: self.db.pages_in_file() }
     }
 
     /// Its elements in key order.
@@ -43,11 +75,16 @@ impl<'a> Subtree<'a> {
         Items { leaves: self.leaves(), leaf: None }
     }
 
-    /// Splits this subtree into at least `wanted` smaller ones in key order, or fewer if it has fewer leaves.
+    /// Splits this subtree into at least `wanted` smaller ones in key order, or fewer if it has fewer leaves. Calls
+    /// `opened` once for each branch above them.
     ///
     /// A part that cannot be split because of damage stays whole, and reading it reports the error. If splitting
     /// reported it, the first error would depend on the number of parts, and therefore on the number of threads.
-    pub(super) fn split(self, wanted: usize) -> Vec<Subtree<'a>> {
+    pub(super) fn split(
+        self,
+        wanted: usize,
+        opened: &mut dyn FnMut(Reference<'a>),
+    ) -> Vec<Subtree<'a>> {
         let mut budget = self.db.pages_in_file();
         // A tree cannot have more leaves than the file has pages.
         let wanted = wanted.min(usize::try_from(budget).unwrap_or(usize::MAX));
@@ -58,13 +95,16 @@ impl<'a> Subtree<'a> {
             let mut next = Vec::with_capacity(wanted);
             let mut grew = false;
             for part in parts {
-                match part.cut(each, &mut budget) {
-                    Some(children) => {
-                        grew = true;
-                        next.extend(children);
-                    }
-                    None => next.push(part),
-                }
+                let Some((top, branch, children)) = part.children(&mut budget, opened) else {
+                    next.push(part);
+                    continue;
+                };
+                grew = true;
+                let step = children.len().div_ceil(each).max(1);
+                next.extend(children.clone().step_by(step).map(|start| {
+                    let end = start.saturating_add(step).min(children.end);
+                    Subtree { top: Top::Children(top, branch, start..end), ..part }
+                }));
             }
             parts = next;
             if !grew {
@@ -74,32 +114,28 @@ impl<'a> Subtree<'a> {
         parts
     }
 
-    /// Splits the branch at the top into about `pieces` groups of children. Returns `None` for a leaf or a damaged
-    /// page. Each child reduces `budget` by one, which ends cycles.
-    fn cut(&self, pieces: usize, budget: &mut u64) -> Option<Vec<Subtree<'a>>> {
-        let (branch, children) = match &self.top {
-            Top::Children(branch, children) if children.len() > 1 => (*branch, children.clone()),
-            Top::Children(branch, children) => {
-                let only = Root::Page(branch.child_page(children.start).ok()?);
-                return Subtree { db: self.db, top: Top::Root(only), depth: self.depth + 1 }
-                    .cut(pieces, budget);
+    /// Returns the children by which this subtree can be split, or `None` for a leaf or a damaged page. Each child of
+    /// a newly opened branch reduces `budget` by one, which ends cycles.
+    fn children(
+        &self,
+        budget: &mut u64,
+        opened: &mut dyn FnMut(Reference<'a>),
+    ) -> Option<(Reference<'a>, Branch<'a>, Range<usize>)> {
+        let top = match &self.top {
+            Top::Inline(_) => return None,
+            Top::Page(top) => *top,
+            Top::Children(top, branch, range) if range.len() > 1 => {
+                return Some((*top, *branch, range.clone()));
             }
-            Top::Root(Root::Inline(_)) => return None,
-            Top::Root(Root::Page(id)) => {
-                let Ok(Node::Branch(branch)) = self.db.node(*id) else { return None };
-                if self.depth >= self.db.limits().max_depth {
-                    return None;
-                }
-                *budget = budget.checked_sub(u64::try_from(branch.count()).ok()?)?;
-                (branch, 0..branch.count())
-            }
+            Top::Children(top, branch, only) => top.child(branch, only.start).ok()?,
         };
-        let step = children.len().div_ceil(pieces.max(1)).max(1);
-        let piece = |start: usize| {
-            let end = start.saturating_add(step).min(children.end);
-            Subtree { db: self.db, top: Top::Children(branch, start..end), depth: self.depth }
-        };
-        Some(children.clone().step_by(step).map(piece).collect())
+        let Ok(Node::Branch(branch)) = self.db.node(top.page) else { return None };
+        if top.depth >= self.db.limits().max_depth {
+            return None;
+        }
+        *budget = budget.checked_sub(u64::try_from(branch.count()).ok()?)?;
+        opened(top);
+        Some((top, branch, 0..branch.count()))
     }
 }
 
@@ -151,10 +187,7 @@ impl<'a> Leaves<'a> {
     fn next_child(&mut self) -> Result<Option<PageId>, Error> {
         while let Some((branch, children)) = self.stack.last_mut() {
             if let Some(index) = children.next() {
-                // The processor cannot predict the address of the next page.
-                if let Ok(soon) = branch.child_page(index.saturating_add(AHEAD)) {
-                    self.db.prefetch(soon);
-                }
+                self.db.prefetch_after(branch, index);
                 return branch.child_page(index).map(Some);
             }
             self.stack.pop();

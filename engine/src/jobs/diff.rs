@@ -10,6 +10,7 @@ use crate::{
     member::{self, Committed},
     mvcc::{self, Difference as Compared, KeySpace},
     progress::Progress,
+    schema::Store,
 };
 
 /// Selects what to compare.
@@ -158,9 +159,7 @@ pub(super) fn ask_both<T>(
             return Err(Cause::Option(message.into()).into());
         }
         let asked = ask(before, &options.reading, progress, |input| {
-            let space = space(input, progress)?;
-            let side = One { space: &space, path: before, committed: input.committed() };
-            question([side, side])
+            scan(input, before, progress, |side| question([side, side]))
         })?;
         return Ok((asked.answer, vec![asked.state]));
     };
@@ -176,21 +175,28 @@ pub(super) fn ask_both<T>(
     };
     let first = ask(before, &reading(dirs[0]), progress, |first| {
         ask(after, &reading(dirs[1]), progress, |second| {
-            let spaces = [space(first, progress)?, space(second, progress)?];
-            let [one, other] = &spaces;
-            question([
-                One { space: one, path: before, committed: first.committed() },
-                One { space: other, path: after, committed: second.committed() },
-            ])
+            scan(first, before, progress, |one| {
+                scan(second, after, progress, |other| question([one, other]))
+            })
         })
     })?;
     let second = first.answer;
     Ok((second.answer, vec![second.state, first.state]))
 }
 
-/// Opens the key space. An error gets the name of this input here; otherwise the outer `ask` would add the other one's.
-fn space<'i>(input: &'i Input, progress: &dyn Progress) -> Result<KeySpace<'i>, Error> {
-    input.key_space(progress).map_err(|error| named(input, error))
+/// Runs `job` on the key space of `input`, as [`Input::scan`] does. An error gets the name of this input here; otherwise
+/// the outer `ask` would add the other one's.
+fn scan<T>(
+    input: &Input,
+    path: &Path,
+    progress: &dyn Progress,
+    job: impl Fn(One<'_, '_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let result = input.scan(progress, |db| {
+        let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
+        job(One { space: &space, path, committed: input.committed() })
+    });
+    result.map_err(|error| named(input, error))?
 }
 
 /// One of the two inputs.

@@ -5,7 +5,13 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{Answered, ask, not_negative};
-use crate::{error::Error, member, mvcc::hash_kv, progress::Progress};
+use crate::{
+    error::Error,
+    member,
+    mvcc::{KeySpace, hash_kv},
+    progress::Progress,
+    schema::Store,
+};
 
 /// How the hash is computed.
 #[derive(Clone, Debug, Default)]
@@ -41,8 +47,9 @@ pub fn hashkv(
 ) -> Result<Answered<HashKv>, Error> {
     not_negative(options.revision)?;
     ask(path, &options.reading, progress, |input| {
-        let space = input.key_space(progress)?;
-        let hash = hash_kv(&space, Some(options.revision), progress)?;
+        let hash = input.scan(progress, |db| {
+            hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
+        })??;
         Ok(HashKv {
             hash: hash.hash,
             hash_revision: hash.revision,

@@ -4,7 +4,10 @@ use std::path::Path;
 
 use crate::{
     archive,
-    bolt::{self, Db, ReadError},
+    bolt::{
+        self, Db, ReadError,
+        check::{Regular, check_during},
+    },
     container::Manifest,
     datadir::{self, Located, MemberFiles, RaftIdentity},
     diagnose::cluster::Again,
@@ -15,7 +18,7 @@ use crate::{
     mvcc::{self, KeySpace, View},
     progress::Progress,
     replay::{BootError, Report},
-    schema::{MetaRecords, Store, meta::ConfState},
+    schema::{MetaRecords, Store, bucket, meta::ConfState},
     snapshot,
     source::Source,
     staging::Staged,
@@ -167,6 +170,35 @@ impl Input {
         Err(Error::new(snapshot::Error::Damaged { findings })
             .at(&self.located().path)
             .hint(Hint::CheckAndSalvage))
+    }
+
+    /// Runs `job` on [`Input::sound_db`]. If `job` begins with a scan of all records, the pages are checked during that
+    /// scan, and the file is read only once. `job` may run twice, and must have no other effect than its result.
+    ///
+    /// # Errors
+    /// As [`Input::sound_db`]. The errors of `job` are part of its result.
+    pub(super) fn scan<T>(
+        &self,
+        progress: &dyn Progress,
+        job: impl Fn(&Db<'_>) -> T,
+    ) -> Result<T, Error> {
+        match self.scan_regular(progress, &job)? {
+            Some(regular) => Ok(regular.result),
+            None => Ok(job(&self.sound_db(progress)?)),
+        }
+    }
+
+    /// Runs `job` as [`check_during`] does, unless the pages were checked when the input was opened.
+    ///
+    /// # Errors
+    /// As [`Input::db`].
+    pub(super) fn scan_regular<T>(
+        &self,
+        progress: &dyn Progress,
+        job: impl Fn(&Db<'_>) -> T,
+    ) -> Result<Option<Regular<T>>, Error> {
+        let (db, name) = (self.db()?, bucket::KEY.as_bytes());
+        Ok(self.known_pages().is_none().then(|| check_during(&db, name, progress, job)).flatten())
     }
 
     /// Returns the key space at `revision`, or at the latest revision if it is `None`.

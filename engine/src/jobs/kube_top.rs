@@ -9,15 +9,13 @@ use super::{
     kube::{Head, Options as Objects},
     kube_read::{Stored, configuration, finish},
     not_negative,
-    top::{Prediction, Records, Sums},
+    top::{Prediction, Records, Sums, measure},
 };
 use crate::{
-    bolt::map::PageMap,
     error::Error,
     kube::{ObjectKey, default_prefix, encryption::Configuration, managed_bytes, with_group},
-    mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage, usage},
+    mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage},
     progress::Progress,
-    schema::Store,
 };
 
 /// Depth to which keys are grouped. No object's key has this many parts, so that each group has the objects of one
@@ -155,17 +153,16 @@ pub fn top(
         most: options.limit,
     };
     let answered = ask(path, &options.objects.reading, progress, |input| {
-        let db = input.sound_db(progress)?;
-        let map = PageMap::read(&db, progress)?;
-        let usage = usage(&Store::new(db), &wanted, progress)?;
-        let prefixes = match &options.objects.prefix {
-            Some(prefix) => vec![prefix.trim_end_matches('/').to_owned()],
-            None => prefixes(&usage),
-        };
-        let account = Account::new(&usage, &map, db.page_size());
-        let counted = Counted { usage: &usage, prefixes: &prefixes, limit: options.limit };
-        let top = counted.top(account, configuration.as_ref());
-        Ok(super::Long { head: Head { revision: usage.revision, prefixes }, sink: top })
+        let ((head, top), bytes, _) = measure(input, &wanted, progress, |usage| {
+            let prefixes = match &options.objects.prefix {
+                Some(prefix) => vec![prefix.trim_end_matches('/').to_owned()],
+                None => prefixes(usage),
+            };
+            let counted = Counted { usage, prefixes: &prefixes, limit: options.limit };
+            let top = counted.top(configuration.as_ref());
+            (Head { revision: usage.revision, prefixes }, top)
+        })?;
+        Ok(super::Long { head, sink: Top { bytes, ..top } })
     })?;
     finish(answered, |top| top)
 }
@@ -198,7 +195,8 @@ struct Counted<'u, 'a> {
 }
 
 impl Counted<'_, '_> {
-    fn top(&self, bytes: Account, configuration: Option<&Configuration>) -> Top {
+    /// Leaves the bytes empty.
+    fn top(&self, configuration: Option<&Configuration>) -> Top {
         let mut resources = BTreeMap::<String, Tally>::new();
         let mut namespaces = BTreeMap::<String, Tally>::new();
         let mut other_keys = Tally::default();
@@ -224,7 +222,7 @@ impl Counted<'_, '_> {
             revision: self.usage.revision,
             compact_revision: self.usage.compact_revision,
             records: (&self.usage.total).into(),
-            bytes,
+            bytes: Account::default(),
             resources: resources.into_iter().map(resource).collect(),
             other_resources,
             namespaces: namespaces.into_iter().map(namespace).collect(),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{Answered, ask, ask_container};
 use crate::{
     archive::is_url,
+    bolt::Db,
     datadir::Kind,
     error::Error,
     finding::{Finding, Purpose},
@@ -79,12 +80,18 @@ pub fn status(
         return Ok(stated);
     }
     ask(path, reading, progress, |input| {
-        let db = input.db()?;
-        let findings = input.page_findings(&db, progress)?;
-        if findings.iter().any(|finding| finding.hinders(Purpose::Reading)) {
-            return Ok(Checked { findings, status: None });
-        }
-        let numbers = snapshot::status(&db, progress)?;
+        let count = |db: &Db<'_>| snapshot::status(db, progress);
+        let (numbers, findings) = match input.scan_regular(progress, count)? {
+            Some(regular) => (regular.result?, regular.findings),
+            None => {
+                let db = input.db()?;
+                let findings = input.page_findings(&db, progress)?;
+                if findings.iter().any(|finding| finding.hinders(Purpose::Reading)) {
+                    return Ok(Checked { findings, status: None });
+                }
+                (count(&db)?, findings)
+            }
+        };
         let status = Status {
             hash: numbers.hash,
             revision: numbers.revision,

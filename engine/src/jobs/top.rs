@@ -4,9 +4,12 @@ use std::{cmp::Reverse, path::Path};
 
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
-use super::{Answered, KeyName, ask, not_negative};
+use super::{Answered, Input, KeyName, ask, not_negative};
 use crate::{
-    bolt::map::{PageCounts, PageMap},
+    bolt::{
+        Db,
+        map::{PageCounts, PageMap},
+    },
     error::Error,
     member,
     mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
@@ -89,7 +92,7 @@ pub struct Records {
 }
 
 /// Number of pages of each type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Pages {
     /// Size of a page in bytes.
@@ -238,15 +241,40 @@ pub fn top(
         most: options.limit,
     };
     ask(path, &options.reading, progress, |input| {
-        let db = input.sound_db(progress)?;
-        let map = PageMap::read(&db, progress)?;
-        let usage = usage(&Store::new(db), &wanted, progress)?;
-        Ok(Top::of(&usage, &map, db.page_size(), options.limit))
+        let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
+        let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
+        Ok(Top { bytes, pages, ..top })
     })
 }
 
+/// Computes the use of the key space and passes it to `summarize`. Also returns the use of all bytes and pages, which
+/// is only known afterwards.
+///
+/// # Errors
+/// As [`top`].
+pub(super) fn measure<T>(
+    input: &Input,
+    wanted: &stats::Options,
+    progress: &dyn Progress,
+    summarize: impl Fn(&stats::Usage<'_>) -> T,
+) -> Result<(T, Account, Pages), Error> {
+    let job = |db: &Db<'_>| {
+        usage(&Store::new(*db), wanted, progress).map(|usage| (summarize(&usage), usage.total))
+    };
+    let (result, totals) = match input.scan_regular(progress, job)? {
+        Some(regular) => (regular.result, regular.totals),
+        None => {
+            let db = input.sound_db(progress)?;
+            (job(&db), PageMap::read(&db, progress)?.totals())
+        }
+    };
+    let ((summary, tally), size) = (result?, input.db()?.page_size());
+    Ok((summary, Account::new(&tally, &totals, size), Pages::of(totals.pages, size)))
+}
+
 impl Top {
-    fn of(usage: &stats::Usage<'_>, map: &PageMap, page_size: u64, limit: usize) -> Self {
+    /// Leaves the bytes and the pages empty.
+    fn of(usage: &stats::Usage<'_>, limit: usize) -> Self {
         let mut prefixes = usage.prefixes.clone();
         prefixes.sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
         let rest = prefixes.split_off(limit.min(prefixes.len()));
@@ -260,8 +288,8 @@ impl Top {
             compact_revision: usage.compact_revision,
             keys: usage.total.live.records,
             records: (&usage.total).into(),
-            bytes: Account::new(usage, map, page_size),
-            pages: Pages::of(map, page_size),
+            bytes: Account::default(),
+            pages: Pages::default(),
             depth: usage.depth,
             prefixes: prefixes.collect(),
             other_prefixes: OtherPrefixes { prefixes: rest.len() as u64, sums: (&others).into() },
@@ -312,10 +340,9 @@ impl From<&KeyUse<'_>> for Key {
 }
 
 impl Pages {
-    fn of(map: &PageMap, size: u64) -> Self {
-        let PageCounts { meta, freelist, branch, leaf, overflow, free, unreachable, .. } =
-            *map.counts();
-        let total = map.len();
+    fn of(counts: PageCounts, size: u64) -> Self {
+        let PageCounts { meta, freelist, branch, leaf, overflow, free, unreachable, .. } = counts;
+        let total = counts.total();
         Self { size, total, meta, freelist, branch, leaf, overflow, free, unreachable }
     }
 }

@@ -1,13 +1,13 @@
 //! Compares two key spaces: of two files, or at two revisions of one file.
 //!
-//! Both are indexed first. The indexes alone show which keys the second one lacks. Then all of its newest records are
-//! read again in file order, in parallel, and compared with those of the first. Keys and values stay in the file:
-//! memory use is that of two indexes plus 24 bytes for each different key.
+//! The first one is indexed. While the second one is indexed, each of its newest records is compared with that of the
+//! first. The indexes alone then show which keys the second one lacks. Keys and values stay in the file: memory use is
+//! that of two indexes plus 24 bytes for each different key.
 
 use rayon::prelude::*;
 
-use super::{Error, KeyIndex, KeySpace, Record, Scan, index::cut, is_readable, live::LiveElements};
-use crate::{bolt::walk::Subtree, progress::Progress};
+use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_readable};
+use crate::progress::Progress;
 
 /// How a key differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,26 +95,19 @@ impl<'a> Diff<'a> {
         };
         progress.begin("index", size(&before).saturating_add(size(&after)));
         let first = KeyIndex::build(before.space.bucket(), first_at, progress)?;
-        let second = first.build_alike(after.space.bucket(), second_at, progress)?;
+        let is_wanted = |key: &[u8]| is_readable(key) && has_prefix(key, prefix);
+        let read = |part: &Marked<'_, 'a>| compare(part, &first, is_wanted);
+        let bucket = after.space.bucket();
+        let (second, parts) =
+            KeyIndex::build_backwards(bucket, second_at, Some(&first), progress, read)?;
         let mut found = Found::default();
+        parts.into_iter().for_each(|part| found.join(part));
         let missing = first.missing_in(&second).map(|record| Ok::<_, Error>(record?.kv.key));
         for key in missing.collect::<Result<Vec<&'a [u8]>, _>>()? {
-            if is_readable(key) && key.starts_with(prefix) {
+            if is_wanted(key) {
                 found.note(key, Change::Removed);
             }
         }
-        // All other differences are found by reading the second key space.
-        found.join(read(&after, &second, progress, |record, found| {
-            if !is_readable(record.kv.key) || !record.kv.key.starts_with(prefix) {
-                return Ok(());
-            }
-            match first.get(record.kv.key)? {
-                None => found.note(record.kv.key, Change::Added),
-                Some(was) if is_same(&was, record) => found.counts.equal += 1,
-                Some(_) => found.note(record.kv.key, Change::Changed),
-            }
-            Ok(())
-        })?);
         found.keys.par_sort_unstable();
         let Found { counts, keys } = found;
         Ok(Self { before: first, after: second, revisions: (first_at, second_at), counts, keys })
@@ -194,53 +187,28 @@ fn is_same(was: &Record<'_>, is: &Record<'_>) -> bool {
     std::ptr::eq(was.kv.key, is.kv.key) || was.kv == is.kv
 }
 
-/// Calls `look` with the newest record of every key in `index`, in file order. Several parts are read in parallel.
-fn read<'a>(
-    side: &Side<'_, 'a>,
-    index: &KeyIndex<'a>,
-    progress: &dyn Progress,
-    look: impl Fn(&Record<'a>, &mut Found<'a>) -> Result<(), Error> + Sync,
+/// Compares the live records of a `part` of the second key space with those of the `first`.
+fn compare<'a>(
+    part: &Marked<'_, 'a>,
+    first: &KeyIndex<'a>,
+    is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Found<'a>, Error> {
-    let mut all = Found::default();
-    let Some(bucket) = side.space.bucket() else { return Ok(all) };
-    let live = LiveElements::new(bucket.db(), index);
-    progress.begin("compare", bucket.db().bytes_in_file());
-    let (parts, wave) = cut(bucket, Scan::Parallel);
-    for wave in parts.chunks(wave) {
-        let found: Vec<Result<Found<'a>, Error>> = wave
-            .par_iter()
-            .map(|part| {
-                let mut found = Found::default();
-                part_of(part, &live, progress, |record| look(record, &mut found))?;
-                Ok(found)
-            })
-            .collect();
-        for found in found {
-            all.join(found?);
+    /// How many records ahead the first key space is requested from memory.
+    const AHEAD: usize = 4;
+    let mut found = Found::default();
+    let (mut soon, mut later) = (part.live().skip(AHEAD), part.live().skip(2 * AHEAD));
+    for item in part.items() {
+        let (item, Some(live)) = item? else { continue };
+        first.prefetch_other(soon.next(), later.next());
+        let record = Record::decode(&item)?;
+        if !is_wanted(record.kv.key) {
+            continue;
+        }
+        match first.get_other(record.kv.key, live)? {
+            None => found.note(record.kv.key, Change::Added),
+            Some(was) if is_same(&was, &record) => found.counts.equal += 1,
+            Some(_) => found.note(record.kv.key, Change::Changed),
         }
     }
-    Ok(all)
-}
-
-fn part_of<'a>(
-    part: &Subtree<'a>,
-    live: &LiveElements,
-    progress: &dyn Progress,
-    mut look: impl FnMut(&Record<'a>) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let mut done = 0;
-    for leaf in part.leaves() {
-        let leaf = leaf?;
-        progress.go_on()?;
-        leaf.prefetch();
-        for item in leaf.items() {
-            let item = item?;
-            if live.contains(item.page, item.index) {
-                look(&Record::decode(&item)?)?;
-            }
-        }
-        done += leaf.len_bytes();
-    }
-    progress.advance(done);
-    Ok(())
+    Ok(found)
 }

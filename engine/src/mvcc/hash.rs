@@ -1,13 +1,11 @@
 //! Computes etcd's HashKV, in parallel.
 
-use rayon::prelude::*;
-
-use super::{Error, KeyIndex, KeySpace, Record};
+use super::{Error, KeyIndex, KeySpace, Record, index::Marked};
 use crate::{
-    bolt::{Bucket, Item, walk::Subtree},
+    bolt::{Db, Item},
     crc32c::Crc32c,
     progress::Progress,
-    schema::bucket,
+    schema::{RecordKey, bucket},
 };
 
 /// The result of `endpoint hashkv` and `etcdutl hashkv`. Only compare members at the same revision.
@@ -38,57 +36,50 @@ pub fn hash_kv(
     crc.update(bucket::KEY.as_bytes());
     if let Some(bucket) = space.bucket() {
         progress.begin("hashkv", bucket.db().bytes_in_file());
-        let index = KeyIndex::build(Some(bucket), revision, progress)?;
-        let selection = Selection { bucket: *bucket, index, revision, compact_revision };
-        let parts = bucket.subtrees(rayon::current_num_threads() * 64);
-        let pieces: Vec<_> = parts.par_iter().map(|part| selection.crc(part, progress)).collect();
-        // Join the pieces here: if several failed, rayon could return the error of any of them.
-        for piece in pieces {
-            crc.join(&piece?);
+        let scan = |is_any_key_live| {
+            let selection = Selection { revision, compact_revision, is_any_key_live };
+            let read = |part: &Marked<'_, '_>| selection.crc(bucket.db(), part);
+            KeyIndex::build_backwards(Some(bucket), revision, None, progress, read)
+        };
+        let (index, mut pieces) = scan(true)?;
+        if index.live_keys() == 0 && compact_revision >= 0 {
+            (_, pieces) = scan(false)?;
         }
+        pieces.iter().for_each(|piece| crc.join(piece));
     }
     Ok(HashKv { hash: crc.value(), revision, compact_revision })
 }
 
 /// Decides which records are part of the hash.
-struct Selection<'a> {
-    bucket: Bucket<'a>,
-    index: KeyIndex<'a>,
+struct Selection {
     revision: i64,
     compact_revision: i64,
+    is_any_key_live: bool,
 }
 
-impl<'a> Selection<'a> {
-    fn crc(&self, part: &Subtree<'a>, progress: &dyn Progress) -> Result<Crc32c, Error> {
-        let mut run = Run { file: self.bucket.db().bytes(), crc: Crc32c::new(), pending: 0..0 };
-        for leaf in part.leaves() {
-            progress.go_on()?;
-            for item in leaf?.items() {
-                let item = item?;
-                if self.counts(&item)? {
-                    run.add(self.bucket.db().offset_of(item.key), &item);
-                }
+impl Selection {
+    fn crc(&self, db: &Db<'_>, part: &Marked<'_, '_>) -> Result<Crc32c, Error> {
+        let mut run = Run { file: db.bytes(), crc: Crc32c::new(), pending: 0..0 };
+        for item in part.items() {
+            let (item, live) = item?;
+            if self.counts(Record::key_of(&item)?, live.is_some()) {
+                run.add(db.offset_of(item.key), &item);
             }
         }
         Ok(run.finish())
     }
 
-    fn counts(&self, item: &Item<'a>) -> Result<bool, Error> {
-        let key = Record::key_of(item)?;
+    fn counts(&self, key: RecordKey, is_live: bool) -> bool {
         let main = key.revision.main;
-        if main > self.revision {
-            return Ok(false);
-        }
         if main > self.compact_revision {
-            return Ok(true);
+            return main <= self.revision;
         }
         // etcd only skips the records that a compaction would have removed if at least one key is live.
-        if self.index.live_keys() > 0
-            && (key.tombstone || !self.index.is_live(item, &Record::decode(item)?))
-        {
-            return Ok(false);
+        if self.is_any_key_live {
+            is_live
+        } else {
+            !(key.tombstone && main == self.compact_revision)
         }
-        Ok(!(key.tombstone && main == self.compact_revision))
     }
 }
 

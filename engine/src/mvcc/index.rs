@@ -9,16 +9,19 @@
 //! A fingerprint has 96 bits. Its hash key is random for every index, so an attacker cannot construct collisions. Among
 //! a billion keys, the probability of a collision is below 2^−36. Lookups compare the full key with the record.
 
+mod backwards;
 mod spill;
+mod table;
 
+pub(super) use backwards::Marked;
 pub(super) use spill::{AT_ONCE, Stopped, Words, watch_spilled};
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use hashbrown::{HashTable, hash_table::Entry};
 use rayon::prelude::*;
 use siphasher::sip128::SipHasher13;
 
+use self::table::Table;
 use super::{
     Error, Record, Scan,
     by_key::{self, Keyed},
@@ -102,17 +105,20 @@ pub(super) fn leaf_at<'a>(bucket: &Bucket<'a>, page: PageId) -> Result<Leaf<'a>,
     }
 }
 
+/// A hash of a key.
+type Fingerprint = [u32; 3];
+
 /// A key's fingerprint, the position of a record, and the data that a watch keeps about the record. All fields are
 /// 32-bit words, to avoid padding.
 #[derive(Clone, Copy, Default)]
 struct Slot<K> {
-    fingerprint: [u32; 3],
+    fingerprint: Fingerprint,
     place: [u32; 2],
     kept: K,
 }
 
 impl<K> Slot<K> {
-    fn new(fingerprint: [u32; 3], RecordRef(place): RecordRef, kept: K) -> Self {
+    fn new(fingerprint: Fingerprint, RecordRef(place): RecordRef, kept: K) -> Self {
         Self { fingerprint, place: [(place >> 32) as u32, place as u32], kept }
     }
 
@@ -126,14 +132,8 @@ impl<K> Slot<K> {
     }
 }
 
-fn shard([first, ..]: [u32; 3]) -> usize {
+fn shard([first, ..]: Fingerprint) -> usize {
     first as usize % SHARDS
-}
-
-/// The hash for the table of a shard. It leaves out the word that selects the shard, because that is the same for all
-/// keys in the table.
-fn spread([_, second, third]: [u32; 3]) -> u64 {
-    u64::from(second) << 32 | u64::from(third)
 }
 
 /// Computes fingerprints, with a different hash key for every index.
@@ -146,7 +146,7 @@ impl Fingerprints {
         Self(SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)))
     }
 
-    fn of(self, key: &[u8]) -> [u32; 3] {
+    fn of(self, key: &[u8]) -> Fingerprint {
         let hash = self.0.hash(key);
         [hash.h1 as u32, (hash.h1 >> 32) as u32, hash.h2 as u32]
     }
@@ -156,7 +156,7 @@ impl Fingerprints {
 pub struct KeyIndex<'a, K = ()> {
     bucket: Option<Bucket<'a>>,
     fingerprints: Fingerprints,
-    shards: Vec<HashTable<Slot<K>>>,
+    shards: Vec<Table<K>>,
     live: u64,
 }
 
@@ -266,39 +266,17 @@ impl<'a> KeyIndex<'a> {
         Self::build_watched(bucket, at, scan, progress, || Plain).map(|(index, _)| index)
     }
 
-    /// Like [`KeyIndex::build`], with the same fingerprints as `self`, as [`KeyIndex::missing_in`] requires.
-    ///
-    /// # Errors
-    /// If a page or a record is damaged.
-    pub(super) fn build_alike(
-        &self,
-        bucket: Option<&Bucket<'a>>,
-        at: i64,
-        progress: &dyn Progress,
-    ) -> Result<Self, Error> {
-        Self::build_with_fingerprints(
-            bucket,
-            at,
-            Scan::Parallel,
-            progress,
-            || Plain,
-            self.fingerprints,
-        )
-        .map(|(index, _)| index)
-    }
-
-    /// The newest records of all keys that are missing in `other`, in random order. `other` must have been created with
-    /// [`KeyIndex::build_alike`]. Keys are compared by their fingerprints.
+    /// The newest records of all keys that are missing in `other`, in random order. Keys are compared by their
+    /// fingerprints, so `other` must have been built with this index in [`KeyIndex::build_backwards`].
     pub(super) fn missing_in<'s>(
         &'s self,
         other: &'s Self,
     ) -> impl ParallelIterator<Item = Result<Record<'a>, Error>> + 's {
         let shards = self.shards.par_iter().zip(&other.shards);
         let missing = shards.flat_map_iter(|(own, theirs)| {
-            own.iter().filter(|slot| {
-                let print = slot.fingerprint;
-                theirs.find(spread(print), |known| known.fingerprint == print).is_none()
-            })
+            let is_live = |slot: &Slot<()>| !slot.place().is_tombstone();
+            let lacks = move |slot: &&Slot<()>| !theirs.get(slot.fingerprint).is_some_and(is_live);
+            own.iter().filter(lacks)
         });
         missing.filter_map(|slot| {
             let bucket = self.bucket.as_ref()?;
@@ -331,20 +309,10 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         progress: &dyn Progress,
         watch: impl Fn() -> W + Sync,
     ) -> Result<(Self, W), Error> {
-        Self::build_with_fingerprints(bucket, at, scan, progress, watch, Fingerprints::new())
-    }
-
-    fn build_with_fingerprints<W: Watch<'a, Kept = K>>(
-        bucket: Option<&Bucket<'a>>,
-        at: i64,
-        scan: Scan,
-        progress: &dyn Progress,
-        watch: impl Fn() -> W + Sync,
-        fingerprints: Fingerprints,
-    ) -> Result<(Self, W), Error> {
+        let fingerprints = Fingerprints::new();
         let mut watched = watch();
-        let mut shards: Vec<(HashTable<Slot<K>>, W)> =
-            (0..SHARDS).map(|_| (HashTable::new(), watch())).collect();
+        let mut shards: Vec<(Table<K>, W)> =
+            (0..SHARDS).map(|_| (Table::default(), watch())).collect();
         let (parts, wave) = bucket.map_or((Vec::new(), 1), |bucket| cut(bucket, scan));
         for wave in parts.chunks(wave) {
             let read: Vec<Result<Part<W, K>, Error>> = wave
@@ -354,21 +322,18 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
             // Collect the results here: if several parts failed, rayon could return the error of any of them.
             let mut slots = Vec::with_capacity(read.len());
             for part in read {
-                let part = part?;
-                let link = watched.join(part.watch);
-                slots.push((part.slots, part.ends, link));
+                let Part { slots: of_part, watch } = part?;
+                slots.push((of_part, watched.join(watch)));
             }
             let Some(bucket) = bucket else { continue };
             let taken: Vec<Result<(), Error>> = shards
                 .par_iter_mut()
                 .enumerate()
                 .map(|(shard, (table, watch))| {
-                    slots.iter().try_for_each(|(slots, ends, link)| {
-                        let start = shard.checked_sub(1).and_then(|before| ends.get(before));
-                        let range =
-                            start.copied().unwrap_or(0)..ends.get(shard).copied().unwrap_or(0);
-                        take(bucket, table, watch, slots.get(range).unwrap_or_default(), link)
-                    })
+                    let of_parts = slots.iter().flat_map(|(slots, link)| {
+                        slots.of_shard(shard).iter().map(move |slot| (slot, link))
+                    });
+                    take(bucket, table, watch, of_parts)
                 })
                 .collect();
             taken.into_iter().collect::<Result<(), Error>>()?;
@@ -378,15 +343,20 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
             watched.join(watch);
             tables.push(table);
         }
-        let live = |table: &HashTable<Slot<K>>| {
-            table.iter().filter(|slot| !slot.place().is_tombstone()).count() as u64
-        };
-        let live = tables.par_iter().map(live).sum();
-        Ok((KeyIndex { bucket: bucket.copied(), fingerprints, shards: tables, live }, watched))
+        Ok((Self::of_tables(bucket, fingerprints, tables), watched))
     }
 
-    /// The position of each key's newest record and the data kept about it, shard by shard. Includes deleted keys if
-    /// successive records were observed.
+    fn of_tables(
+        bucket: Option<&Bucket<'a>>,
+        fingerprints: Fingerprints,
+        shards: Vec<Table<K>>,
+    ) -> Self {
+        let live = |table: &Table<K>| table.iter().filter(|it| !it.place().is_tombstone()).count();
+        let live = shards.par_iter().map(live).sum::<usize>() as u64;
+        Self { bucket: bucket.copied(), fingerprints, shards, live }
+    }
+
+    /// The position of each key's newest record and the data kept about it, shard by shard. It may include deleted keys.
     pub(super) fn shards(
         &self,
     ) -> impl IndexedParallelIterator<Item = impl Iterator<Item = (RecordRef, &K)>> {
@@ -406,8 +376,11 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     }
 
     fn slot(&self, key: &[u8]) -> Option<&Slot<K>> {
-        let print = self.fingerprints.of(key);
-        self.shards.get(shard(print))?.find(spread(print), |slot| slot.fingerprint == print)
+        self.slot_of(self.fingerprints.of(key))
+    }
+
+    fn slot_of(&self, print: Fingerprint) -> Option<&Slot<K>> {
+        self.shards.get(shard(print))?.get(print)
     }
 
     /// The newest record of `key`, or `None` if the key does not exist.
@@ -415,14 +388,14 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     /// # Errors
     /// If a page or a record is damaged.
     pub fn get(&self, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
-        let Some(bucket) = &self.bucket else { return Ok(None) };
-        match self.slot(key) {
-            Some(slot) if !slot.place().is_tombstone() => {
-                let record = slot.place().record(bucket)?;
-                Ok((record.kv.key == key).then_some(record))
-            }
-            _ => Ok(None),
-        }
+        self.record_at(self.slot(key).map(Slot::place), key)
+    }
+
+    /// The record at `place`, if it is a put of `key`.
+    fn record_at(&self, place: Option<RecordRef>, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
+        let put = self.bucket.as_ref().zip(place.filter(|place| !place.is_tombstone()));
+        let record = put.map(|(bucket, place)| place.record(bucket)).transpose()?;
+        Ok(record.filter(|record| record.kv.key == key))
     }
 
     /// All live keys, in key order. Uses 16 bytes per key, and 56 while sorting: the keys themselves stay in the file.
@@ -448,7 +421,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         keep: impl Fn(&Item<'a>) -> T + Sync,
     ) -> Result<(Vec<Keyed<'a>>, Vec<T>), Error> {
         let Some(bucket) = &self.bucket else { return Ok((Vec::new(), Vec::new())) };
-        let places = self.shards.iter().flatten().map(Slot::place);
+        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
         let mut places: Vec<_> = places.filter(|place| !place.is_tombstone()).collect();
         // Memory is much faster if it is read in order.
         places.par_sort_unstable_by_key(|place| place.0 & !RecordRef::MARKS);
@@ -488,7 +461,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         each: &mut dyn FnMut(&Record<'a>),
     ) -> Result<(), Error> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
-        let places = self.shards.iter().flatten().map(Slot::place);
+        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
         for place in places.filter(|place| !place.is_tombstone() && wanted(*place)) {
             each(&place.record(bucket)?);
         }
@@ -514,11 +487,22 @@ pub(super) fn cut<'a>(bucket: &Bucket<'a>, scan: Scan) -> (Vec<Subtree<'a>>, usi
 
 /// The records of one part.
 struct Part<W, K> {
-    /// Sorted by shard and then by revision.
-    slots: Vec<Slot<K>>,
-    /// The end of each shard in `slots`.
-    ends: Vec<usize>,
+    slots: Slots<K>,
     watch: W,
+}
+
+/// Slots, sorted by shard and then by revision.
+struct Slots<K> {
+    all: Vec<Slot<K>>,
+    /// The end of each shard in `all`.
+    ends: Vec<usize>,
+}
+
+impl<K> Slots<K> {
+    fn of_shard(&self, shard: usize) -> &[Slot<K>] {
+        let end = |shard: usize| self.ends.get(shard).copied().unwrap_or(0);
+        self.all.get(shard.checked_sub(1).map_or(0, end)..end(shard)).unwrap_or_default()
+    }
 }
 
 impl<W, K: Copy + Default> Part<W, K> {
@@ -562,13 +546,12 @@ impl<W, K: Copy + Default> Part<W, K> {
         }
         // Only once per part, because reporting progress reads the clock, which costs more than reading a leaf.
         progress.advance(done);
-        let (slots, ends) = by_shard(&found);
-        Ok(Self { slots, ends, watch })
+        Ok(Self { slots: by_shard(&found), watch })
     }
 }
 
-/// Sorts slots by shard and keeps the order within each shard. Also returns the end of each shard.
-fn by_shard<K: Copy + Default>(found: &[Slot<K>]) -> (Vec<Slot<K>>, Vec<usize>) {
+/// Sorts slots by shard and keeps the order within each shard.
+fn by_shard<K: Copy + Default>(found: &[Slot<K>]) -> Slots<K> {
     let mut ends = vec![0; SHARDS];
     for slot in found {
         if let Some(count) = ends.get_mut(slot.shard()) {
@@ -591,49 +574,34 @@ fn by_shard<K: Copy + Default>(found: &[Slot<K>]) -> (Vec<Slot<K>>, Vec<usize>) 
             *at += 1;
         }
     }
-    (slots, ends)
+    Slots { all: slots, ends }
 }
 
-/// Adds `slots`, which are in revision order, to the table of their shard.
-fn take<'a, W: Watch<'a>>(
+/// Adds `slots`, which are in revision order, to the table of their shard. Each comes with the link of its part.
+fn take<'a, 's, W: Watch<'a, Kept: 's, Link: 's>>(
     bucket: &Bucket<'a>,
-    table: &mut HashTable<Slot<W::Kept>>,
+    table: &mut Table<W::Kept>,
     watch: &mut W,
-    slots: &[Slot<W::Kept>],
-    link: &W::Link,
+    slots: impl Iterator<Item = (&'s Slot<W::Kept>, &'s W::Link)> + Clone,
 ) -> Result<(), Error> {
     let record = |slot: &Slot<W::Kept>| slot.place().record(bucket);
-    for slot in slots {
-        let print = slot.fingerprint;
-        let entry = table.entry(
-            spread(print),
-            |known| known.fingerprint == print,
-            |known| spread(known.fingerprint),
-        );
-        match entry {
-            Entry::Occupied(mut entry) => {
-                if W::SUCCESSIONS {
-                    if !W::is_valid_successor(Some(entry.get().kept), slot.kept) {
-                        watch.pair(&record(entry.get())?, &record(slot)?);
-                    }
-                } else if slot.place().is_tombstone() {
-                    entry.remove();
-                    continue;
-                }
-                let kept = W::follow(Some(entry.get().kept), slot.kept, link);
-                *entry.get_mut() = Slot { kept, ..*slot };
-            }
-            Entry::Vacant(entry) => {
-                if W::SUCCESSIONS {
-                    if !W::is_valid_successor(None, slot.kept) {
-                        watch.first(&record(slot)?);
-                    }
-                } else if slot.place().is_tombstone() {
-                    continue;
-                }
-                entry.insert(Slot { kept: W::follow(None, slot.kept, link), ..*slot });
+    let mut soon = slots.clone().map(|(slot, _)| slot.fingerprint);
+    soon.by_ref().take(table::AHEAD).for_each(|print| table.prefetch(print));
+    for (slot, link) in slots {
+        soon.next().inspect(|print| table.prefetch(*print));
+        let entry = table.entry(slot.fingerprint);
+        let previous = entry.get().map(|previous| previous.kept);
+        if !W::SUCCESSIONS && slot.place().is_tombstone() {
+            entry.remove();
+            continue;
+        }
+        if W::SUCCESSIONS && !W::is_valid_successor(previous, slot.kept) {
+            match entry.get() {
+                Some(previous) => watch.pair(&record(previous)?, &record(slot)?),
+                None => watch.first(&record(slot)?),
             }
         }
+        entry.set(Slot { kept: W::follow(previous, slot.kept, link), ..*slot });
     }
     Ok(())
 }

@@ -10,7 +10,6 @@ mod error;
 mod hash;
 mod index;
 mod key_name;
-mod live;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod log;
 mod record;
@@ -119,6 +118,12 @@ impl<'a> KeySpace<'a> {
 /// Whether clients can read `key`. A restore that raises the revision writes an empty key, which they cannot.
 pub(crate) fn is_readable(key: &[u8]) -> bool {
     !key.is_empty()
+}
+
+/// Like `starts_with`, for loops over all records. Comparing with an empty vector takes some processors a hundred cycles,
+/// because its address is not mapped.
+pub(crate) fn has_prefix(key: &[u8], prefix: &[u8]) -> bool {
+    prefix.is_empty() || key.starts_with(prefix)
 }
 
 /// How to scan the bucket.

@@ -12,7 +12,10 @@ use super::{
     trailer::{self, Digest, Image, Trailer},
 };
 use crate::{
-    bolt::{self, Db, ReadError, check},
+    bolt::{
+        self, Db, ReadError,
+        check::{self, Regular},
+    },
     finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
     limits::Limits,
     mvcc::{self, KeySpace, Scan, rules},
@@ -248,13 +251,23 @@ fn structure(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    let mut verification = Verification::default();
-    let findings = check::check(db, progress)?;
     let freelist =
         if db.meta().freelist.is_some() { "stored freelist" } else { "no stored freelist" };
     let pages = counted(db.meta().high_water_mark.0, "page", "pages");
     let detail = format!("{pages} of {} bytes, {freelist}", db.page_size());
-    verification.add("pages", detail, findings);
+    let mut verification = Verification::default();
+    let regular = check::check_during(db, bucket::KEY.as_bytes(), progress, |db| {
+        let mut records = Verification::default();
+        of_records(&mut records, db, Depth::All, scratch, progress).map(|()| records)
+    });
+    if let Some(Regular { result, findings, .. }) = regular {
+        let records = result?;
+        verification.findings = records.findings;
+        verification.add("pages", detail, findings);
+        verification.checks.extend(records.checks);
+        return Ok(Verification { live_keys: records.live_keys, ..verification });
+    }
+    verification.add("pages", detail, check::check(db, progress)?);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
         let detail = "not checked: pages or elements overlap".to_owned();
         let skipped = |name| Check { name, sound: false, detail: detail.clone() };

@@ -4,10 +4,7 @@
 use std::{sync::OnceLock, time::Instant};
 
 use etcdsnap_engine::{
-    bolt::{
-        ReadError,
-        check::{check, check_sequential},
-    },
+    bolt::{ReadError, check::check},
     finding::{Code, Finding, Place, Severity},
     limits::Limits,
     mvcc::{KeySpace, hash_kv},
@@ -154,7 +151,7 @@ fn read_all(bytes: &[u8]) -> String {
     let mut out = format!("{:?}", verify(&image, Limits::default(), &Silent));
     if let Ok(db) = image.db(Limits::default()) {
         let findings = check(&db, &Silent).unwrap();
-        assert_eq!(findings, check_sequential(&db), "the parallel check says something else");
+        crate::fuzzed::targets::bolt::check(bytes);
         out += &format!("{findings:?}{:?}", status(&db, &Silent));
         if let Ok(space) = KeySpace::open(&Store::new(db)) {
             out += &format!("{:?}", hash_kv(&space, None, &Silent));

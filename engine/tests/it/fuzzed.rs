@@ -2,7 +2,7 @@
 //! return, and against those that only other platforms have.
 
 #[path = "../../fuzz/src/targets/mod.rs"]
-mod targets;
+pub mod targets;
 
 use std::{
     env, fs,

@@ -7,7 +7,7 @@ use etcdsnap_engine::{
     bolt::{
         Bucket, Db, PageId,
         bucket::Root,
-        check::check,
+        check::{check, check_during},
         map::{PageMap, PageUse},
         page::Node,
     },
@@ -248,4 +248,29 @@ proptest! {
             let _ = db.page_as_it_stands(PageId(id)).map(|page| page.node().is_ok());
         }
     }
+}
+
+#[test]
+fn a_check_during_a_scan_agrees_with_the_check_and_the_map_for_real_members() {
+    for name in ["clean-34", "crashed-37", "kube-36"] {
+        databases(name).iter().for_each(|(_, bytes)| crate::fuzzed::targets::bolt::check(bytes));
+    }
+}
+
+#[test]
+fn a_scan_that_leaves_a_part_out_completes_no_check() {
+    let (_, bytes) = databases("kube-36").remove(0);
+    let db = Db::from_bytes(&bytes, Limits::default()).unwrap();
+    // Each number is a scan, and says how many parts it leaves out.
+    let is_complete = |scans: &[usize]| {
+        let job = |db: &Db<'_>| {
+            for left_out in scans {
+                let parts = db.root().bucket(b"key").unwrap().unwrap().subtrees(8);
+                parts.iter().skip(*left_out).for_each(|part| part.leaves().for_each(drop));
+            }
+        };
+        check_during(&db, b"key", &Silent, job).is_some()
+    };
+    assert_eq!([&[0][..], &[0, 1]].map(is_complete), [true; 2]);
+    assert_eq!([&[][..], &[1], &[1, 0]].map(is_complete), [false; 3]);
 }

@@ -4,10 +4,12 @@ use std::io::Cursor;
 
 use etcdsnap_engine::{
     bolt::{
-        self, Db, PageId,
+        self, Bucket, Db, PageId,
+        bucket::Root,
         freelist::Freelist,
-        map::PageMap,
+        map::{PageMap, PageUse},
         page::{Node, Page},
+        walk::Subtree,
     },
     limits::Limits,
     mvcc::{KeySpace, hash_kv},
@@ -58,7 +60,24 @@ pub fn freelist(bytes: &[u8]) {
 
 pub fn check(bytes: &[u8]) {
     let Some(db) = open(bytes) else { return };
-    assert_eq!(bolt::check::check(&db, &Silent).unwrap(), bolt::check::check_sequential(&db));
+    let findings = bolt::check::check(&db, &Silent).unwrap();
+    assert_eq!(findings, bolt::check::check_sequential(&db));
+    let scan = |db: &Db<'_>| {
+        let parts = db.root().bucket(b"key").ok()??.subtrees(7);
+        Some(parts.iter().flat_map(Subtree::items).map(|item| item.map(|it| it.flags)).collect())
+    };
+    let Some(regular) = bolt::check::check_during(&db, b"key", &Silent, scan) else {
+        let has_pages = |key: Bucket<'_>| matches!(key.root(), Root::Page(_));
+        let is_usual = findings.is_empty()
+            && db.root().bucket(b"key").unwrap().is_some_and(has_pages)
+            && scan(&db).is_some_and(|flags: Vec<_>| flags.iter().all(|flags| *flags == Ok(0)));
+        return assert!(!is_usual, "the check during a scan refuses a sound db");
+    };
+    let map = PageMap::read(&db, &Silent).unwrap();
+    assert_eq!((regular.result, regular.findings), (scan(&db), findings));
+    assert_eq!(regular.totals, map.totals());
+    let free = map.runs().filter(|run| run.usage == PageUse::Free);
+    assert!(free.map(|run| run.first.0..run.first.0 + run.pages).eq(regular.used.gaps()));
 }
 
 pub fn db(bytes: &[u8]) {

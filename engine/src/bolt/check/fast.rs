@@ -1,43 +1,31 @@
 //! The fast check: says in parallel whether a file is sound, but not what is wrong.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use rayon::prelude::*;
 
-use crate::bolt::page_set::PageSet;
 use crate::{
     bolt::{
         Db, Error, PageId,
         bucket::{Bucket, Root},
         freelist::Freelist,
         layout,
-        page::{Leaf, Node},
-        walk::AHEAD,
+        map::Totals,
+        page::{Branch, Leaf, Node, Page},
+        page_set::PageSet,
+        walk::{AHEAD, Reference, Subtree, Top},
     },
     progress::{Interrupted, Progress},
 };
 
-/// The pages below one page, and the range that their keys must be in.
-#[derive(Clone, Copy)]
-struct Part<'a> {
-    page: PageId,
-    depth: usize,
-    /// Lower bound of the keys, or `None` at the left edge of the tree.
-    from: Option<&'a [u8]>,
-    /// Exclusive upper bound of the keys, or `None` at the right edge.
-    to: Option<&'a [u8]>,
-}
-
-struct Checker<'a, 'p> {
-    db: Db<'a>,
-    reached: PageSet,
-    progress: &'p dyn Progress,
-}
+/// Into how many parts a tree is split, to keep all threads busy.
+const PARTS: usize = 256;
 
 /// Something is irregular, so the exact check must run.
-struct Irregular;
+#[derive(Debug)]
+pub(super) struct Irregular;
 
-type Verdict = Result<(), Irregular>;
+pub(super) type Verdict = Result<(), Irregular>;
 
 impl From<Error> for Irregular {
     fn from(_: Error) -> Self {
@@ -52,44 +40,69 @@ pub(super) fn is_sound(
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
     progress.begin("check", db.bytes_in_file());
-    let checker = Checker { db: *db, reached: PageSet::new(db.pages_in_file()), progress };
-    let verdict = checker.all(freelist);
+    let checker = Checker { db: *db, reached: &Reached::new(db), progress };
+    let verdict = checker.buckets(None).and_then(|()| checker.other_pages(freelist));
     progress.go_on()?;
     Ok(verdict.is_ok())
 }
 
-impl<'a> Checker<'a, '_> {
-    fn all(&self, freelist: Option<&Freelist>) -> Verdict {
-        self.reach(PageId(0), 0)?;
-        self.reach(PageId(1), 0)?;
-        if let Some(freelist) = freelist {
-            self.reach(freelist.page, freelist.overflow)?;
-        }
-        self.buckets(self.db.root())?;
-        match freelist {
-            None => Ok(()),
-            Some(freelist) => self.freelist(freelist),
-        }
+/// The pages that have been checked.
+#[derive(Debug)]
+pub(super) struct Reached {
+    pub(super) pages: PageSet,
+    /// Only counts the pages of trees.
+    totals: Mutex<Totals>,
+}
+
+impl Reached {
+    pub(super) fn new(db: &Db<'_>) -> Self {
+        Self { pages: PageSet::new(db.pages_in_file()), totals: Mutex::default() }
     }
 
-    /// Checks that every page is either reached or free, and only once.
-    fn freelist(&self, freelist: &Freelist) -> Verdict {
-        for id in &freelist.ids {
-            ensure(self.reached.insert(*id))?;
+    fn totals(&self) -> MutexGuard<'_, Totals> {
+        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Checks pages, and adds them to `reached`.
+pub(super) struct Checker<'a, 'c> {
+    pub(super) db: Db<'a>,
+    pub(super) reached: &'c Reached,
+    pub(super) progress: &'c dyn Progress,
+}
+
+impl<'a> Checker<'a, '_> {
+    /// Checks the metas and the freelist, after all trees: every page is either reached or free, and only once. Returns
+    /// the totals of the file.
+    pub(super) fn other_pages(&self, freelist: Option<&Freelist>) -> Result<Totals, Irregular> {
+        let (mut totals, all) = (*self.reached.totals(), self.db.meta().high_water_mark.0);
+        self.reach(PageId(0), 1)?;
+        totals.pages.meta = 2;
+        if let Some(freelist) = freelist {
+            self.reach(freelist.page, freelist.overflow)?;
+            totals.pages.freelist = u64::from(freelist.overflow) + 1;
+            let known = self.reached.pages.clone();
+            ensure(freelist.ids.iter().all(|id| known.insert(*id)) && known.len() == all)?;
         }
-        ensure(self.reached.len() == self.db.meta().high_water_mark.0)
+        totals.pages.free = all.saturating_sub(totals.pages.total());
+        Ok(totals)
     }
 
     fn reach(&self, page: PageId, overflow: u32) -> Verdict {
         for id in page.0..=page.0.saturating_add(u64::from(overflow)) {
-            ensure(self.reached.insert(PageId(id)))?;
+            ensure(self.reached.pages.insert(PageId(id)))?;
         }
         Ok(())
     }
 
-    /// Checks all buckets, level by level. Buckets can nest without limit, so this does not recurse.
-    fn buckets(&self, root: Bucket<'a>) -> Verdict {
-        let mut level = vec![root];
+    /// Checks all buckets, level by level, but not one top-level bucket with the root page `except`. Buckets can nest
+    /// without limit, so this does not recurse.
+    pub(super) fn buckets(&self, except: Option<PageId>) -> Verdict {
+        let mut level = self.bucket(&self.db.root())?;
+        if let Some(except) = except {
+            let is_it = |it: &Bucket<'_>| matches!(it.root(), Root::Page(root) if root == except);
+            level.remove(level.iter().position(is_it).ok_or(Irregular)?);
+        }
         while !level.is_empty() {
             let nested = level.par_iter().map(|bucket| self.bucket(bucket));
             level = nested.try_reduce(Vec::new, |mut all, more| {
@@ -102,130 +115,145 @@ impl<'a> Checker<'a, '_> {
 
     /// Checks a bucket and returns the buckets in it.
     fn bucket(&self, bucket: &Bucket<'a>) -> Result<Vec<Bucket<'a>>, Irregular> {
-        let mut nested = Vec::new();
-        match bucket.root() {
-            Root::Inline(leaf) => self.leaf(leaf, None, None, &mut nested)?,
-            Root::Page(page) => {
-                let parts = self.split(Part { page, depth: 0, from: None, to: None })?;
-                let leaf_depth = OnceLock::new();
-                let parts: Result<Vec<_>, _> =
-                    parts.into_par_iter().map(|part| self.part(part, &leaf_depth)).collect();
-                nested.extend(parts?.into_iter().flatten());
-            }
-        }
-        Ok(nested)
+        let (parts, leaf_depth) = (self.split(bucket, PARTS)?, OnceLock::new());
+        let nested: Result<Vec<_>, _> =
+            parts.par_iter().map(|part| self.part(part, &leaf_depth)).collect();
+        Ok(nested?.concat())
     }
 
-    /// Splits a tree into enough parts to keep all threads busy, and checks the branches above these parts.
-    fn split(&self, root: Part<'a>) -> Result<Vec<Part<'a>>, Irregular> {
-        const ENOUGH: usize = 256;
-        let mut parts = vec![root];
-        loop {
-            let mut next = Vec::new();
-            let mut grew = false;
-            for part in &parts {
-                if self.children(*part, &mut next)? {
-                    grew = true;
-                } else {
-                    next.push(*part);
-                }
-            }
-            parts = next;
-            if !grew || parts.len() >= ENOUGH {
-                return Ok(parts);
-            }
-        }
-    }
-
-    /// Checks a branch and adds its children to `out`. If the page is a leaf, returns false and does not check it.
-    fn children(&self, part: Part<'a>, out: &mut Vec<Part<'a>>) -> Result<bool, Irregular> {
-        let page = self.db.page(part.page)?;
-        let Node::Branch(branch) = page.node()? else { return Ok(false) };
-        ensure(part.depth < self.db.limits().max_depth)?;
-        self.reach(page.id, page.header.overflow)?;
-        ensure(branch.unpacked().is_none())?;
-        let first = out.len();
-        let mut previous = part.from;
-        for (index, child) in branch.children().enumerate() {
-            let child = child?;
-            ensure(!child.key.is_empty())?;
-            ensure(
-                previous
-                    .is_none_or(|key| if index == 0 { key <= child.key } else { key < child.key }),
-            )?;
-            previous = Some(child.key);
-            if let Some(before) = out.get_mut(first..).and_then(|own| own.last_mut()) {
-                before.to = Some(child.key);
-            }
-            out.push(Part {
-                page: child.page,
-                depth: part.depth + 1,
-                from: Some(child.key),
-                to: part.to,
-            });
-        }
-        ensure(part.to.is_none_or(|to| previous.is_none_or(|key| key < to)))?;
-        Ok(true)
-    }
-
-    /// Checks the pages below one page and returns the buckets in them.
-    fn part(
+    /// Splits a bucket as [`Bucket::subtrees`] does, and checks the branches above the parts.
+    pub(super) fn split(
         &self,
-        part: Part<'a>,
+        bucket: &Bucket<'a>,
+        wanted: usize,
+    ) -> Result<Vec<Subtree<'a>>, Irregular> {
+        let check = |top: Reference<'a>| {
+            let totals = &mut self.reached.totals();
+            match self.enter(top.page, totals)?.node()? {
+                Node::Branch(branch) => self.branch(top, branch, totals),
+                Node::Leaf(_) => Err(Irregular),
+            }
+        };
+        let mut is_regular = true;
+        let parts = Subtree::of(bucket)
+            .split(wanted, &mut |top| is_regular = is_regular && check(top).is_ok());
+        ensure(is_regular).map(|()| parts)
+    }
+
+    /// Checks a part from [`Checker::split`] and returns the buckets in it. All parts of a bucket share `leaf_depth`.
+    pub(super) fn part(
+        &self,
+        part: &Subtree<'a>,
         leaf_depth: &OnceLock<usize>,
     ) -> Result<Vec<Bucket<'a>>, Irregular> {
         let mut nested = Vec::new();
-        let mut stack = vec![part];
-        let mut done = 0;
-        while let Some(part) = stack.pop() {
-            ensure(!self.progress.interrupted())?;
-            if let Some(soon) = stack.iter().rev().nth(AHEAD - 1) {
-                self.db.prefetch(soon.page);
+        let (mut next, mut stack) = match &part.top {
+            Top::Inline(leaf) => return self.leaf(*leaf, None, None, &mut nested).map(|_| nested),
+            Top::Page(top) => (Some(*top), Vec::new()),
+            Top::Children(top, branch, children) => (None, vec![(*top, *branch, children.clone())]),
+        };
+        let (mut totals, mut done) = (Totals::default(), 0);
+        loop {
+            if let Some(top) = next.take() {
+                ensure(!self.progress.interrupted())?;
+                let page = self.enter(top.page, &mut totals)?;
+                match page.node()? {
+                    Node::Branch(branch) => {
+                        self.branch(top, branch, &mut totals)?;
+                        stack.push((top, branch, 0..branch.count()));
+                    }
+                    Node::Leaf(leaf) => {
+                        ensure(*leaf_depth.get_or_init(|| top.depth) == top.depth)?;
+                        totals.content_bytes += self.leaf(leaf, top.from, top.to, &mut nested)?;
+                        totals.pages.leaf += 1;
+                    }
+                }
+                done += page.bytes().len() as u64;
             }
-            let mut children = Vec::new();
-            if self.children(part, &mut children)? {
-                stack.extend(children.into_iter().rev());
-                continue;
+            let Some((parent, branch, children)) = stack.last_mut() else { break };
+            match children.next() {
+                Some(index) => {
+                    self.prefetch_after(branch, index);
+                    next = Some(parent.child(branch, index)?);
+                }
+                None => drop(stack.pop()),
             }
-            let page = self.db.page(part.page)?;
-            self.reach(page.id, page.header.overflow)?;
-            if let Node::Leaf(leaf) = page.node()? {
-                ensure(*leaf_depth.get_or_init(|| part.depth) == part.depth)?;
-                self.leaf(leaf, part.from, part.to, &mut nested)?;
-            }
-            done += page.bytes().len() as u64;
         }
         // Only once per part, because reporting progress reads the clock.
         self.progress.advance(done);
+        self.reached.totals().add_trees(&totals);
         Ok(nested)
     }
 
+    /// Prefetches in two steps: first the header of a child, later the keys that its element table refers to.
+    fn prefetch_after(&self, branch: &Branch<'a>, index: usize) {
+        self.db.prefetch_after(branch, index + AHEAD);
+        let soon = branch.child_page(index + AHEAD).and_then(|soon| self.db.node(soon));
+        if let Ok(Node::Leaf(leaf)) = soon {
+            leaf.prefetch();
+        }
+    }
+
+    /// Returns a page that no other reference has reached.
+    fn enter(&self, id: PageId, totals: &mut Totals) -> Result<Page<'a>, Irregular> {
+        let page = self.db.page(id)?;
+        totals.pages.overflow += u64::from(page.header.overflow);
+        totals.structure_bytes += layout::PAGE_HEADER as u64;
+        self.reach(id, page.header.overflow).map(|()| page)
+    }
+
+    fn branch(&self, top: Reference<'a>, branch: Branch<'a>, totals: &mut Totals) -> Verdict {
+        ensure(top.depth < self.db.limits().max_depth && branch.unpacked().is_none())?;
+        totals.pages.branch += 1;
+        let keys = branch.children().map(|child| {
+            let key = child?.key;
+            totals.structure_bytes += (layout::ELEMENT + key.len()) as u64;
+            Ok(key)
+        });
+        in_order(keys, top.from, top.to)
+    }
+
+    /// Returns the bytes of the elements, with their keys and values.
     fn leaf(
         &self,
         leaf: Leaf<'a>,
         from: Option<&'a [u8]>,
         to: Option<&'a [u8]>,
         nested: &mut Vec<Bucket<'a>>,
-    ) -> Verdict {
+    ) -> Result<u64, Irregular> {
         ensure(leaf.unpacked().is_none())?;
-        let mut previous = from;
-        leaf.prefetch();
-        for (index, item) in leaf.items().enumerate() {
+        let mut bytes = 0;
+        let keys = leaf.items().map(|item| {
             let item = item?;
-            ensure(!item.key.is_empty() && item.flags & !layout::LEAF_FLAG_BUCKET == 0)?;
-            ensure(
-                previous
-                    .is_none_or(|key| if index == 0 { key <= item.key } else { key < item.key }),
-            )?;
-            previous = Some(item.key);
+            ensure(item.flags & !layout::LEAF_FLAG_BUCKET == 0)?;
             if item.is_bucket() {
                 nested.push(Bucket::from_item(self.db, &item)?);
             }
-        }
-        ensure(to.is_none_or(|to| previous.is_none_or(|key| key < to)) || leaf.count() == 0)
+            bytes += (layout::ELEMENT + item.key.len() + item.value.len()) as u64;
+            Ok(item.key)
+        });
+        in_order(keys, from, to).map(|()| bytes)
     }
 }
 
-fn ensure(holds: bool) -> Verdict {
+/// Checks that `keys` are not empty, that they ascend, and that they lie between `from` and the exclusive bound `to`.
+fn in_order<'a>(
+    keys: impl Iterator<Item = Result<&'a [u8], Irregular>>,
+    from: Option<&[u8]>,
+    to: Option<&[u8]>,
+) -> Verdict {
+    let mut previous = None;
+    for key in keys {
+        let key = key?;
+        let follows = match previous.replace(key) {
+            Some(previous) => previous < key,
+            None => from.is_none_or(|from| from <= key),
+        };
+        ensure(follows && !key.is_empty())?;
+    }
+    ensure(previous.zip(to).is_none_or(|(last, to)| last < to))
+}
+
+pub(super) fn ensure(holds: bool) -> Verdict {
     if holds { Ok(()) } else { Err(Irregular) }
 }

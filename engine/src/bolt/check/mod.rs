@@ -2,9 +2,14 @@
 //!
 //! [`check`] first runs a fast parallel check, which almost always finds nothing. Only if something is wrong does
 //! `exact` walk the file in bbolt's order to find out what. Its findings do not depend on the number of threads.
+//! [`check_during`] combines the fast check with a job that reads the same pages.
 
+mod deferred;
 mod exact;
 mod fast;
+
+pub(super) use deferred::Deferred;
+pub use deferred::{Regular, check_during};
 
 use super::{
     Db, Error, PageId,

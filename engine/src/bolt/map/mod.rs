@@ -16,6 +16,7 @@ use serde::{Serialize, Serializer};
 use super::{
     db::Db,
     error::Error,
+    layout,
     page::{PageHeader, PageId},
 };
 use crate::progress::{Interrupted, Progress};
@@ -159,6 +160,28 @@ impl PageCounts {
     pub fn total(&self) -> u64 {
         let Self { meta, freelist, branch, leaf, overflow, damaged, free, unreachable } = *self;
         meta + freelist + branch + leaf + overflow + damaged + free + unreachable
+    }
+}
+
+/// How the pages of a file and their bytes are used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// The number of pages of each type.
+    pub pages: PageCounts,
+    /// Bytes of the elements on leaf pages, with their keys and values.
+    pub content_bytes: u64,
+    /// Bytes of the headers of leaf pages, and the used bytes of branch pages.
+    pub structure_bytes: u64,
+}
+
+impl Totals {
+    /// Adds the pages of trees in `other`.
+    pub(super) fn add_trees(&mut self, other: &Totals) {
+        self.pages.branch += other.pages.branch;
+        self.pages.leaf += other.pages.leaf;
+        self.pages.overflow += other.pages.overflow;
+        self.content_bytes += other.content_bytes;
+        self.structure_bytes += other.structure_bytes;
     }
 }
 
@@ -332,6 +355,17 @@ impl PageMap {
     /// The number of pages of each type.
     pub fn counts(&self) -> &PageCounts {
         &self.counts
+    }
+
+    /// The use of pages and bytes in all buckets together.
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals { pages: self.counts, ..Totals::default() };
+        for bucket in self.buckets.iter().filter(|bucket| !bucket.is_inline()) {
+            let headers = bucket.leaf_pages * layout::PAGE_HEADER as u64;
+            totals.content_bytes += bucket.leaf_used.saturating_sub(headers);
+            totals.structure_bytes += headers + bucket.branch_used;
+        }
+        totals
     }
 
     /// What could not be read, sorted by place. `Limits` sets the maximum length of the list.

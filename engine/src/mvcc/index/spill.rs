@@ -5,10 +5,9 @@
 
 use std::{fs::File, io};
 
-use hashbrown::HashTable;
 use rayon::prelude::*;
 
-use super::{Fingerprints, Part, SHARDS, Slot, Watch, cut, take};
+use super::{Fingerprints, Part, SHARDS, Slot, Table, Watch, cut, take};
 use crate::{
     bolt::Bucket,
     mvcc::{Error, Record, Scan},
@@ -78,7 +77,7 @@ where
         for part in read {
             let part = part?;
             watched.join(part.watch);
-            spill.add(&part.slots)?;
+            spill.add(&part.slots.all)?;
         }
     }
     let runs = spill.finish()?;
@@ -90,7 +89,7 @@ where
             let slots: usize = runs.iter().map(|run| run.slots).sum();
             let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
             for round in 0..rounds {
-                let mut table = HashTable::new();
+                let mut table = Table::default();
                 for run in runs {
                     let mut slots = run.read(scratch)?;
                     // Use other bits of the fingerprint than those that selected the shard.
@@ -98,7 +97,7 @@ where
                         let [_, other, _] = slot.fingerprint;
                         other % rounds == round
                     });
-                    take(bucket, &mut table, &mut watch, &slots, &())?;
+                    take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
                 }
                 for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
                     live += 1;

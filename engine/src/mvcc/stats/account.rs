@@ -2,11 +2,8 @@
 
 use serde::Serialize;
 
-use super::Usage;
-use crate::{
-    bolt::{layout, map::PageMap},
-    schema::bucket,
-};
+use super::Tally;
+use crate::bolt::map::Totals;
 
 /// How the bytes of a database are used. The other fields add up to `total`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -36,38 +33,20 @@ pub struct Account {
 }
 
 impl Account {
-    /// Computes the account from the use of the key space and the map of all pages. `page_size` is in bytes.
-    pub fn new(usage: &Usage<'_>, map: &PageMap, page_size: u64) -> Self {
-        let (total, counts) = (&usage.total, map.counts());
+    /// Computes the account from the `total` of bucket `key` and the `totals` of all pages. `page_size` is in bytes.
+    pub fn new(total: &Tally, totals: &Totals, page_size: u64) -> Self {
+        let counts = &totals.pages;
         let pages = |count: u64| count.saturating_mul(page_size);
-        let (mut used, mut allocated, mut other_buckets) = (0_u64, 0_u64, 0_u64);
-        let mut records_inline = true;
-        for bucket in map.buckets().iter().filter(|bucket| !bucket.is_inline()) {
-            used = used.saturating_add(bucket.branch_used).saturating_add(bucket.leaf_used);
-            allocated = allocated.saturating_add(pages(bucket.physical()));
-            if bucket.parent == Some(0) && bucket.name == bucket::KEY.as_bytes() {
-                records_inline = false;
-            } else {
-                // Page headers count as structure.
-                let headers = bucket.leaf_pages.saturating_mul(layout::PAGE_HEADER as u64);
-                let held = bucket.leaf_used.saturating_sub(headers);
-                other_buckets = other_buckets.saturating_add(held);
-            }
-        }
-        if records_inline {
-            other_buckets = other_buckets.saturating_sub(total.bytes());
-        }
-        let held = total.bytes().saturating_add(other_buckets);
-        let fixed = pages(counts.meta.saturating_add(counts.freelist));
+        let in_trees = pages(counts.branch + counts.leaf + counts.overflow + counts.damaged);
         Self {
-            total: pages(map.len()),
+            total: pages(counts.total()),
             live: total.live.bytes,
             superseded: total.superseded.bytes,
             deleted: total.deleted.bytes,
             later: total.later.bytes,
-            other_buckets,
-            structure: used.saturating_sub(held).saturating_add(fixed),
-            slack: allocated.saturating_sub(used),
+            other_buckets: totals.content_bytes.saturating_sub(total.bytes()),
+            structure: totals.structure_bytes.saturating_add(pages(counts.meta + counts.freelist)),
+            slack: in_trees.saturating_sub(totals.content_bytes + totals.structure_bytes),
             free: pages(counts.free),
             unreachable: pages(counts.unreachable),
         }

@@ -1,13 +1,14 @@
 //! Shows what takes up the space: bytes by prefix (live and historical), the largest values, the most frequently
 //! written keys, and how much compaction and defragmentation would free.
 //!
-//! One pass over the records builds the key index and sums up by key. A second pass predicts the size after a
-//! compaction from the lengths of the records. Both run in parallel. Memory use apart from the index is bounded,
+//! One parallel pass over the records builds the key index, sums up by key, and predicts sizes from the lengths of the
+//! records. Only a compaction to an older revision needs a second pass. Memory use for prefixes is bounded,
 //! because at most [`MAX_PREFIXES`] prefixes are distinguished. If there are more at the requested depth, the depth is
 //! reduced for the whole key space until they fit, so the result does not depend on threads or on the order of records.
 //! [`Usage::depth`] contains the final depth.
 
 mod account;
+mod kept;
 mod predict;
 mod prefix;
 mod readable;
@@ -21,16 +22,14 @@ pub use prefix::Grouping;
 pub use readable::{Readable, readable};
 pub use timeline::{LEAST_STRETCHES, Part, Stretch, Timeline};
 
-use rayon::prelude::*;
-
-use super::{Error, KeyIndex, KeySpace, Scan, index::cut, live::LiveElements};
+use super::{Error, KeyIndex, KeySpace, Scan};
 use crate::{
-    bolt::{Item, layout, walk::Subtree},
+    bolt::{Item, layout},
     progress::Progress,
-    schema::{RecordKey, Store},
+    schema::Store,
 };
-use predict::{Forecast, Sizes};
-use tally::{Seen, Tallying};
+use predict::Layout;
+use tally::{Lengths, Tallying};
 
 /// Maximum number of prefixes.
 pub const MAX_PREFIXES: usize = 1 << 18;
@@ -60,7 +59,11 @@ pub struct Amount {
 impl Amount {
     /// The amount for one record.
     fn of(item: &Item<'_>) -> Self {
-        Self { records: 1, bytes: (layout::ELEMENT + item.key.len() + item.value.len()) as u64 }
+        Self::of_lengths(item.key.len(), item.value.len())
+    }
+
+    fn of_lengths(key: usize, value: usize) -> Self {
+        Self { records: 1, bytes: (layout::ELEMENT + key + value) as u64 }
     }
 
     fn add(&mut self, other: Amount) {
@@ -177,14 +180,26 @@ pub fn usage<'a>(
         Some(revision) => Some(space.compactable(revision)?),
         None => (current > space.compact_revision().max(0)).then_some(current),
     };
-    let bytes = store.db().bytes_in_file();
-    progress.begin("index", bytes);
-    let tallying = || Tallying::new(&options.grouping);
+    let db = store.db();
+    progress.begin("index", db.bytes_in_file());
+    let tallying = || Tallying::new(&options.grouping, db, current);
     let (index, tallying) =
         KeyIndex::build_watched(space.bucket(), revision, Scan::Parallel, progress, tallying)?;
-    let forecast = forecast(&space, &index, (revision, compaction), store, progress)?;
-    let top = top::find(space.bucket(), &index, options.most)?;
-    let (total, prefixes, depth) = tallying.finish(&index);
+    let (total, prefixes, depth, Lengths { all, last_deletions, .. }) = tallying.finish(&index);
+    let kept = |to| {
+        let mut layout = Layout::new(db);
+        if to == current && revision == current {
+            layout.extend(kept::from_index(&index, &last_deletions, all.records()));
+        } else {
+            layout.extend(kept::from_file(&space, to, progress)?);
+        }
+        Ok::<_, Error>((to, layout))
+    };
+    let (kept, top) = rayon::join(
+        || compaction.map(kept).transpose(),
+        || top::find(space.bucket(), &index, options.most),
+    );
+    let (kept, top) = (kept?, top?);
     Ok(Usage {
         revision,
         compact_revision: space.compact_revision(),
@@ -194,83 +209,6 @@ pub fn usage<'a>(
         largest: top.largest,
         rewritten: top.rewritten,
         heaviest: top.heaviest,
-        prediction: forecast.finish(store)?,
+        prediction: Prediction::new(store, all, kept)?,
     })
-}
-
-/// Predicts the size with all records, and with those that a compaction would keep. `index` shows the key space at
-/// `revision`.
-fn forecast<'a>(
-    space: &KeySpace<'a>,
-    index: &KeyIndex<'a, Seen>,
-    (revision, compaction): (i64, Option<i64>),
-    store: &Store<'a>,
-    progress: &dyn Progress,
-) -> Result<Forecast, Error> {
-    let db = store.db();
-    let newest = match compaction {
-        None => None,
-        Some(to) if to == revision => Some((to, LiveElements::new(db, index))),
-        Some(to) => {
-            let index = KeyIndex::build(space.bucket(), to, progress)?;
-            Some((to, LiveElements::new(db, &index)))
-        }
-    };
-    progress.begin("lay out", db.bytes_in_file());
-    let mut forecast = Forecast::new(db, compaction)?;
-    let Some(bucket) = space.bucket() else { return Ok(forecast) };
-    let (parts, wave) = cut(bucket, Scan::Parallel);
-    // Records are in revision order, so only the last parts contain keys that must be read.
-    let late = newest.as_ref().map_or(parts.len(), |(to, _)| {
-        parts.partition_point(|part| first_revision(part) < *to).saturating_sub(1)
-    });
-    let parts: Vec<(usize, Subtree<'a>)> = parts.into_iter().enumerate().collect();
-    for wave in parts.chunks(wave) {
-        let read: Vec<Result<Vec<Sizes>, Error>> = wave
-            .par_iter()
-            .map(|(at, part)| sizes(part, newest.as_ref(), *at >= late, progress))
-            .collect();
-        for sizes in read {
-            forecast.take(&sizes?);
-        }
-    }
-    Ok(forecast)
-}
-
-/// The main revision of the first record of `part`, or the highest possible revision if it cannot be read.
-fn first_revision(part: &Subtree<'_>) -> i64 {
-    let first = part.items().next().and_then(Result::ok);
-    first.and_then(|item| RecordKey::parse(item.key).ok()).map_or(i64::MAX, |key| key.revision.main)
-}
-
-/// The lengths of all records of `part` in order, and whether a compaction keeps each of them. `late` means that some
-/// records may have the compacted revision or a later one.
-fn sizes(
-    part: &Subtree<'_>,
-    newest: Option<&(i64, LiveElements)>,
-    late: bool,
-    progress: &dyn Progress,
-) -> Result<Vec<Sizes>, Error> {
-    let (mut sizes, mut done) = (Vec::new(), 0);
-    for leaf in part.leaves() {
-        let leaf = leaf?;
-        progress.go_on()?;
-        for item in leaf.items() {
-            let item = item?;
-            let stays = newest.is_none_or(|(to, live)| {
-                live.contains(item.page, item.index)
-                    || late && RecordKey::parse(item.key).is_ok_and(|key| at_least(key, *to))
-            });
-            sizes.push(Sizes::new(item.key.len(), item.value.len(), stays));
-        }
-        done += leaf.len_bytes();
-    }
-    progress.advance(done);
-    Ok(sizes)
-}
-
-/// Whether a compaction to revision `to` always keeps this record. As in etcd, that applies to later records, and to a
-/// deletion at revision `to` itself.
-fn at_least(key: RecordKey, to: i64) -> bool {
-    key.revision.main > to || key.revision.main == to && key.tombstone
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     bolt::{
-        self, Bucket, Db, layout,
+        self, Bucket, Db, Item,
         write::{Estimate, Estimated, Fill, PageSize, Style},
     },
     mvcc::Error,
@@ -11,26 +11,28 @@ use crate::{
 
 use super::Amount;
 
-/// The lengths of a record's key and value, and whether a compaction keeps it. It uses only eight bytes, because there
-/// is one for each record of a wave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sizes {
-    value: u32,
-    key: u16,
-    stays: bool,
-}
+/// The lengths of a record in four bytes: that of its value, and in the lowest bit whether its key has the mark of a
+/// deletion. bbolt stores no value of 2 GiB or more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Length(pub(super) u32);
 
-impl Sizes {
-    pub(super) fn new(key: usize, value: usize, stays: bool) -> Self {
-        Self {
-            value: u32::try_from(value).unwrap_or(u32::MAX),
-            key: u16::try_from(key).unwrap_or(u16::MAX),
-            stays,
-        }
+impl Length {
+    /// The key of `item` must be a revision.
+    pub(super) fn of(item: &Item<'_>) -> Self {
+        let value = u32::try_from(item.value.len()).unwrap_or(u32::MAX).min(u32::MAX >> 1);
+        Self(value << 1 | u32::from(item.key.len() > REVISION_LEN))
     }
 
-    fn lengths(self) -> (usize, usize) {
-        (usize::from(self.key), self.value as usize)
+    fn key(self) -> usize {
+        REVISION_LEN + (self.0 & 1) as usize
+    }
+
+    fn value(self) -> usize {
+        (self.0 >> 1) as usize
+    }
+
+    pub(super) fn amount(self) -> Amount {
+        Amount::of_lengths(self.key(), self.value())
     }
 }
 
@@ -61,64 +63,62 @@ pub struct Prediction {
 
 const STYLES: [Style; 2] = [Style::Defragmented, Style::Packed(Fill::FULL)];
 
-/// Assigns records to pages by their lengths, without storing them.
-pub(super) struct Forecast {
+/// Assigns the records of bucket `key` to pages by their lengths, without storing them.
+pub(super) struct Layout {
     page_size: PageSize,
-    bytes: u64,
-    compaction: Option<i64>,
-    removed: Amount,
-    /// All records, for both styles.
-    all: [Estimate; 2],
-    /// The records that a compaction keeps, for both styles.
-    rest: [Estimate; 2],
+    amount: Amount,
+    /// For both styles.
+    estimates: [Estimate; 2],
 }
 
-impl Forecast {
-    pub(super) fn new(db: &Db<'_>, compaction: Option<i64>) -> Result<Self, Error> {
+impl Layout {
+    pub(super) fn new(db: &Db<'_>) -> Self {
         // The page size was validated when the database was opened.
         let page_size = PageSize::new(db.meta().page_size).unwrap_or_default();
-        Ok(Self {
-            page_size,
-            bytes: db.size_bytes(),
-            compaction,
-            removed: Amount::default(),
-            all: STYLES.map(|style| Estimate::new(page_size, style)),
-            rest: STYLES.map(|style| Estimate::new(page_size, style)),
-        })
+        let estimates = STYLES.map(|style| Estimate::new(page_size, style));
+        Self { page_size, amount: Amount::default(), estimates }
     }
 
-    pub(super) fn take(&mut self, sizes: &[Sizes]) {
-        let put = |estimates: &mut [Estimate; 2], all: bool| {
-            for estimate in estimates {
-                for size in sizes.iter().filter(|size| all || size.stays) {
-                    let (key, value) = size.lengths();
-                    estimate.put(key, value);
-                }
-            }
-        };
-        rayon::join(|| put(&mut self.all, true), || put(&mut self.rest, false));
-        for (key, value) in sizes.iter().filter(|size| !size.stays).map(|size| size.lengths()) {
-            self.removed.records += 1;
-            self.removed.bytes += (layout::ELEMENT + key + value) as u64;
+    /// Appends records.
+    pub(super) fn extend(&mut self, lengths: impl IntoIterator<Item = Length>) {
+        for length in lengths {
+            self.amount.add(length.amount());
+            self.estimates.iter_mut().for_each(|it| it.put(length.key(), length.value()));
         }
     }
 
-    pub(super) fn finish(self, store: &Store<'_>) -> Result<Prediction, Error> {
-        let rewritten = |[theirs, ours]: [Estimate; 2], marked| -> Result<Rewritten, Error> {
-            let bytes = |key: Estimate, style| {
-                let pages = pages(store, &key.finish(), self.page_size, style, marked)?;
-                Ok::<_, Error>(pages * u64::from(self.page_size.bytes()))
-            };
-            let [by_etcd, by_us] = STYLES;
-            Ok(Rewritten { defragmented: bytes(theirs, by_etcd)?, compacted: bytes(ours, by_us)? })
+    /// Number of records.
+    pub(super) fn records(&self) -> u64 {
+        self.amount.records
+    }
+
+    /// The size of `store` with these records. If `marked` is set, the compaction marks are included.
+    fn size(self, store: &Store<'_>, marked: bool) -> Result<Rewritten, Error> {
+        let bytes = |key: Estimate, style| {
+            let pages = pages(store, &key.finish(), self.page_size, style, marked)?;
+            Ok::<_, Error>(pages * u64::from(self.page_size.bytes()))
         };
-        Ok(Prediction {
-            bytes: self.bytes,
-            rewritten: rewritten(self.all, false)?,
-            compaction: self.compaction,
-            removed: self.removed,
-            compacted: rewritten(self.rest, self.compaction.is_some())?,
-        })
+        let ([theirs, ours], [by_etcd, by_us]) = (self.estimates, STYLES);
+        Ok(Rewritten { defragmented: bytes(theirs, by_etcd)?, compacted: bytes(ours, by_us)? })
+    }
+}
+
+impl Prediction {
+    /// Predicts the sizes of `store` from the layout of `all` its records, and from the revision of a `compaction` with
+    /// the layout of the records that it keeps.
+    pub(super) fn new(
+        store: &Store<'_>,
+        all: Layout,
+        compaction: Option<(i64, Layout)>,
+    ) -> Result<Self, Error> {
+        let (compaction, kept) = compaction.unzip();
+        let removed = kept.as_ref().map_or_else(Amount::default, |kept| Amount {
+            records: all.amount.records.saturating_sub(kept.amount.records),
+            bytes: all.amount.bytes.saturating_sub(kept.amount.bytes),
+        });
+        let rewritten = all.size(store, false)?;
+        let compacted = kept.map_or(Ok(rewritten), |kept| kept.size(store, true))?;
+        Ok(Self { bytes: store.db().size_bytes(), rewritten, compaction, removed, compacted })
     }
 }
 

@@ -3,6 +3,7 @@
 use hashbrown::HashMap;
 
 use super::{PrefixUse, Tally};
+use crate::mvcc::has_prefix;
 
 /// How keys are grouped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +29,8 @@ impl Grouping {
     ///
     /// Returns `None` if the key is not included.
     pub fn prefix_of<'k>(&self, key: &'k [u8], depth: usize) -> Option<&'k [u8]> {
-        let rest = key.strip_prefix(self.prefix.as_slice())?;
-        let begin = key.len() - rest.len();
+        let begin = self.prefix.len();
+        let rest = key.get(begin..).filter(|_| has_prefix(key, &self.prefix))?;
         if self.separator.is_empty() {
             return key.get(..begin + depth.min(rest.len()));
         }

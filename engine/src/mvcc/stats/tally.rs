@@ -4,18 +4,20 @@ use rayon::prelude::*;
 
 use super::{
     Amount, MAX_PREFIXES, PrefixUse, Tally,
+    kept::always_stays,
+    predict::{Layout, Length},
     prefix::{Grouping, Prefixes},
 };
 use crate::{
-    bolt::Item,
+    bolt::{Db, Item},
     mvcc::{Error, KeyIndex, Record, index::Watch},
 };
 
-/// Facts about a key's newest record and all records before it. All fields are 32-bit words, to avoid padding. Larger
-/// values, which etcd never writes, are capped.
+/// Facts about a key's newest record and all records before it. All fields have at most 32 bits, to avoid padding.
+/// Larger values, which etcd never writes, are capped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::mvcc) struct Seen {
-    bytes: u32,
+    pub(super) length: Length,
     /// Length of the value in bytes.
     pub value: u32,
     /// Number of writes since the key was created.
@@ -23,8 +25,23 @@ pub(in crate::mvcc) struct Seen {
     /// The number of its prefix, or [`NO_PREFIX`] if the key is not included.
     prefix: u32,
     before: u32,
-    /// A 64-bit number, high half first.
-    bytes_before: [u32; 2],
+    bytes_before: U48,
+    number: U48,
+}
+
+/// A number below 2^48, which is enough for the bytes or the records of a file.
+#[derive(Clone, Copy, Debug, Default)]
+struct U48([u16; 3]);
+
+impl U48 {
+    fn new(number: u64) -> Self {
+        Self([number as u16, (number >> 16) as u16, (number >> 32) as u16])
+    }
+
+    fn get(self) -> u64 {
+        let [low, middle, high] = self.0.map(u64::from);
+        low | middle << 16 | high << 32
+    }
 }
 
 const NO_PREFIX: u32 = u32::MAX;
@@ -37,14 +54,28 @@ impl Seen {
         records
     }
 
+    /// How many records of the bucket are before this one.
+    pub(super) fn number(&self) -> u64 {
+        self.number.get()
+    }
+
     fn own(&self) -> Amount {
-        Amount { records: 1, bytes: self.bytes.into() }
+        self.length.amount()
     }
 
     fn history(&self) -> Amount {
-        let [high, low] = self.bytes_before;
-        Amount { records: self.before.into(), bytes: u64::from(high) << 32 | u64::from(low) }
+        Amount { records: self.before.into(), bytes: self.bytes_before.get() }
     }
+}
+
+/// The lengths of the records that a watch has seen.
+pub(super) struct Lengths {
+    /// Those of a part, until it is joined.
+    own: Vec<Length>,
+    /// Those of the joined parts.
+    pub(super) all: Layout,
+    /// The deletions at the newest revision, each with its number in the bucket or in the part.
+    pub(super) last_deletions: Vec<(u64, Length)>,
 }
 
 fn short(number: impl TryInto<u32>) -> u32 {
@@ -57,12 +88,15 @@ pub(super) struct Tallying<'a> {
     later: Amount,
     /// Indexed by the number of the prefix.
     later_by: Vec<Amount>,
+    lengths: Lengths,
+    newest_revision: i64,
 }
 
 impl<'a> Tallying<'a> {
-    pub(super) fn new(grouping: &Grouping) -> Self {
+    pub(super) fn new(grouping: &Grouping, db: &Db<'_>, newest_revision: i64) -> Self {
         let prefixes = Prefixes::new(grouping, MAX_PREFIXES);
-        Self { prefixes, later: Amount::default(), later_by: Vec::new() }
+        let lengths = Lengths { own: Vec::new(), all: Layout::new(db), last_deletions: Vec::new() };
+        Self { prefixes, later: Amount::default(), later_by: Vec::new(), lengths, newest_revision }
     }
 
     fn count_later(&mut self, number: u32, amount: Amount) {
@@ -70,8 +104,11 @@ impl<'a> Tallying<'a> {
         self.later_by.get_mut(number as usize).into_iter().for_each(|sum| sum.add(amount));
     }
 
-    /// The tally of all records, the tallies by prefix, and the depth of the prefixes.
-    pub(super) fn finish(self, index: &KeyIndex<'a, Seen>) -> (Tally, Vec<PrefixUse<'a>>, usize) {
+    /// The tally of all records, the tallies by prefix, the depth of the prefixes, and the lengths.
+    pub(super) fn finish(
+        self,
+        index: &KeyIndex<'a, Seen>,
+    ) -> (Tally, Vec<PrefixUse<'a>>, usize, Lengths) {
         let new = || (Tally::default(), vec![Tally::default(); self.prefixes.given()]);
         let (mut total, mut by) = index
             .shards()
@@ -98,35 +135,39 @@ impl<'a> Tallying<'a> {
         total.later = self.later;
         by.iter_mut().zip(&self.later_by).for_each(|(sum, later)| sum.later = *later);
         let (prefixes, depth) = self.prefixes.finish(&by);
-        (total, prefixes, depth)
+        (total, prefixes, depth, self.lengths)
     }
 }
 
 impl<'a> Watch<'a> for Tallying<'a> {
     type Kept = Seen;
-    /// The overall number for each prefix number of the part.
-    type Link = Vec<u32>;
+    /// The overall number for each prefix number of the part, and the number of records before the part.
+    type Link = (Vec<u32>, u64);
     const SUCCESSIONS: bool = true;
 
     fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> Seen {
+        let (number, length) = (self.lengths.own.len() as u64, Length::of(item));
+        self.lengths.own.push(length);
+        if always_stays(record.key, self.newest_revision) {
+            self.lengths.last_deletions.push((number, length));
+        }
         Seen {
-            bytes: short(Amount::of(item).bytes),
+            length,
             value: short(record.kv.value.len()),
             version: short(record.kv.version.max(0)),
             prefix: self.prefixes.number(record.kv.key).unwrap_or(NO_PREFIX),
-            before: 0,
-            bytes_before: [0, 0],
+            number: U48::new(number),
+            ..Seen::default()
         }
     }
 
-    fn follow(previous: Option<Seen>, next: Seen, link: &Vec<u32>) -> Seen {
-        let prefix = link.get(next.prefix as usize).copied().unwrap_or(NO_PREFIX);
-        let Some(previous) = previous else { return Seen { prefix, ..next } };
-        let before = previous.records();
+    fn follow(previous: Option<Seen>, next: Seen, (prefixes, first): &Self::Link) -> Seen {
+        let before = previous.map_or_else(Amount::default, |previous| previous.records());
         Seen {
-            prefix,
+            prefix: prefixes.get(next.prefix as usize).copied().unwrap_or(NO_PREFIX),
             before: short(before.records),
-            bytes_before: [(before.bytes >> 32) as u32, before.bytes as u32],
+            bytes_before: U48::new(before.bytes),
+            number: U48::new(first + next.number()),
             ..next
         }
     }
@@ -135,19 +176,24 @@ impl<'a> Watch<'a> for Tallying<'a> {
         let record = Record::decode(item)?;
         let amount = Amount::of(item);
         self.later.add(amount);
+        self.lengths.own.push(Length::of(item));
         if let Some(number) = self.prefixes.number(record.kv.key) {
             self.count_later(number, amount);
         }
         Ok(())
     }
 
-    fn join(&mut self, next: Self) -> Vec<u32> {
+    fn join(&mut self, next: Self) -> Self::Link {
         let link = self.prefixes.join(&next.prefixes);
         self.later.add(next.later);
         for (number, amount) in link.iter().zip(next.later_by) {
             self.count_later(*number, amount);
         }
-        link
+        let first = self.lengths.all.records();
+        let deletions = next.lengths.last_deletions.iter();
+        self.lengths.last_deletions.extend(deletions.map(|(at, length)| (first + at, *length)));
+        self.lengths.all.extend(next.lengths.own);
+        (link, first)
     }
 }
 
@@ -160,7 +206,7 @@ mod tests {
     use super::*;
     use crate::{
         bolt::{
-            Db, TxId,
+            TxId,
             write::{BucketOptions, Options, PageSize, Writer},
         },
         mvcc::Scan,
@@ -245,10 +291,10 @@ mod tests {
         {
             for threads in [1, 2, 8] {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
-                let (total, prefixes, depth) = pool.install(|| {
+                let (total, prefixes, depth, _) = pool.install(|| {
                     let tallying = || Tallying {
                         prefixes: Prefixes::new(&grouping, most),
-                        ..Tallying::new(&grouping)
+                        ..Tallying::new(&grouping, &db, RECORDS)
                     };
                     let scan = Scan::Parallel;
                     let (index, tallying) =

@@ -36,7 +36,7 @@ pub fn shares(db: &DbFacts<'_>) -> Vec<Share> {
     let pages = |count: u64| count.saturating_mul(size);
     match &db.usage {
         Ok(usage) => {
-            let of = Account::new(usage, &db.map, size);
+            let of = Account::new(&usage.total, &db.map.totals(), size);
             let total = &usage.total;
             vec![
                 Share::new("live", "live", of.live).records(total.live.records),
