@@ -121,6 +121,7 @@ mod serve;
 mod server;
 mod serving;
 mod shelf;
+mod sparse;
 mod starts;
 mod steward;
 mod stores;
@@ -158,6 +159,7 @@ fn main() {
     planned::trials(&mut suite);
     places::trials(&mut suite);
     told::trials(&mut suite);
+    sparse::trials(&mut suite);
     starts::trials(&mut suite);
     clock::trials(&mut suite);
     damage::trials(&mut suite);

@@ -243,9 +243,14 @@ impl Restoring<'_> {
             input.settle()?;
             return Ok((outcome, verification.clone(), findings));
         }
-        let (written, verification) = match before {
-            Some(verification) => (prepared.write(progress), verification),
-            None => write_while_verifying(progress, |progress| prepared.write(progress), verify)?,
+        let leave_out_free = |mut verification: Verification| {
+            prepared.leave_out(std::mem::take(&mut verification.free));
+            verification
+        };
+        let write = |progress: &dyn Progress| prepared.write(progress);
+        let (written, verification) = match before.map(leave_out_free) {
+            Some(verification) => (write(progress), verification),
+            None => write_while_verifying(progress, write, || verify().map(leave_out_free))?,
         };
         let written = written?;
         let findings = warn(written.outcome())?;

@@ -2,8 +2,9 @@
 
 use std::{
     fs::{File, Metadata, Permissions},
-    io,
+    io::{self, Read as _, Seek as _, SeekFrom},
     num::NonZeroU64,
+    ops::Range,
     os::{
         fd::AsRawFd as _,
         unix::fs::{MetadataExt as _, PermissionsExt as _},
@@ -101,6 +102,20 @@ pub fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
     match fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes) {
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(len_bytes),
         allocated => Ok(allocated?),
+    }
+}
+
+/// Turns a range of a file into a hole. Writes zeros if the file system has no holes.
+pub fn punch(file: &File, range: Range<u64>) -> io::Result<()> {
+    let (flags, len) =
+        (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, range.end - range.start);
+    match fs::fallocate(file, flags, range.start, len) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+            let mut file = file;
+            file.seek(SeekFrom::Start(range.start))?;
+            io::copy(&mut io::repeat(0).take(len), &mut file).map(drop)
+        }
+        punched => Ok(punched?),
     }
 }
 

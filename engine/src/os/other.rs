@@ -3,6 +3,7 @@
 use std::{
     fs::{File, Metadata},
     io::{self, Read as _},
+    ops::Range,
     path::Path,
 };
 
@@ -59,6 +60,10 @@ pub fn is_bad_buffer(_: &io::Error) -> bool {
 }
 
 pub fn allocate(_: &File, _: u64) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn punch(_: &File, _: Range<u64>) -> io::Result<()> {
     Err(unsupported())
 }
 

@@ -7,13 +7,14 @@
 use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
 };
 
 use super::{
     Error, Outcome, Prepared,
     db::NewDb,
+    holes::Holes,
     place::{Seat, Unit, UnitKind},
     prepare::{Content, NewFile, of_patched},
     raft,
@@ -65,20 +66,27 @@ impl Prepared<'_, '_> {
         }
         let files = self.files().into_iter();
         let dbs = files.filter(|file| matches!(file.content, Content::Db));
-        let written =
+        let (written, copies) =
             self.write_dbs(&site, &dbs.map(|file| site.path(&file.seat)).collect::<Vec<_>>())?;
         site.sync_directories()?;
-        Ok(Written { stages: site.stages, units, outcome: self.outcome_of(written) })
+        Ok(Written {
+            stages: site.stages,
+            units,
+            copies,
+            holes: &self.holes,
+            outcome: self.outcome_of(written),
+        })
     }
 
-    /// Writes the databases of all members. They are equal, so the input is read only once.
-    fn write_dbs(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<Rewritten, Error> {
+    /// Writes the databases of all members. They are equal, so the input is read only once. Also returns those
+    /// that are copies of the input, and so have its free pages.
+    fn write_dbs(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<(Rewritten, Copies), Error> {
         match &self.edited.new {
             NewDb::Patched(patched) => self.write_patched(site, paths, patched),
             NewDb::Rewritten(rewrite) => {
                 // A plan always has at least one member.
                 let Some((path, others)) = paths.split_first() else {
-                    return Ok(Rewritten { size_bytes: 0, records_removed: 0 });
+                    return Ok((Rewritten { size_bytes: 0, records_removed: 0 }, Vec::new()));
                 };
                 let file = site.create(path, 0o600)?;
                 site.progress.step(Step::Write, path);
@@ -89,7 +97,7 @@ impl Prepared<'_, '_> {
                         Err(error) => error.into(),
                     })?;
                 others.iter().try_for_each(|other| site.copy(path, other, written.size_bytes))?;
-                Ok(written)
+                Ok((written, Vec::new()))
             }
         }
     }
@@ -99,16 +107,16 @@ impl Prepared<'_, '_> {
         site: &Site<'_>,
         paths: &[PathBuf],
         patched: &Patched,
-    ) -> Result<Rewritten, Error> {
+    ) -> Result<(Rewritten, Copies), Error> {
         let progress = site.progress;
         progress.begin("write", patched.offset);
         let mut files = Vec::new();
         if let Some((file, path)) = self.adopted.zip(paths.first()) {
-            files.extend(site.link(file, path)?.map(|file| (path, file)));
+            files.extend(site.link(file, path)?.map(|file| (path.clone(), file)));
         }
         let linked = files.len();
         for path in paths.iter().skip(linked) {
-            files.push((path, site.create(path, 0o600)?));
+            files.push((path.clone(), site.create(path, 0o600)?));
         }
         let mut copies = Vec::new();
         for (path, file) in files.iter().skip(linked) {
@@ -120,10 +128,17 @@ impl Prepared<'_, '_> {
             .ok()
             .and_then(|size| self.db.bytes().get(..size))
             .unwrap_or_default();
-        for step in old.chunks(STEP) {
+        for (start, step) in (0..).step_by(STEP).zip(old.chunks(STEP)) {
             progress.go_on()?;
+            let end = start + step.len() as u64;
+            let is_hole = self.holes.cover(&(start..end));
             for (path, bulk) in &mut copies {
-                bulk.write_all(step).map_err(IoError::at("write", path))?;
+                let done = if is_hole {
+                    bulk.seek(SeekFrom::Start(end)).map(drop)
+                } else {
+                    bulk.write_all(step)
+                };
+                done.map_err(IoError::at("write", path))?;
             }
             progress.advance(step.len() as u64);
         }
@@ -145,9 +160,12 @@ impl Prepared<'_, '_> {
             file.sync_all().map_err(at)?;
             progress.advance(written.size_bytes);
         }
-        Ok(written)
+        Ok((written, files))
     }
 }
+
+/// Files that are copies of the input, with their temporary paths.
+type Copies = Vec<(PathBuf, File)>;
 
 /// The finished files of a restore, which still have temporary names. Dropping this before [`Written::publish`]
 /// removes them.
@@ -156,6 +174,8 @@ impl Prepared<'_, '_> {
 pub struct Written<'p> {
     stages: Vec<Stage>,
     units: &'p [Unit],
+    copies: Copies,
+    holes: &'p Holes,
     outcome: Outcome,
 }
 
@@ -165,12 +185,15 @@ impl Written<'_> {
         &self.outcome
     }
 
-    /// Renames all data dirs to their final names.
+    /// Turns the free pages into holes, and renames all data dirs to their final names.
     ///
     /// # Errors
     /// If a target was created in the meantime, a system call fails, or the caller stopped the operation. Directories
     /// that were already renamed are removed again.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
+        for (path, file) in &self.copies {
+            self.holes.punch(file).map_err(IoError::at("write", path))?;
+        }
         progress.go_on()?;
         for (done, (stage, unit)) in self.stages.into_iter().zip(self.units).enumerate() {
             progress.step(Step::Rename, &unit.target);

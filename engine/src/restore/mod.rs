@@ -10,6 +10,7 @@
 mod db;
 mod error;
 mod execute;
+mod holes;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod identity;
 mod json;

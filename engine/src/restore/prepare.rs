@@ -1,10 +1,11 @@
 //! Combines a plan with the input. The result describes everything that will be written.
 
-use std::{fs::File, path::PathBuf};
+use std::{fs::File, ops::Range, path::PathBuf};
 
 use super::{
     Error, Plan,
     db::{self, Edited, NewDb},
+    holes::Holes,
     place::Seat,
     raft,
 };
@@ -30,6 +31,7 @@ pub struct Prepared<'p, 'a> {
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
     pub(super) adopted: Option<&'a File>,
+    pub(super) holes: Holes,
 }
 
 /// Describes what a restore creates, or would create.
@@ -79,8 +81,15 @@ impl<'p, 'a> Prepared<'p, 'a> {
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let edited = db::edit(db, plan, progress)?;
         let snapfile = raft::snapfile(&plan.cluster);
-        let mut prepared =
-            Self { plan, db: *db, edited, snapfile, filesystems: Vec::new(), adopted: None };
+        let mut prepared = Self {
+            plan,
+            db: *db,
+            edited,
+            snapfile,
+            filesystems: Vec::new(),
+            adopted: None,
+            holes: Holes::default(),
+        };
         let files = prepared.files();
         prepared.filesystems =
             files.iter().map(|file| Filesystem::of(&plan.layout.path(&file.seat))).collect();
@@ -94,6 +103,12 @@ impl<'p, 'a> Prepared<'p, 'a> {
             self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
         }
         Self { adopted: file, ..self }
+    }
+
+    /// Makes these byte ranges of the input holes in a copied db. They must be free pages. Call this before
+    /// [`Written::publish`](super::Written::publish), the earlier the better.
+    pub(crate) fn leave_out(&self, free: Vec<Range<u64>>) {
+        self.holes.set(free);
     }
 
     /// Describes what will be created, with exact sizes. For a database that is rewritten, this needs a pass over the

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeSet, HashSet},
     fs::File,
+    ops::Range,
 };
 
 use serde::Serialize;
@@ -47,7 +48,12 @@ pub struct Verification {
     pub live_keys: Option<u64>,
     /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
     pub file_digest: Option<Digest>,
+    /// The byte ranges of the runs of free pages that have at least [`LONG_RUN`] bytes. Empty if a page is irregular.
+    pub(crate) free: Vec<Range<u64>>,
 }
+
+/// From this length in bytes on, a run of free pages is worth a system call and an extent of its own.
+const LONG_RUN: u64 = 64 << 10;
 
 impl Verification {
     /// Whether no damage was found.
@@ -113,6 +119,7 @@ pub fn verify_with_scratch(
     verification.add("trailer", detail, findings);
     verification.checks.extend(structure.checks);
     verification.live_keys = structure.live_keys;
+    verification.free = structure.free;
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
 }
@@ -260,12 +267,14 @@ fn structure(
         let mut records = Verification::default();
         of_records(&mut records, db, Depth::All, scratch, progress).map(|()| records)
     });
-    if let Some(Regular { result, findings, .. }) = regular {
+    if let Some(Regular { result, findings, used, .. }) = regular {
         let records = result?;
         verification.findings = records.findings;
         verification.add("pages", detail, findings);
         verification.checks.extend(records.checks);
-        return Ok(Verification { live_keys: records.live_keys, ..verification });
+        let free = used.gaps().map(|run| run.start * db.page_size()..run.end * db.page_size());
+        let free = free.filter(|run| run.end - run.start >= LONG_RUN).collect();
+        return Ok(Verification { live_keys: records.live_keys, free, ..verification });
     }
     verification.add("pages", detail, check::check(db, progress)?);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
