@@ -20,6 +20,7 @@ pub mod meta;
 pub mod page;
 pub mod page_set;
 pub mod patch;
+mod read_ahead;
 pub mod salvage;
 pub mod walk;
 pub mod write;

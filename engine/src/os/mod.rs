@@ -6,6 +6,8 @@
 #[cfg_attr(target_os = "linux", path = "linux.rs")]
 #[cfg_attr(not(target_os = "linux"), path = "other.rs")]
 mod calls;
+#[cfg(target_os = "linux")]
+mod memory;
 #[cfg(windows)]
 mod windows;
 
@@ -13,5 +15,7 @@ mod windows;
 pub use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 
 pub use calls::*;
+#[cfg(target_os = "linux")]
+pub use memory::cache_bytes;
 #[cfg(windows)]
 pub use windows::*;

@@ -20,6 +20,12 @@ impl FaultGuard {
 
 pub fn prefer_huge_pages(_: &mut [u8]) {}
 
+pub fn exceeds_cache(_: &[u8]) -> bool {
+    false
+}
+
+pub fn will_need(_: &[u8]) {}
+
 fn unsupported() -> Error {
     Error::Guard { source: io::ErrorKind::Unsupported.into() }
 }

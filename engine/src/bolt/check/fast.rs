@@ -1,6 +1,9 @@
 //! The fast check: says in parallel whether a file is sound, but not what is wrong.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::{
+    ops::Range,
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+};
 
 use rayon::prelude::*;
 
@@ -13,9 +16,11 @@ use crate::{
         map::Totals,
         page::{Branch, Leaf, Node, Page},
         page_set::PageSet,
+        read_ahead,
         walk::{AHEAD, Reference, Subtree, Top},
     },
     progress::{Interrupted, Progress},
+    source::exceeds_cache,
 };
 
 /// Into how many parts a tree is split, to keep all threads busy.
@@ -52,11 +57,17 @@ pub(super) struct Reached {
     pub(super) pages: PageSet,
     /// Only counts the pages of trees.
     totals: Mutex<Totals>,
+    /// Whether the kernel may evict pages before the check reaches them.
+    exceeds_cache: bool,
 }
 
 impl Reached {
     pub(super) fn new(db: &Db<'_>) -> Self {
-        Self { pages: PageSet::new(db.pages_in_file()), totals: Mutex::default() }
+        Self {
+            pages: PageSet::new(db.pages_in_file()),
+            totals: Mutex::default(),
+            exceeds_cache: exceeds_cache(db.bytes()),
+        }
     }
 
     fn totals(&self) -> MutexGuard<'_, Totals> {
@@ -150,7 +161,9 @@ impl<'a> Checker<'a, '_> {
         let (mut next, mut stack) = match &part.top {
             Top::Inline(leaf) => return self.leaf(*leaf, None, None, &mut nested).map(|_| nested),
             Top::Page(top) => (Some(*top), Vec::new()),
-            Top::Children(top, branch, children) => (None, vec![(*top, *branch, children.clone())]),
+            Top::Children(top, branch, children) => {
+                (None, vec![self.descend(*top, *branch, children.clone())])
+            }
         };
         let (mut totals, mut done) = (Totals::default(), 0);
         loop {
@@ -160,7 +173,7 @@ impl<'a> Checker<'a, '_> {
                 match page.node()? {
                     Node::Branch(branch) => {
                         self.branch(top, branch, &mut totals)?;
-                        stack.push((top, branch, 0..branch.count()));
+                        stack.push(self.descend(top, branch, 0..branch.count()));
                     }
                     Node::Leaf(leaf) => {
                         ensure(*leaf_depth.get_or_init(|| top.depth) == top.depth)?;
@@ -183,6 +196,19 @@ impl<'a> Checker<'a, '_> {
         self.progress.advance(done);
         self.reached.totals().add_trees(&totals);
         Ok(nested)
+    }
+
+    /// Prepares the visit of the `children` of a branch, and returns an entry for the stack.
+    fn descend(
+        &self,
+        top: Reference<'a>,
+        branch: Branch<'a>,
+        children: Range<usize>,
+    ) -> (Reference<'a>, Branch<'a>, Range<usize>) {
+        if self.reached.exceeds_cache {
+            read_ahead::children(&self.db, &branch, children.clone());
+        }
+        (top, branch, children)
     }
 
     /// Prefetches in two steps: first the header of a child, later the keys that its element table refers to.
