@@ -71,7 +71,7 @@ fn content(bucket: &Bucket<'_>) -> String {
 fn is_deliberate(finding: &Finding) -> bool {
     match finding.code {
         Code::ElementBounds | Code::ElementFlags | Code::Unpacked | Code::EmptyKey => true,
-        Code::Overflow | Code::LeafDepth => true,
+        Code::Overflow | Code::LeafDepth | Code::MissingTail => true,
         Code::KeyOrder | Code::Bucket => finding.message.contains("inline bucket"),
         Code::TornMeta => finding.message.contains("refuse it"),
         _ => false,

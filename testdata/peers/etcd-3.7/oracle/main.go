@@ -128,7 +128,8 @@ func readStore(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	all, err := store.Range(context.Background(), []byte{}, []byte{}, mvcc.RangeOptions{})
+	// A server refuses a request for the empty key, so the lowest key that a client can read is a zero byte.
+	all, err := store.Range(context.Background(), []byte{0}, []byte{}, mvcc.RangeOptions{})
 	if err != nil {
 		return "", err
 	}
