@@ -131,10 +131,10 @@ impl<'f> Bulk<'f> {
         read_back: ReadBack,
         reader: Option<Reader>,
     ) -> io::Result<Self> {
-        // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
-        // page cache, the second will not.
         let is_followed = reader.is_some();
         let reader = reader.unwrap_or_else(|| Box::new(|_, _| Ok(())));
+        // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
+        // page cache, the second will not.
         let back = (File::open(path)?, File::open(path)?, reader);
         let mut bulk = Self::begin(file, size_bytes, Some(back))?;
         bulk.all = read_back == ReadBack::All;

@@ -9,7 +9,7 @@ use crate::{
     bolt::{
         Item,
         page_set::PageSet,
-        salvage::{Candidate, Pages, Piece},
+        salvage::{Candidate, Pages},
     },
     progress::{Interrupted, Progress},
     rewrite::Records,
@@ -78,13 +78,7 @@ impl<'a> Recognised<'a> {
     fn of(pages: &Pages<'a>, candidate: &Candidate, older: Option<&PageSet>) -> Self {
         let leaf = candidate.open(pages);
         let whole = leaf.own_id && leaf.is_whole();
-        let items = || {
-            leaf.pieces().filter_map(|piece| match piece {
-                Piece::Whole(item) => Some(item),
-                Piece::Cut(_) | Piece::Lost { .. } => None,
-            })
-        };
-        let mut keys = items().filter_map(|item| record(&item).map(|(key, _)| key));
+        let mut keys = leaf.items().filter_map(|item| record(&item).map(|(key, _)| key));
         if let Some(first) = keys.next() {
             let (last, count) = keys.fold((first, 1), |(_, count), key| (key, count + 1));
             let whole = whole && count == leaf.count();
@@ -92,9 +86,9 @@ impl<'a> Recognised<'a> {
             let leaf = LooseLeaf { candidate: *candidate, first, last, whole, in_older };
             return Self { leaf: Some(leaf), explained: whole, ..Self::default() };
         }
-        let names_buckets = items().any(|item| item.is_bucket());
+        let names_buckets = leaf.items().any(|item| item.is_bucket());
         let of_bucket = |item: Item<'a>| small::bucket_of(&item).map(|name| (name, item));
-        let items: Vec<_> = items().filter_map(of_bucket).collect();
+        let items: Vec<_> = leaf.items().filter_map(of_bucket).collect();
         let explained = whole && (names_buckets || !items.is_empty());
         Self { leaf: None, items, explained }
     }

@@ -5,7 +5,7 @@
 //!
 //! bbolt's pages have no checksum and no transaction id, so the proofs also assume two things about the file. Damage
 //! does not turn a page into another valid page with the right id. And the file has the pages of at most one unfinished
-//! commit. `unfinished` says when they assume that it has none, and `unknown` how they treat pages without a header.
+//! commit. The module `unfinished` looks for traces of such a commit. The module `unknown` judges pages without a header.
 
 use super::{
     followed::KeyTree,

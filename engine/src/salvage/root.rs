@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{record::revision, report::Tree};
 use crate::{
     bolt::{
-        PageId, layout,
+        Item, PageId, layout,
         page_set::PageSet,
         salvage::{Budget, Candidate, Found, Gap, NodeAt, Pages, Piece, walk},
     },
@@ -150,14 +150,12 @@ fn index_of(pages: &Pages<'_>, root: &Root<'_>) -> u64 {
         },
         _ => return 0,
     };
-    leaf.pieces()
-        .find_map(|piece| match piece {
-            Piece::Whole(item) if item.key == meta::CONSISTENT_INDEX.as_bytes() => {
-                Raw::new(item.value).u64_be(0)
-            }
-            _ => None,
-        })
-        .unwrap_or(0)
+    consistent_index(leaf.items()).unwrap_or(0)
+}
+
+/// Returns the consistent index among the `items` of a leaf of the bucket `meta`.
+pub(super) fn consistent_index<'a>(mut items: impl Iterator<Item = Item<'a>>) -> Option<u64> {
+    Raw::new(items.find(|item| item.key == meta::CONSISTENT_INDEX.as_bytes())?.value).u64_be(0)
 }
 
 /// Returns the highest revision below `root`, or 0 if the last leaf cannot be reached.

@@ -5,11 +5,11 @@
 //! microseconds between two writes. After a loss of power, the disk may have kept the leaves alone. Their records are
 //! still true history, because etcd applies only entries that raft has committed.
 
-use super::{followed::Followed, record::revision};
+use super::{followed::Followed, record::revision, root::consistent_index};
 use crate::{
     bolt::{
         Item,
-        salvage::{Candidate, Found, Pages, Piece},
+        salvage::{Candidate, Found, Pages},
     },
     raw::Raw,
     schema::{bucket, meta},
@@ -26,24 +26,18 @@ pub(super) fn has_no_trace(
     let Some(own) = own.and_then(|index| Raw::new(index).u64_be(0)) else { return false };
     candidates.iter().all(|candidate| {
         candidate.page.0 < newest.root.high_water_mark
-            && consistent_index(candidate.open(pages)).is_none_or(|index| index <= own)
+            && index_in(candidate.open(pages)).is_none_or(|index| index <= own)
     })
 }
 
 /// Returns the consistent index in a leaf of the bucket `meta`, or in a leaf of the root that contains this bucket.
-fn consistent_index(leaf: Found<'_>) -> Option<u64> {
+fn index_in(leaf: Found<'_>) -> Option<u64> {
     let is_inline = |item: &Item<'_>| item.is_bucket() && item.key == bucket::META.as_bytes();
     let inline = items(leaf).find(is_inline).and_then(|item| Found::inline(leaf.page, item.value));
-    let index =
-        items(inline.unwrap_or(leaf)).find(|it| it.key == meta::CONSISTENT_INDEX.as_bytes());
-    Raw::new(index?.value).u64_be(0)
+    consistent_index(items(inline.unwrap_or(leaf)))
 }
 
 /// Returns the readable elements of a leaf, unless it belongs to the bucket `key`.
 fn items(leaf: Found<'_>) -> impl Iterator<Item = Item<'_>> {
-    let whole = leaf.pieces().filter_map(|piece| match piece {
-        Piece::Whole(item) => Some(item),
-        Piece::Cut(_) | Piece::Lost { .. } => None,
-    });
-    whole.take_while(|item| revision(item.key).is_none())
+    leaf.items().take_while(|item| revision(item.key).is_none())
 }

@@ -30,10 +30,10 @@ impl Census {
 
     /// Judges the pages of unknown use, given the pages that the trees have `lost`.
     ///
-    /// Most files have such pages, which are the rest of freed leaves. A destroyed leaf can look the same, but only after
-    /// a second fault, because the neighbours of a damaged page never count as such a rest. Between two records, that leaf
-    /// must also have had nothing but the end of a transaction. At the end of the history, any leaf would do. So there, all
-    /// visible damage must be zeros, which cannot be mistaken for the rest of a leaf.
+    /// Most files have such pages: they are the overflow of freed leaves. A leaf that lost its header looks the same, and
+    /// we assume that there is none unless it lies next to visible damage. Between two records, this is wrong only if the
+    /// leaf had nothing but the end of a transaction. At the end of the history, any leaf would make it wrong. So there, we
+    /// assume it only if all visible damage is zeros, because zeros do not look like overflow.
     pub(super) fn hidden(&self, sources: &Sources<'_>, lost: &[LostPages]) -> Hidden {
         if self.unknown() == 0 {
             return Hidden::Nothing;

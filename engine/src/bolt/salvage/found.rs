@@ -69,6 +69,14 @@ impl<'a> Found<'a> {
         Pieces { leaf: self, index: 0, free_from: table_end(self.count) }
     }
 
+    /// The complete elements among [`Found::pieces`].
+    pub(crate) fn items(self) -> impl Iterator<Item = Item<'a>> {
+        self.pieces().filter_map(|piece| match piece {
+            Piece::Whole(item) => Some(item),
+            Piece::Cut(_) | Piece::Lost { .. } => None,
+        })
+    }
+
     /// Element `index`, even if it overlaps an earlier one.
     pub fn piece(&self, index: usize) -> Piece<'a> {
         self.piece_from(index, table_end(self.count))
