@@ -110,13 +110,14 @@ pub fn punch(file: &File, range: Range<u64>) -> io::Result<()> {
     let (flags, len) =
         (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, range.end - range.start);
     match fs::fallocate(file, flags, range.start, len) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-            let mut file = file;
-            file.seek(SeekFrom::Start(range.start))?;
-            io::copy(&mut io::repeat(0).take(len), &mut file).map(drop)
-        }
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => write_zeros(file, range),
         punched => Ok(punched?),
     }
+}
+
+fn write_zeros(mut file: &File, range: Range<u64>) -> io::Result<()> {
+    file.seek(SeekFrom::Start(range.start))?;
+    io::copy(&mut io::repeat(0).take(range.end - range.start), &mut file).map(drop)
 }
 
 /// Sets the permission bits.
@@ -133,4 +134,20 @@ pub fn set_owner(file: &File, uid: u32, gid: u32) -> io::Result<()> {
 #[cfg(feature = "kube")]
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(fs::syncfs(file)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_read_like_a_hole() {
+        for erase in [punch, write_zeros] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, [7; 30_000]).unwrap();
+            erase(file.as_file(), 4096..20_480).unwrap();
+            let expected = [&[7; 4096][..], &[0; 16_384], &[7; 9520]].concat();
+            assert!(std::fs::read(&file).unwrap() == expected);
+        }
+    }
 }
