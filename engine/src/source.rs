@@ -306,6 +306,12 @@ pub fn prefetch(bytes: &[u8]) {
     }
 }
 
+/// Like [`prefetch`], for all of `bytes` up to 4 KiB. Beyond that, the processor sees the pattern by itself.
+#[inline]
+pub(crate) fn prefetch_all(bytes: &[u8]) {
+    bytes.iter().take(4096).step_by(128).for_each(prefetch_value);
+}
+
 /// Like [`prefetch`], for `value` and the memory after it.
 #[inline]
 pub(crate) fn prefetch_value<T>(value: &T) {

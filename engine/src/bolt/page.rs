@@ -317,6 +317,7 @@ impl<'a> Leaf<'a> {
     ///
     /// # Errors
     /// If its key or value lies outside the page.
+    #[inline]
     pub fn item(&self, index: usize) -> Result<Item<'a>, Error> {
         let at = self.elements.offset(index);
         let raw = self.elements.raw;

@@ -10,6 +10,7 @@ use crate::{
     error::Error,
     limits::Limits,
     member,
+    mvcc::has_prefix,
     progress::Progress,
     salvage::{self, Carver, Fates},
 };
@@ -142,7 +143,7 @@ fn selected<'a>(
         if options.limit.is_some_and(|limit| found >= limit) {
             return false;
         }
-        if !record.key.starts_with(&options.prefix) {
+        if !has_prefix(&record.key, &options.prefix) {
             return true;
         }
         found += 1;

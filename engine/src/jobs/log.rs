@@ -7,7 +7,10 @@ use crate::{
     clock::Clock,
     error::{Cause, Error},
     member,
-    mvcc::log::{Span, changes},
+    mvcc::{
+        has_prefix,
+        log::{Span, changes},
+    },
     progress::Progress,
 };
 
@@ -65,7 +68,7 @@ pub fn log<T: Send, S: Sink<T>>(
                 let mut made = Vec::new();
                 for record in records {
                     let record = record?;
-                    if record.kv.key.starts_with(&options.prefix) {
+                    if has_prefix(record.kv.key, &options.prefix) {
                         let shown = (true, !options.no_values);
                         let change = Change::of(&record, shown, committed, &clock);
                         made.push(render(Change { committed: Some(committed), ..change }));

@@ -7,7 +7,7 @@
 use rayon::prelude::*;
 
 use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_readable};
-use crate::progress::Progress;
+use crate::{progress::Progress, source::prefetch_all};
 
 /// How a key differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -193,13 +193,15 @@ fn compare<'a>(
     first: &KeyIndex<'a>,
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Found<'a>, Error> {
-    /// How many records ahead the first key space is requested from memory.
-    const AHEAD: usize = 4;
+    /// How many records ahead both key spaces are requested from memory.
+    const AHEAD: usize = 2;
     let mut found = Found::default();
-    let (mut soon, mut later) = (part.live().skip(AHEAD), part.live().skip(2 * AHEAD));
-    for item in part.items() {
-        let (item, Some(live)) = item? else { continue };
-        first.prefetch_other(soon.next(), later.next());
+    let live = part.items().filter_map(|it| it.map(|(item, live)| Some((item, live?))).transpose());
+    let all: Vec<_> = live.collect::<Result<_, _>>()?;
+    for (at, &(item, live)) in all.iter().enumerate() {
+        let [soon, later] = [AHEAD, 4 * AHEAD].map(|ahead| all.get(at + ahead));
+        soon.inspect(|(item, _)| prefetch_all(item.value));
+        first.prefetch_other(soon.map(|it| it.1), later.map(|it| it.1));
         let record = Record::decode(&item)?;
         if !is_wanted(record.kv.key) {
             continue;

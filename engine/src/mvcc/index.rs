@@ -2,9 +2,9 @@
 //!
 //! The bucket is read in waves of a few dozen megabytes. In each wave, threads decode leaves in parallel and create one
 //! *slot* per record: a fingerprint of the key and the position of the record. The slots are sorted by shard, which is
-//! part of the fingerprint. Then all shards add their slots in parallel, each in revision order. So the result does not
-//! depend on the number of threads. The index uses 20 bytes per key (28 with a [`Watch`] that compares successive
-//! records), plus the free space of the hash tables.
+//! part of the fingerprint. Then all shards add their slots in parallel, each in revision order, while the next wave is
+//! read. So the result does not depend on the number of threads. The index uses 20 bytes per key (28 with a [`Watch`]
+//! that compares successive records), plus the free space of the hash tables.
 //!
 //! A fingerprint has 96 bits. Its hash key is random for every index, so an attacker cannot construct collisions. Among
 //! a billion keys, the probability of a collision is below 2^−36. Lookups compare the full key with the record.
@@ -36,6 +36,7 @@ use crate::{
     content::Sum,
     progress::Progress,
     schema::{RecordError, RecordKey},
+    source::prefetch_all,
 };
 
 /// How many bytes of the file each thread reads in one wave. This limits the number of slots in memory.
@@ -146,6 +147,7 @@ impl Fingerprints {
         Self(SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)))
     }
 
+    #[inline]
     fn of(self, key: &[u8]) -> Fingerprint {
         let hash = self.0.hash(key);
         [hash.h1 as u32, (hash.h1 >> 32) as u32, hash.h2 as u32]
@@ -216,18 +218,39 @@ pub(super) trait Watch<'a>: Send {
 struct Plain;
 
 /// Computes the part of the status hash that covers this bucket.
-struct Summing(Sum);
+///
+/// The checksum would wait for memory most of the time. So the processor loads each value while its record is indexed,
+/// and the checksum stays one leaf behind.
+#[derive(Default)]
+struct Summing<'a> {
+    sum: Sum,
+    /// The keys and values of the last leaf, which the checksum still lacks.
+    behind: &'a [u8],
+}
 
-impl<'a> Watch<'a> for Summing {
+impl Summing<'_> {
+    fn caught_up(&mut self) -> &mut Sum {
+        self.sum.crc.update(std::mem::take(&mut self.behind));
+        &mut self.sum
+    }
+}
+
+impl<'a> Watch<'a> for Summing<'a> {
     type Kept = ();
     type Link = ();
     const SUCCESSIONS: bool = false;
-    fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
-    fn leaf(&mut self, leaf: &Leaf<'a>) -> Result<(), Error> {
-        Ok(self.0.add_leaf(leaf)?)
+    fn keep(&mut self, item: &Item<'a>, _: &Record<'a>) {
+        prefetch_all(item.value);
     }
-    fn join(&mut self, next: Self) {
-        self.0.join(&next.0);
+    fn leaf(&mut self, leaf: &Leaf<'a>) -> Result<(), Error> {
+        let sum = self.caught_up();
+        let Some(run) = leaf.packed()? else { return Ok(sum.add_leaf(leaf)?) };
+        sum.entries += leaf.count() as u64;
+        self.behind = run;
+        Ok(())
+    }
+    fn join(&mut self, mut next: Self) {
+        self.caught_up().join(next.caught_up());
     }
 }
 
@@ -293,10 +316,14 @@ impl<'a> KeyIndex<'a> {
         bucket: &Bucket<'a>,
         progress: &dyn Progress,
     ) -> Result<(Self, Sum), Error> {
-        let watch = || Summing(Sum::default());
-        let (index, Summing(sum)) =
-            Self::build_watched(Some(bucket), i64::MAX, Scan::Parallel, progress, watch)?;
-        Ok((index, sum))
+        let (index, mut summing) = Self::build_watched(
+            Some(bucket),
+            i64::MAX,
+            Scan::Parallel,
+            progress,
+            Summing::default,
+        )?;
+        Ok((index, *summing.caught_up()))
     }
 }
 
@@ -314,29 +341,19 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         let mut shards: Vec<(Table<K>, W)> =
             (0..SHARDS).map(|_| (Table::default(), watch())).collect();
         let (parts, wave) = bucket.map_or((Vec::new(), 1), |bucket| cut(bucket, scan));
-        for wave in parts.chunks(wave) {
-            let read: Vec<Result<Part<W, K>, Error>> = wave
-                .par_iter()
-                .map(|part| Part::read(part, fingerprints, at, watch(), progress))
-                .collect();
+        let read = |wave: &[Subtree<'a>]| -> Vec<_> {
+            let read = |part| Part::read(part, fingerprints, at, watch(), progress);
+            wave.par_iter().map(read).collect()
+        };
+        // Adding one wave while reading the next keeps the other threads busy during the joins, and the disk too.
+        let mut previous = Vec::new();
+        for wave in parts.chunks(wave).chain([[].as_slice()]) {
+            let Some(bucket) = bucket else { break };
+            let (added, next) =
+                rayon::join(|| add(bucket, previous, &mut watched, &mut shards), || read(wave));
+            added?;
             // Collect the results here: if several parts failed, rayon could return the error of any of them.
-            let mut slots = Vec::with_capacity(read.len());
-            for part in read {
-                let Part { slots: of_part, watch } = part?;
-                slots.push((of_part, watched.join(watch)));
-            }
-            let Some(bucket) = bucket else { continue };
-            let taken: Vec<Result<(), Error>> = shards
-                .par_iter_mut()
-                .enumerate()
-                .map(|(shard, (table, watch))| {
-                    let of_parts = slots.iter().flat_map(|(slots, link)| {
-                        slots.of_shard(shard).iter().map(move |slot| (slot, link))
-                    });
-                    take(bucket, table, watch, of_parts)
-                })
-                .collect();
-            taken.into_iter().collect::<Result<(), Error>>()?;
+            previous = next.into_iter().collect::<Result<_, _>>()?;
         }
         let mut tables = Vec::with_capacity(SHARDS);
         for (table, watch) in shards {
@@ -376,10 +393,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     }
 
     fn slot(&self, key: &[u8]) -> Option<&Slot<K>> {
-        self.slot_of(self.fingerprints.of(key))
-    }
-
-    fn slot_of(&self, print: Fingerprint) -> Option<&Slot<K>> {
+        let print = self.fingerprints.of(key);
         self.shards.get(shard(print))?.get(print)
     }
 
@@ -575,6 +589,24 @@ fn by_shard<K: Copy + Default>(found: &[Slot<K>]) -> Slots<K> {
         }
     }
     Slots { all: slots, ends }
+}
+
+/// Joins the watches of a `wave` with `watched`, and adds its slots to the `shards`.
+fn add<'a, W: Watch<'a>>(
+    bucket: &Bucket<'a>,
+    wave: Vec<Part<W, W::Kept>>,
+    watched: &mut W,
+    shards: &mut [(Table<W::Kept>, W)],
+) -> Result<(), Error> {
+    let slots: Vec<_> =
+        wave.into_iter().map(|part| (part.slots, watched.join(part.watch))).collect();
+    let taken = shards.par_iter_mut().enumerate().map(|(shard, (table, watch))| {
+        let of_parts = slots
+            .iter()
+            .flat_map(|(slots, link)| slots.of_shard(shard).iter().map(move |slot| (slot, link)));
+        take(bucket, table, watch, of_parts)
+    });
+    taken.collect::<Vec<_>>().into_iter().collect()
 }
 
 /// Adds `slots`, which are in revision order, to the table of their shard. Each comes with the link of its part.

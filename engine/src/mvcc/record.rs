@@ -27,7 +27,7 @@ impl<'a> Record<'a> {
         Self::parse(item).map_err(|error| Error::Record { place: place(item), error })
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn parse(item: &Item<'a>) -> Result<Self, RecordError> {
         if item.is_bucket() {
             return Err(RecordError::Bucket);

@@ -20,7 +20,7 @@ use crate::{
         walk::{AHEAD, Reference, Subtree, Top},
     },
     progress::{Interrupted, Progress},
-    source::exceeds_cache,
+    source::{exceeds_cache, will_need},
 };
 
 /// Into how many parts a tree is split, to keep all threads busy.
@@ -206,7 +206,7 @@ impl<'a> Checker<'a, '_> {
         children: Range<usize>,
     ) -> (Reference<'a>, Branch<'a>, Range<usize>) {
         if self.reached.exceeds_cache {
-            read_ahead::children(&self.db, &branch, children.clone());
+            read_ahead::children(&self.db, &branch, children.clone(), will_need);
         }
         (top, branch, children)
     }
@@ -272,12 +272,22 @@ fn in_order<'a>(
     for key in keys {
         let key = key?;
         let follows = match previous.replace(key) {
-            Some(previous) => previous < key,
-            None => from.is_none_or(|from| from <= key),
+            Some(previous) => is_less(previous, key),
+            None => from.is_none_or(|from| !is_less(key, from)),
         };
         ensure(follows && !key.is_empty())?;
     }
-    ensure(previous.zip(to).is_none_or(|(last, to)| last < to))
+    ensure(previous.zip(to).is_none_or(|(last, to)| is_less(last, to)))
+}
+
+/// Returns `one < other`. The first eight bytes of two revisions mostly decide, which saves a call of `memcmp`.
+#[inline]
+fn is_less(one: &[u8], other: &[u8]) -> bool {
+    let start = |key: &[u8]| key.first_chunk().copied().map(u64::from_be_bytes);
+    match start(one).zip(start(other)) {
+        Some((one, other)) if one != other => one < other,
+        _ => one < other,
+    }
 }
 
 pub(super) fn ensure(holds: bool) -> Verdict {

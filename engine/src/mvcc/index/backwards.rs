@@ -12,7 +12,7 @@ use crate::{
     bolt::{Bucket, Item, walk::Subtree},
     mvcc::{Error, Record, Scan},
     progress::Progress,
-    source::prefetch,
+    source::prefetch_all,
 };
 
 /// The newest record of a live key.
@@ -35,11 +35,6 @@ impl<'a> Marked<'_, 'a> {
         &self,
     ) -> impl Iterator<Item = Result<(Item<'a>, Option<Live>), Error>> {
         self.part.items().zip(&self.live).map(|(item, live)| Ok((item?, *live)))
-    }
-
-    /// The live ones among them.
-    pub(in crate::mvcc) fn live(&self) -> impl Iterator<Item = Live> {
-        self.live.iter().flatten().copied()
     }
 }
 
@@ -115,7 +110,7 @@ impl<'a> KeyIndex<'a> {
         let Some(bucket) = &self.bucket else { return };
         later.and_then(|it| it.in_other).inspect(|place| bucket.db().prefetch(place.page()));
         if let Some(Ok(item)) = soon.and_then(|it| it.in_other).map(|place| place.item(bucket)) {
-            prefetch(item.key);
+            prefetch_all(item.value);
         }
     }
 

@@ -53,7 +53,8 @@ impl Grouping {
 
 fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     match needle {
-        [byte] => memchr::memchr(*byte, haystack),
+        // The parts of keys are so short that `memchr` is slower.
+        [byte] => haystack.iter().position(|it| it == byte),
         _ => haystack.windows(needle.len()).position(|window| window == needle),
     }
 }
