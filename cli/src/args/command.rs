@@ -230,7 +230,11 @@ pub enum Command {
     Explain(Explain),
     /// Run doctor, info, verify, save and restore on a small member that ships with the program.
     #[command(after_help = "Example:\n  etcdsnap demo")]
-    Demo,
+    Demo {
+        /// Work in this new directory and keep it, to try other commands on its files.
+        #[arg(long, value_name = "DIR")]
+        keep: Option<std::path::PathBuf>,
+    },
     /// Print the version of etcdsnap.
     #[command(after_help = "Example:\n  etcdsnap version")]
     Version,

@@ -1,6 +1,6 @@
 //! `demo`: shows the main commands on a small real member.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path};
 
 use super::{Context, doctor, info, restore, save, verify};
 use crate::{
@@ -12,20 +12,34 @@ use anyhow::{Context as _, Result};
 /// A member of etcd 3.6 that was killed when its db lacked a third of the WAL entries; see `testdata/README.md`.
 const MEMBER: &[u8] = include_bytes!("../../../testdata/demo/member.tar.zst");
 
-/// Unpacks the member into a temporary directory and runs doctor, info, verify, save and restore on it.
-pub fn run(context: &Context) -> Result<Answer> {
-    let work = tempfile::Builder::new()
-        .prefix("etcdsnap-demo-")
-        .tempdir()
-        .context("make a temporary directory")?;
+/// Runs the tour in the new directory `keep`, or in a temporary one.
+pub fn run(context: &Context, keep: Option<&Path>) -> Result<Answer> {
+    let intro = "A member whose etcd 3.6 was killed under load.";
+    let text = if let Some(dir) = keep {
+        let name = dir.display();
+        let created = fs::DirBuilder::new().mode(0o700).create(dir);
+        created.with_context(|| format!("{name}: create a new directory"))?;
+        format!("{intro} In {name}:\n{}\nThe files stay in {name}.\n", tour(context, dir)?)
+    } else {
+        let work = tempfile::Builder::new().prefix("etcdsnap-demo-").tempdir();
+        let work = work.context("make a temporary directory")?;
+        let tour = tour(context, work.path())?;
+        format!(
+            "{intro} In a temporary directory:\n{tour}\nThe temporary directory is removed again.\n"
+        )
+    };
+    Ok(Answer::sound(text))
+}
+
+/// Unpacks the member into `work`, and runs doctor, info, verify, save and restore on it. Returns what they print.
+fn tour(context: &Context, work: &Path) -> Result<String> {
     let unpacked = zstd::Decoder::new(MEMBER)
         .map(tar::Archive::new)
-        .and_then(|mut archive| archive.unpack(work.path()));
-    unpacked.with_context(|| format!("unpack the demo member to {}", work.path().display()))?;
-    let data_dir = work.path().join("data");
-    let (snapshot, restored) = (work.path().join("backup.db"), work.path().join("restored"));
-    let mut text =
-        String::from("A member whose etcd 3.6 was killed under load. In a temporary directory:\n");
+        .and_then(|mut archive| archive.unpack(work));
+    unpacked.with_context(|| format!("unpack the demo member to {}", work.display()))?;
+    let data_dir = work.join("data");
+    let (snapshot, restored) = (work.join("backup.db"), work.join("restored"));
+    let mut text = String::new();
     let (data, backup) = (data_dir.display(), snapshot.display());
     let now = Reading::default;
     let input = || Input { path: data_dir.clone(), reading: now() };
@@ -47,9 +61,8 @@ pub fn run(context: &Context) -> Result<Answer> {
         &restore::run(context, &Restore::to(snapshot.clone(), restored.clone()))?,
     );
     text += "\n$ what etcd finds when it boots\n";
-    tree(&mut text, work.path(), &restored)?;
-    text += "\nThe temporary directory is removed again.\n";
-    Ok(Answer::sound(text))
+    tree(&mut text, work, &restored)?;
+    Ok(text)
 }
 
 /// Adds a command and its standard output to `text`.

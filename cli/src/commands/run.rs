@@ -76,7 +76,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Kube(question) => kube::run(context, &question),
         Command::Bench(args) => bench::run(context, &args),
         Command::Explain(args) => explain::run(context, &args),
-        Command::Demo => demo::run(context),
+        Command::Demo { keep } => demo::run(context, keep.as_deref()),
         Command::Version => Ok(Answer::sound(version(context.global.format)?)),
         Command::Man { dir } => {
             clap_mangen::generate_to(<Arguments as clap::CommandFactory>::command(), &dir)
