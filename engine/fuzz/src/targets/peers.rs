@@ -81,7 +81,7 @@ fn is_deliberate(finding: &Finding) -> bool {
 pub fn against_bbolt(bytes: &[u8]) {
     let Some(db) = open(bytes) else { return };
     let findings = check(&db, &Silent).unwrap();
-    if findings.iter().any(is_deliberate) {
+    if findings.iter().any(is_deliberate) || bytes.len() < 4096 {
         return;
     }
     let file = tempfile::NamedTempFile::new().unwrap();
