@@ -138,29 +138,26 @@ impl Writes {
     fn pins(&self, records: &[Found<'_>], newest: i64) -> Vec<Pin> {
         let mut seen: HashMap<u64, u64> = HashMap::new();
         records.iter().for_each(|record| *seen.entry(record.content).or_default() += 1);
-        let single = |record: &Found<'_>| match self.by_content.get(&record.content)?.as_slice() {
-            [number] if seen.get(&record.content) == Some(&1) => {
-                Some(Pin { revision: record.revision, number: *number })
-            }
-            _ => None,
+        let single = |record: &Found<'_>| {
+            let [number] = *self.by_content.get(&record.content)?.as_slice() else { return None };
+            // A put that keeps the old value or lease can repeat the content of another entry.
+            let is_single = seen.get(&record.content) == Some(&1)
+                && !self.by_key.contains_key(&digest(record.key, 0, &[]));
+            is_single.then_some(Pin { revision: record.revision, number })
         };
         let mut pins: Vec<Pin> = records.iter().filter_map(single).collect();
         pins.dedup_by_key(|pin| pin.revision);
         let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
         pins.push(Pin { revision, number });
-        // A record from before the log can be equal to one that an entry tried to write. Such a pin contradicts others.
+        // A record from before the log can equal one that an entry tried to write. So if two pins contradict each other, the
+        // older one is wrong.
         let mut least = i64::MAX;
-        let mut fits: Vec<bool> = Vec::with_capacity(pins.len());
-        for pin in pins.iter().rev() {
-            fits.push(pin.refused() <= least);
-            least = least.min(pin.refused());
-        }
-        let (mut most, mut fits) = (i64::MIN, fits.into_iter().rev());
+        pins.reverse();
         pins.retain(|pin| {
-            let fits = fits.next().unwrap_or_default() && pin.refused() >= most;
-            most = most.max(pin.refused());
-            fits
+            least = least.min(pin.refused());
+            pin.refused() == least
         });
+        pins.reverse();
         pins
     }
 
@@ -263,4 +260,45 @@ fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new();
     (key, lease, value).hash(&mut hasher);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A record of `key`, whose value is its name.
+    fn found(revision: i64, key: &'static str) -> Found<'static> {
+        let key = key.as_bytes();
+        Found { revision, key, content: digest(key, 0, key) }
+    }
+
+    /// A log whose entries try to write one of `keys` each.
+    fn log(keys: &[&'static str]) -> Writes {
+        let numbered = keys.iter().zip(1..);
+        Writes {
+            places: (0..keys.len()).collect(),
+            by_content: numbered.map(|(key, at)| (found(0, key).content, vec![at])).collect(),
+            ..Writes::default()
+        }
+    }
+
+    fn pinned(writes: &Writes, records: &[Found<'_>], newest: i64) -> Vec<(i64, i64)> {
+        writes.pins(records, newest).iter().map(|pin| (pin.revision, pin.number)).collect()
+    }
+
+    #[test]
+    fn a_refused_write_that_equals_an_older_record_keeps_the_other_pins() {
+        let records = [found(9, "old"), found(11, "a"), found(12, "b")];
+        assert_eq!(pinned(&log(&["a", "b", "old"]), &records, 12), [(11, 1), (12, 2), (13, 4)]);
+    }
+
+    /// Entry 4 kept the value of entry 1, whose own record was compacted.
+    #[test]
+    fn a_put_that_keeps_the_value_is_not_taken_for_the_entry_that_wrote_it() {
+        let mut writes = log(&["kept", "a", "b"]);
+        writes.places.push(3);
+        writes.by_key.insert(digest(b"kept", 0, &[]), vec![4]);
+        let records = [found(12, "a"), found(13, "b"), found(14, "kept")];
+        assert_eq!(pinned(&writes, &records, 14), [(12, 2), (13, 3), (15, 5)]);
+    }
 }
