@@ -154,8 +154,9 @@ fn index_of(pages: &Pages<'_>, root: &Root<'_>) -> u64 {
 }
 
 /// Returns the consistent index among the `items` of a leaf of the bucket `meta`.
-pub(super) fn consistent_index<'a>(mut items: impl Iterator<Item = Item<'a>>) -> Option<u64> {
-    Raw::new(items.find(|item| item.key == meta::CONSISTENT_INDEX.as_bytes())?.value).u64_be(0)
+pub(super) fn consistent_index<'a>(items: impl Iterator<Item = Item<'a>>) -> Option<u64> {
+    let mut named = items.filter(|item| item.key == meta::CONSISTENT_INDEX.as_bytes());
+    named.find_map(|item| Raw::new(item.value).u64_be(0))
 }
 
 /// Returns the highest revision below `root`, or 0 if the last leaf cannot be reached.

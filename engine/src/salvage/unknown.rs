@@ -30,10 +30,12 @@ impl Census {
 
     /// Judges the pages of unknown use, given the pages that the trees have `lost`.
     ///
-    /// Most files have such pages: they are the overflow of freed leaves. A leaf that lost its header looks the same, and
-    /// we assume that there is none unless it lies next to visible damage. Between two records, this is wrong only if the
-    /// leaf had nothing but the end of a transaction. At the end of the history, any leaf would make it wrong. So there, we
-    /// assume it only if all visible damage is zeros, because zeros do not look like overflow.
+    /// Most files have such pages: they are the overflow pages of freed leaves. A leaf without its header looks the same.
+    /// So a page counts as a possible leaf only if it lies next to visible damage.
+    ///
+    /// Between two records, the revisions reveal a missed leaf, unless it had only the end of a transaction. At the end of the
+    /// history, nothing reveals it. So the end counts as complete only if all visible damage is zeros: a zeroed leaf does not
+    /// look like an overflow page.
     pub(super) fn hidden(&self, sources: &Sources<'_>, lost: &[LostPages]) -> Hidden {
         if self.unknown() == 0 {
             return Hidden::Nothing;
