@@ -7,7 +7,7 @@
 use rayon::prelude::*;
 
 use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_readable};
-use crate::{progress::Progress, source::prefetch_all};
+use crate::{pb::wire::KeyValueRef, progress::Progress, source::prefetch_all};
 
 /// How a key differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,8 +95,7 @@ impl<'a> Diff<'a> {
         };
         progress.begin("index", size(&before).saturating_add(size(&after)));
         let first = KeyIndex::build(before.space.bucket(), first_at, progress)?;
-        let is_wanted = |key: &[u8]| is_readable(key) && has_prefix(key, prefix);
-        let read = |part: &Marked<'_, 'a>| compare(part, &first, is_wanted);
+        let read = |part: &Marked<'_, 'a>| compare(part, &first, prefix);
         let bucket = after.space.bucket();
         let (second, parts) =
             KeyIndex::build_backwards(bucket, second_at, Some(&first), progress, read)?;
@@ -104,7 +103,7 @@ impl<'a> Diff<'a> {
         parts.into_iter().for_each(|part| found.join(part));
         let missing = first.missing_in(&second).map(|record| Ok::<_, Error>(record?.kv.key));
         for key in missing.collect::<Result<Vec<&'a [u8]>, _>>()? {
-            if is_wanted(key) {
+            if is_readable(key) && has_prefix(key, prefix) {
                 found.note(key, Change::Removed);
             }
         }
@@ -183,27 +182,45 @@ impl<'a> Found<'a> {
 }
 
 /// Whether two records are equal. A record that is the same in both, because both are in one file, is not read.
-fn is_same(was: &Record<'_>, is: &Record<'_>) -> bool {
-    std::ptr::eq(was.kv.key, is.kv.key) || was.kv == is.kv
+fn is_same<'a>(was: &Record<'a>, is: &Record<'a>) -> bool {
+    let rest = |record: &Record<'a>| KeyValueRef { value: &[], ..record.kv };
+    std::ptr::eq(was.kv.key, is.kv.key)
+        || (rest(was) == rest(is) && is_equal(was.kv.value, is.kv.value))
 }
 
-/// Compares the live records of a `part` of the second key space with those of the `first`.
+/// Returns `one == other`. That would call `memcmp`, which compares byte by byte in musl.
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
+    let difference =
+        |(a, b): (&[u8; 16], &[u8; 16])| u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b);
+    one.len() == other.len()
+        && words.iter().zip(other_words).map(difference).fold(0, |all, one| all | one) == 0
+        && rest == other_rest
+}
+
+/// Compares the live records below `prefix` in a `part` of the second key space with those of the `first`.
 fn compare<'a>(
     part: &Marked<'_, 'a>,
     first: &KeyIndex<'a>,
-    is_wanted: impl Fn(&[u8]) -> bool,
+    prefix: &[u8],
 ) -> Result<Found<'a>, Error> {
     /// How many records ahead both key spaces are requested from memory.
     const AHEAD: usize = 2;
     let mut found = Found::default();
     let live = part.items().filter_map(|it| it.map(|(item, live)| Some((item, live?))).transpose());
-    let all: Vec<_> = live.collect::<Result<_, _>>()?;
+    let mut all = Vec::new();
+    for one in live {
+        let (item, live) = one?;
+        if prefix.is_empty() || has_prefix(Record::decode(&item)?.kv.key, prefix) {
+            all.push((item, live));
+        }
+    }
     for (at, &(item, live)) in all.iter().enumerate() {
         let [soon, later] = [AHEAD, 4 * AHEAD].map(|ahead| all.get(at + ahead));
         soon.inspect(|(item, _)| prefetch_all(item.value));
         first.prefetch_other(soon.map(|it| it.1), later.map(|it| it.1));
         let record = Record::decode(&item)?;
-        if !is_wanted(record.kv.key) {
+        if !is_readable(record.kv.key) {
             continue;
         }
         match first.get_other(record.kv.key, live)? {
@@ -213,4 +230,23 @@ fn compare<'a>(
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_difference_in_any_byte_or_in_the_length_is_found() {
+        let bytes = [0; 50];
+        for len in 0..=bytes.len() {
+            assert!(is_equal(&bytes[..len], &vec![0; len]));
+            assert_eq!(is_equal(&bytes[..len], &bytes), len == bytes.len());
+            for at in 0..len {
+                let mut other = vec![0; len];
+                other[at] = 1;
+                assert!(!is_equal(&bytes[..len], &other), "byte {at} of {len}");
+            }
+        }
+    }
 }
