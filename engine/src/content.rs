@@ -62,20 +62,27 @@ impl Sum {
     /// # Errors
     /// If an element is damaged.
     pub(crate) fn add_leaf(&mut self, leaf: &Leaf<'_>) -> Result<(), bolt::Error> {
+        let rest = self.begin_leaf(leaf)?;
+        self.crc.update(rest);
+        Ok(())
+    }
+
+    /// Like [`Sum::add_leaf`], but returns the keys and values instead of adding them if they lie in one piece. The caller
+    /// must add that piece to the checksum next.
+    pub(crate) fn begin_leaf<'a>(&mut self, leaf: &Leaf<'a>) -> Result<&'a [u8], bolt::Error> {
+        self.entries += leaf.count() as u64;
         if let Some(run) = leaf.packed()? {
-            self.crc.update(run);
-        } else {
-            for item in leaf.items() {
-                let item = item?;
-                self.crc.update(item.key);
-                // bbolt returns no value for a nested bucket.
-                if !item.is_bucket() {
-                    self.crc.update(item.value);
-                }
+            return Ok(run);
+        }
+        for item in leaf.items() {
+            let item = item?;
+            self.crc.update(item.key);
+            // bbolt returns no value for a nested bucket.
+            if !item.is_bucket() {
+                self.crc.update(item.value);
             }
         }
-        self.entries += leaf.count() as u64;
-        Ok(())
+        Ok(&[])
     }
 
     /// Adds a key-value pair.

@@ -243,10 +243,7 @@ impl<'a> Watch<'a> for Summing<'a> {
         prefetch_all(item.value);
     }
     fn leaf(&mut self, leaf: &Leaf<'a>) -> Result<(), Error> {
-        let sum = self.caught_up();
-        let Some(run) = leaf.packed()? else { return Ok(sum.add_leaf(leaf)?) };
-        sum.entries += leaf.count() as u64;
-        self.behind = run;
+        self.behind = self.caught_up().begin_leaf(leaf)?;
         Ok(())
     }
     fn join(&mut self, mut next: Self) {
@@ -340,20 +337,22 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         let mut watched = watch();
         let mut shards: Vec<(Table<K>, W)> =
             (0..SHARDS).map(|_| (Table::default(), watch())).collect();
-        let (parts, wave) = bucket.map_or((Vec::new(), 1), |bucket| cut(bucket, scan));
-        let read = |wave: &[Subtree<'a>]| -> Vec<_> {
-            let read = |part| Part::read(part, fingerprints, at, watch(), progress);
-            wave.par_iter().map(read).collect()
-        };
-        // Adding one wave while reading the next keeps the other threads busy during the joins, and the disk too.
-        let mut previous = Vec::new();
-        for wave in parts.chunks(wave).chain([[].as_slice()]) {
-            let Some(bucket) = bucket else { break };
-            let (added, next) =
-                rayon::join(|| add(bucket, previous, &mut watched, &mut shards), || read(wave));
-            added?;
-            // Collect the results here: if several parts failed, rayon could return the error of any of them.
-            previous = next.into_iter().collect::<Result<_, _>>()?;
+        if let Some(bucket) = bucket {
+            let (parts, wave) = cut(bucket, scan);
+            let read = |wave: &[Subtree<'a>]| -> Vec<_> {
+                let read = |part| Part::read(part, fingerprints, at, watch(), progress);
+                wave.par_iter().map(read).collect()
+            };
+            // Only one thread joins the watches of a wave. Meanwhile the others read the next wave.
+            let mut previous = Vec::new();
+            for wave in parts.chunks(wave) {
+                let (added, next) =
+                    rayon::join(|| add(bucket, previous, &mut watched, &mut shards), || read(wave));
+                added?;
+                // Collect the results here: if several parts failed, rayon could return the error of any of them.
+                previous = next.into_iter().collect::<Result<_, _>>()?;
+            }
+            add(bucket, previous, &mut watched, &mut shards)?;
         }
         let mut tables = Vec::with_capacity(SHARDS);
         for (table, watch) in shards {
