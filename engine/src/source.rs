@@ -33,7 +33,7 @@ mod guard;
 mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
-pub(crate) use guard::{exceeds_cache, prefer_huge_pages, will_need};
+pub(crate) use guard::{exceeds_cache, load, prefer_huge_pages, read_in_blocks, will_need};
 pub(crate) use pieces::Pieces;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
@@ -506,19 +506,31 @@ mod guard {
 
     /// Whether the page cache may be too small to keep all of `bytes`, which can be a map.
     pub fn exceeds_cache(bytes: &[u8]) -> bool {
-        /// Up to this length, it is not worth asking.
-        const SMALL: usize = 64 << 20;
         // The index and other processes need memory too.
-        bytes.len() > SMALL && os::cache_bytes().is_some_and(|it| bytes.len() as u64 > it / 4 * 3)
+        os::cache_bytes().is_some_and(|it| bytes.len() as u64 > it / 4 * 3)
     }
 
     /// Asks the kernel to begin reading `bytes` from the disk, if they are part of a map. This is only a hint.
     pub fn will_need(bytes: &[u8]) {
+        advise(bytes, Advice::WillNeed);
+    }
+
+    /// Reads `bytes` from the disk as faults would, and waits for them. A read error raises no signal. Needs Linux 5.14.
+    pub fn load(bytes: &[u8]) {
+        advise(bytes, Advice::LinuxPopulateRead);
+    }
+
+    /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This is only a hint.
+    pub fn read_in_blocks(bytes: &[u8], is_wanted: bool) {
+        advise(bytes, if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage });
+    }
+
+    /// Only for `advice` that keeps the content.
+    fn advise(bytes: &[u8], advice: Advice) {
         let before = bytes.as_ptr().addr() % rustix::param::page_size();
         let start = bytes.as_ptr().wrapping_sub(before).cast_mut().cast();
-        // SAFETY: the range has the pages of borrowed memory, and this advice does not change their content.
-        let _refused =
-            unsafe { rustix::mm::madvise(start, before + bytes.len(), Advice::WillNeed) };
+        // SAFETY: the range has the pages of borrowed memory, and no caller's advice changes their content.
+        let _refused = unsafe { rustix::mm::madvise(start, before + bytes.len(), advice) };
     }
 
     /// How many files can be mapped at the same time.

@@ -1,18 +1,156 @@
-//! Reads the children of a branch from the disk before a scan needs them.
+//! Chooses how the kernel reads a file from the disk during a scan of all pages.
 //!
-//! After a page fault, the kernel also reads the pages around it. That is best for a file that fits into the page cache.
-//! But compactions scatter the leaves over the file, and if it does not fit, the kernel evicts those pages before the scan
-//! reaches them. It then reads the file many times. Asking for exactly the needed pages avoids the faults.
+//! The kernel reads several times faster in blocks of 2 MiB than in small pages. Blocks are best if the file fits into the
+//! page cache, or if its leaves are in order. But compactions scatter the leaves over the file. If such a file does not fit,
+//! the kernel evicts a block before the scan needs the rest of it, and reads the file many times. So the scan then asks for
+//! exactly the pages that it needs.
 
-use std::ops::Range;
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+    thread,
+};
 
 use super::{Db, PageId, page::Branch};
+use crate::source::{exceeds_cache, load, read_in_blocks, will_need};
+
+/// Up to this length in bytes, the kernel's own choice is good enough.
+const SMALL: usize = 64 << 20;
+/// The size of a huge page on x86-64 and aarch64, in bytes.
+const BLOCK: u64 = 2 << 20;
+/// Pages are in order if this many bytes of them lie in at most [`MOST_BLOCKS`] blocks.
+const WINDOW: u64 = 256 << 20;
+const MOST_BLOCKS: usize = (WINDOW / BLOCK * 3 / 2) as usize;
+/// While pages are in order, another thread loads the regions of this many blocks beside the scan.
+const REGION: u64 = 16;
+
+/// Runs a `scan` of all pages of `db`.
+pub(super) fn during<T>(db: &Db<'_>, scan: impl FnOnce(ReadAhead) -> T) -> T {
+    let bytes = db.bytes();
+    if bytes.len() <= SMALL {
+        return scan(ReadAhead(None));
+    }
+    if !exceeds_cache(bytes) {
+        read_in_blocks(bytes, true);
+        return scan(ReadAhead(None));
+    }
+    let result = thread::scope(|scope| {
+        let (visited, regions) = sync_channel(16);
+        // Without this thread, the scan only waits longer.
+        let _refused =
+            thread::Builder::new().spawn_scoped(scope, || load_beside(bytes, regions, load));
+        scan(ReadAhead(Some(Tight {
+            recent: Mutex::default(),
+            is_in_order: false.into(),
+            visited,
+        })))
+    });
+    // A later lookup of one page must not read a whole block into a full cache.
+    read_in_blocks(bytes, false);
+    result
+}
+
+/// Calls `load` once for each neighbour of the `visited` regions. Some scans run backwards.
+fn load_beside(bytes: &[u8], visited: Receiver<u64>, mut load: impl FnMut(&[u8])) {
+    let mut known = BTreeSet::new();
+    for region in visited {
+        known.insert(region);
+        for next in
+            [region + 1, region.saturating_sub(1)].into_iter().filter(|it| known.insert(*it))
+        {
+            let mut regions = bytes.chunks((REGION * BLOCK) as usize);
+            regions.nth(next as usize).into_iter().for_each(&mut load);
+        }
+    }
+}
+
+/// The state of one scan. [`during`] waits until it is dropped.
+#[derive(Debug)]
+pub(super) struct ReadAhead(Option<Tight>);
+
+/// The state for a file that does not fit into the page cache.
+#[derive(Debug)]
+struct Tight {
+    /// The pages since the last decision.
+    recent: Mutex<Trail>,
+    is_in_order: AtomicBool,
+    /// The regions that the scan has reached.
+    visited: SyncSender<u64>,
+}
+
+impl ReadAhead {
+    /// Called before the scan visits `these` children of `branch`.
+    pub(super) fn before(&self, db: &Db<'_>, branch: &Branch<'_>, these: Range<usize>) {
+        if self.0.as_ref().is_some_and(|tight| !tight.is_in_order.load(Ordering::Relaxed)) {
+            children(db, branch, these, will_need);
+        }
+    }
+
+    /// Called after the scan has visited the pages of `trail`. Empties it.
+    pub(super) fn after(&self, db: &Db<'_>, trail: &mut Trail) {
+        if let Some(tight) = &self.0 {
+            let mut recent = tight.recent.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(is_in_order) = recent.judge(trail)
+                && tight.is_in_order.swap(is_in_order, Ordering::Relaxed) != is_in_order
+            {
+                read_in_blocks(db.bytes(), is_in_order);
+            }
+            if let Some(block) = trail.blocks.last()
+                && tight.is_in_order.load(Ordering::Relaxed)
+            {
+                // If the queue is full, the disk is busy anyway.
+                let _full = tight.visited.try_send(block / REGION);
+            }
+        }
+        trail.clear();
+    }
+}
+
+/// Some visited pages: the blocks in which they begin, and their size.
+#[derive(Debug, Default)]
+pub(super) struct Trail {
+    blocks: Vec<u64>,
+    bytes: u64,
+}
+
+impl Trail {
+    /// Adds a page of `bytes` at `offset`.
+    pub(super) fn add(&mut self, offset: u64, bytes: u64) {
+        if self.blocks.last() != Some(&(offset / BLOCK)) {
+            self.blocks.push(offset / BLOCK);
+        }
+        self.bytes += bytes;
+    }
+
+    /// Adds `more`. With enough pages, returns whether they are in order, and forgets them.
+    fn judge(&mut self, more: &Trail) -> Option<bool> {
+        self.blocks.extend(&more.blocks);
+        self.blocks.sort_unstable();
+        self.blocks.dedup();
+        self.bytes += more.bytes;
+        let is_in_order = self.blocks.len() <= MOST_BLOCKS;
+        (!is_in_order || self.bytes >= WINDOW).then(|| {
+            self.clear();
+            is_in_order
+        })
+    }
+
+    fn clear(&mut self) {
+        self.blocks.clear();
+        self.bytes = 0;
+    }
+}
 
 /// One request covers two children whose ids differ by at most this. The pages between them are often overflow pages.
 const NEAR: u64 = 3;
 
 /// Calls `request` for the `children` of `branch`, and then for their overflow pages.
-pub(super) fn children(
+fn children(
     db: &Db<'_>,
     branch: &Branch<'_>,
     children: Range<usize>,
@@ -73,6 +211,45 @@ mod tests {
         requested.sort_unstable();
         let leaves = branch.children().map(|child| db.page(child.unwrap().page).unwrap());
         [requested, leaves.flat_map(|leaf| pages(leaf.bytes())).collect()]
+    }
+
+    /// Returns the decisions during a scan of 1 GiB, in branches of 100 leaves. `place` gives the page of each leaf.
+    fn decisions(place: impl Fn(u64) -> u64) -> Vec<bool> {
+        let mut recent = Trail::default();
+        let branch = |first: u64| {
+            let mut trail = Trail::default();
+            (first..first + 100).for_each(|leaf| trail.add(place(leaf) * 4096, 4096));
+            recent.judge(&trail)
+        };
+        (0..1 << 18).step_by(100).filter_map(branch).collect()
+    }
+
+    #[test]
+    fn only_leaves_that_fill_their_blocks_are_in_order() {
+        assert_eq!(decisions(|leaf| leaf), [true; 3]);
+        assert_eq!(decisions(|leaf| (1 << 20) - leaf), [true; 3]);
+        let is_scattered = |all: Vec<bool>| all.len() > 3 && !all.contains(&true);
+        assert!(is_scattered(decisions(|leaf| leaf * 2)));
+        assert!(is_scattered(decisions(|leaf| leaf / 100 * 7919 + leaf % 100)));
+    }
+
+    #[test]
+    fn the_first_scattered_branches_end_the_order() {
+        let found = decisions(|leaf| if leaf < 70_000 { leaf } else { leaf * 7919 });
+        assert_eq!(found[..2], [true, false]);
+        assert!(found.len() > 900, "a decision every two branches: {}", found.len());
+    }
+
+    #[test]
+    fn each_region_beside_the_scan_is_loaded_once() {
+        let size = (REGION * BLOCK) as usize;
+        let (bytes, (visited, regions)) = (vec![0; 4 * size + 1], sync_channel(8));
+        [3, 3, 2, 1, 0, 4].into_iter().for_each(|region| visited.send(region).unwrap());
+        drop(visited);
+        let mut loaded = Vec::new();
+        let region = |part: &[u8]| (part.as_ptr().addr() - bytes.as_ptr().addr()) / size;
+        load_beside(&bytes, regions, |part| loaded.push((region(part), part.len())));
+        assert_eq!(loaded, [(4, 1), (2, size), (1, size), (0, size)]);
     }
 
     #[test]

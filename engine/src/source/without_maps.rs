@@ -26,6 +26,10 @@ pub fn exceeds_cache(_: &[u8]) -> bool {
 
 pub fn will_need(_: &[u8]) {}
 
+pub fn load(_: &[u8]) {}
+
+pub fn read_in_blocks(_: &[u8], _: bool) {}
+
 fn unsupported() -> Error {
     Error::Guard { source: io::ErrorKind::Unsupported.into() }
 }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     bolt::{
         Bucket, Db, PageId, bucket::Root, freelist::Freelist, map::Totals, page_set::PageSet,
-        walk::Subtree,
+        read_ahead, walk::Subtree,
     },
     finding::{self, Finding, Severity},
     progress::{Progress, Silent},
@@ -52,20 +52,22 @@ pub fn check_during<T>(
         return None;
     }
     let Root::Page(root) = db.root().bucket(name).ok()??.root() else { return None };
-    let deferred = Deferred {
-        root,
-        reached: Reached::new(db),
-        leaf_depth: OnceLock::new(),
-        parts: OnceLock::new(),
-        is_irregular: AtomicBool::new(false),
-    };
-    let checker = Checker { db: *db, reached: &deferred.reached, progress };
-    progress.begin("check", db.bytes_in_file());
-    checker.buckets(Some(root)).ok()?;
-    let result = job(&db.completing(&deferred));
-    ensure(deferred.has_passed()).ok()?;
-    let totals = checker.other_pages(Freelist::read(db).ok()?.as_ref()).ok()?;
-    Some(Regular { result, findings, totals, used: deferred.reached.pages })
+    read_ahead::during(db, |ahead| {
+        let deferred = Deferred {
+            root,
+            reached: Reached::new(db, ahead),
+            leaf_depth: OnceLock::new(),
+            parts: OnceLock::new(),
+            is_irregular: AtomicBool::new(false),
+        };
+        let checker = Checker { db: *db, reached: &deferred.reached, progress };
+        progress.begin("check", db.bytes_in_file());
+        checker.buckets(Some(root)).ok()?;
+        let result = job(&db.completing(&deferred));
+        ensure(deferred.has_passed()).ok()?;
+        let totals = checker.other_pages(Freelist::read(db).ok()?.as_ref()).ok()?;
+        Some(Regular { result, findings, totals, used: deferred.reached.pages })
+    })
 }
 
 /// The check of one bucket, which waits for a scan.

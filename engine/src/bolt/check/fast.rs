@@ -16,11 +16,10 @@ use crate::{
         map::Totals,
         page::{Branch, Leaf, Node, Page},
         page_set::PageSet,
-        read_ahead,
+        read_ahead::{self, ReadAhead, Trail},
         walk::{AHEAD, Reference, Subtree, Top},
     },
     progress::{Interrupted, Progress},
-    source::{exceeds_cache, will_need},
 };
 
 /// Into how many parts a tree is split, to keep all threads busy.
@@ -45,8 +44,10 @@ pub(super) fn is_sound(
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
     progress.begin("check", db.bytes_in_file());
-    let checker = Checker { db: *db, reached: &Reached::new(db), progress };
-    let verdict = checker.buckets(None).and_then(|()| checker.other_pages(freelist));
+    let verdict = read_ahead::during(db, |ahead| {
+        let checker = Checker { db: *db, reached: &Reached::new(db, ahead), progress };
+        checker.buckets(None).and_then(|()| checker.other_pages(freelist))
+    });
     progress.go_on()?;
     Ok(verdict.is_ok())
 }
@@ -57,17 +58,12 @@ pub(super) struct Reached {
     pub(super) pages: PageSet,
     /// Only counts the pages of trees.
     totals: Mutex<Totals>,
-    /// Whether the kernel may evict pages before the check reaches them.
-    exceeds_cache: bool,
+    ahead: ReadAhead,
 }
 
 impl Reached {
-    pub(super) fn new(db: &Db<'_>) -> Self {
-        Self {
-            pages: PageSet::new(db.pages_in_file()),
-            totals: Mutex::default(),
-            exceeds_cache: exceeds_cache(db.bytes()),
-        }
+    pub(super) fn new(db: &Db<'_>, ahead: ReadAhead) -> Self {
+        Self { pages: PageSet::new(db.pages_in_file()), totals: Mutex::default(), ahead }
     }
 
     fn totals(&self) -> MutexGuard<'_, Totals> {
@@ -165,7 +161,7 @@ impl<'a> Checker<'a, '_> {
                 (None, vec![self.descend(*top, *branch, children.clone())])
             }
         };
-        let (mut totals, mut done) = (Totals::default(), 0);
+        let (mut totals, mut trail, mut done) = (Totals::default(), Trail::default(), 0);
         loop {
             if let Some(top) = next.take() {
                 ensure(!self.progress.interrupted())?;
@@ -181,7 +177,9 @@ impl<'a> Checker<'a, '_> {
                         totals.pages.leaf += 1;
                     }
                 }
-                done += page.bytes().len() as u64;
+                let bytes = page.bytes().len() as u64;
+                trail.add(page.id.0.saturating_mul(self.db.page_size()), bytes);
+                done += bytes;
             }
             let Some((parent, branch, children)) = stack.last_mut() else { break };
             match children.next() {
@@ -189,7 +187,10 @@ impl<'a> Checker<'a, '_> {
                     self.prefetch_after(branch, index);
                     next = Some(parent.child(branch, index)?);
                 }
-                None => drop(stack.pop()),
+                None => {
+                    stack.pop();
+                    self.reached.ahead.after(&self.db, &mut trail);
+                }
             }
         }
         // Only once per part, because reporting progress reads the clock.
@@ -205,9 +206,7 @@ impl<'a> Checker<'a, '_> {
         branch: Branch<'a>,
         children: Range<usize>,
     ) -> (Reference<'a>, Branch<'a>, Range<usize>) {
-        if self.reached.exceeds_cache {
-            read_ahead::children(&self.db, &branch, children.clone(), will_need);
-        }
+        self.reached.ahead.before(&self.db, &branch, children.clone());
         (top, branch, children)
     }
 
@@ -280,7 +279,7 @@ fn in_order<'a>(
     ensure(previous.zip(to).is_none_or(|(last, to)| is_less(last, to)))
 }
 
-/// Returns `one < other`. The first eight bytes of two revisions mostly decide, which saves a call of `memcmp`.
+/// Returns `one < other`. Most revisions differ in their first eight bytes, so this rarely calls `memcmp`.
 #[inline]
 fn is_less(one: &[u8], other: &[u8]) -> bool {
     let start = |key: &[u8]| key.first_chunk().copied().map(u64::from_be_bytes);
