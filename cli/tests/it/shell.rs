@@ -2,6 +2,7 @@
 //! and flags.
 
 use std::fs::File;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};
 
 use crate::golden::assert_golden;
@@ -145,6 +146,18 @@ fn usage_errors_are_on_stderr_with_code_2() {
         assert_eq!((code, stdout.as_str()), (Some(2), ""), "{args:?}");
         assert!(!stderr.is_empty(), "{args:?}");
     }
+}
+
+#[test]
+fn demo_keeps_its_files_only_in_a_new_private_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (code, stdout, stderr) = run(&["demo", "--keep", dir.path().to_str().unwrap()]);
+    assert_eq!((code, stdout.as_str()), (Some(2), ""), "{stderr}");
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+    let new = dir.path().join("new");
+    assert_eq!(run(&["demo", "--keep", new.to_str().unwrap()]).0, Some(0));
+    assert_eq!(new.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    assert!(new.join("restored/member/snap/db").is_file());
 }
 
 #[test]
