@@ -9,8 +9,8 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    bolt::{Bucket, check::check, layout::LEAF_FLAG_BUCKET, write::FreelistKind},
-    finding::{Code, Finding, Severity},
+    bolt::{Bucket, Db, check::check, layout::LEAF_FLAG_BUCKET, write::FreelistKind},
+    finding::{Code, Finding, Place, Severity},
     jobs::{hashkv, keys},
     pb::wire::WireError,
     progress::Silent,
@@ -45,7 +45,13 @@ fn ask(question: &str, path: &Path) -> Result<String, String> {
     BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
     match line.trim_end().split_once(' ') {
         Some(("ok", answer)) => Ok(answer.to_owned()),
-        Some(("refused", why)) => Err(why.to_owned()),
+        Some(("refused", why)) => {
+            // bbolt looks for free pages in a goroutine, whose panic can end the program after it has answered.
+            if let Some(mut child) = running.take_if(|_| question == "bbolt") {
+                child.kill().and_then(|()| child.wait()).unwrap();
+            }
+            Err(why.to_owned())
+        }
         _ => Err(format!("crash: {line} {}", running.take().unwrap().wait().unwrap())),
     }
 }
@@ -68,10 +74,11 @@ fn content(bucket: &Bucket<'_>) -> String {
 }
 
 /// Whether the engine and `bbolt check` disagree about this finding on purpose. The README gives the reasons.
-fn is_deliberate(finding: &Finding) -> bool {
+fn is_deliberate(finding: &Finding, db: &Db<'_>) -> bool {
     match finding.code {
         Code::ElementBounds | Code::ElementFlags | Code::Unpacked | Code::EmptyKey => true,
-        Code::Overflow | Code::LeafDepth | Code::MissingTail => true,
+        Code::Overflow | Code::LeafDepth | Code::MissingTail | Code::EmptyBranch => true,
+        Code::OutOfBounds => finding.place == Place::Page(db.meta().high_water_mark.0),
         Code::KeyOrder | Code::Bucket => finding.message.contains("inline bucket"),
         Code::TornMeta => finding.message.contains("refuse it"),
         _ => false,
@@ -81,7 +88,11 @@ fn is_deliberate(finding: &Finding) -> bool {
 pub fn against_bbolt(bytes: &[u8]) {
     let Some(db) = open(bytes) else { return };
     let findings = check(&db, &Silent).unwrap();
-    if findings.iter().any(is_deliberate) || bytes.len() < 4096 {
+    let second_meta_agrees =
+        db.metas().slots[1].is_ok_and(|meta| meta.page_size == db.meta().page_size);
+    if findings.iter().any(|it| is_deliberate(it, &db))
+        || (bytes.len() < 4096 && !second_meta_agrees)
+    {
         return;
     }
     let file = tempfile::NamedTempFile::new().unwrap();
