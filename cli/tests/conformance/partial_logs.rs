@@ -6,14 +6,16 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fastrand::Rng;
+use serde_json::json;
 
 use crate::advice::doctor;
 use crate::boot;
 use crate::dataset::seed;
+use crate::gateway::key;
 use crate::ours;
 use crate::peers::{Line, Needs};
 use crate::rebuilt::{places_of, write};
@@ -28,6 +30,11 @@ pub fn trials(suite: &mut Suite) {
             format!("partial_logs::show_changed_values_in_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| (0..rounds()).try_for_each(|round| changed(line, round, dir)),
+        );
+        suite.add(
+            format!("partial_logs::accept_a_repeated_setup_in_{}", line.tag()),
+            Needs::lines(&[line]),
+            move |dir| repeated_setup(line, dir),
         );
     }
 }
@@ -64,7 +71,7 @@ fn changed(line: Line, round: u64, dir: &Path) -> Result<()> {
     let db = fs::read(&path)?;
     let mut keys = ours::content(&flags.data_dir, &[])?.keys;
     rng.shuffle(&mut keys);
-    let (mut found, mut missed) = (0, Vec::new());
+    let (mut found, mut noted, mut missed) = (0, 0, Vec::new());
     for kv in keys.iter().filter(|kv| kv.mod_revision > before) {
         let (name, value) = (STANDARD.decode(&kv.key)?, STANDARD.decode(&kv.value)?);
         let places = if value.len() < 16 { Vec::new() } else { places_of(&value, &db) };
@@ -78,22 +85,52 @@ fn changed(line: Line, round: u64, dir: &Path) -> Result<()> {
         fs::write(&path, &bytes)?;
         let advice = doctor(&[&flags.data_dir])?;
         let name = String::from_utf8(name)?;
-        if advice.ran.code == Some(0) {
-            missed.push(name);
-        } else {
-            ensure!(advice.ran.stdout_text().contains("write-not-in-db"), "{name}: {}", advice.ran);
-            ensure!(advice.ran.stdout_text().contains(&name), "{name}: {}", advice.ran);
-            found += 1;
+        let text = advice.ran.stdout_text();
+        let is_named = text.contains("write-not-in-db") && text.contains(&name);
+        match advice.ran.code {
+            Some(0) if is_named => noted += 1,
+            Some(0) => missed.push(name),
+            _ if is_named => found += 1,
+            _ => bail!("{name}: {}", advice.ran),
         }
-        if found + missed.len() == changes() {
+        if found + noted + missed.len() == changes() {
             break;
         }
     }
     fs::write(&path, &db)?;
     eprintln!(
-        "conformance: {line} round {round}: {found} changed values found, missed: {missed:?}; seed {}",
+        "conformance: {line} round {round}: {found} changed values found, {noted} noted, missed: {missed:?}; seed {}",
         seed()
     );
-    ensure!(found > 0 && missed.len() <= found, "missed {missed:?}");
+    ensure!(found > 0 && missed.len() <= found + noted, "missed {missed:?}");
     fs::remove_dir_all(dir).context("the data of a round")
+}
+
+/// After a restore, a client tries again to create keys that exist. The refused writes equal the old records.
+fn repeated_setup(line: Line, dir: &Path) -> Result<()> {
+    let setup = |member: Member, third: &str| -> Result<()> {
+        let gateway = member.gateway();
+        for (name, value) in [("a", "1"), ("b", "2"), ("c", third), ("d", "4")] {
+            let (name, value) = (key(name.as_bytes()), key(value.as_bytes()));
+            let absent = json!({"key": name, "target": "CREATE", "create_revision": "0"});
+            let put = json!({"request_put": {"key": name, "value": value}});
+            gateway.send("kv/txn", &json!({"compare": [absent], "success": [put]}))?;
+        }
+        member.sigterm().map(drop)
+    };
+    let first = Spec::single(line, &dir.join("first"), &free_url()?);
+    setup(Member::start(first.clone())?, "3")?;
+    let saved = dir.join("saved.db");
+    done(ours::save(&first.data_dir, &saved, &[])?)?;
+    let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
+    done(ours::restore(&saved, &flags, &[])?)?;
+    setup(Member::start(boot::spec(line, &flags))?, "other")?;
+    ensure!(ours::status(&flags.data_dir, &[])?.revision == 5, "the server accepted a write");
+
+    let advice = doctor(&[&flags.data_dir])?;
+    ensure!(advice.ran.code == Some(0) && advice.verdict == "healthy", "{}", advice.ran);
+    let (ran, _) = ours::verify(&flags.data_dir, &["--against-wal"])?;
+    let text = ran.stdout_text();
+    ensure!(ran.code == Some(0) && text.contains("another value for 1 record: c at"), "{ran}");
+    Ok(())
 }

@@ -3,23 +3,32 @@
 //! Such a log does not produce the whole state, but it shows what was written since its first entry. Entries are applied in
 //! order, and each creates at most one revision. So if two records come from two known entries, every record between them
 //! comes from an entry between these two.
+//!
+//! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
+//! difference is only damage after a write that the server certainly or almost certainly accepted.
 
 use std::hash::{Hash as _, Hasher as _};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use siphasher::sip::SipHasher13;
 
 use crate::{
     bolt::Bucket,
     finding::{Code, Finding, Place, counted, first_of},
     mvcc::{self, KeySpace, Record},
-    pb::{kvpb::PutRequest, requestpb::KeyWrite},
+    pb::{
+        kvpb::{Compare, PutRequest, TargetUnion},
+        requestpb::KeyWrite,
+        txnpb::TxnRequest,
+    },
     schema::{Store, auth, small::alarms},
     wal::{Log, LoggedEntry},
 };
 
 /// Maximum number of records to name in the finding.
 const NAMED: usize = 20;
+/// After a crash, clients may repeat a few writes that the db already has, but not this many in their old order.
+const REPEATED: usize = 8;
 
 /// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains.
 pub(super) fn against_rest(
@@ -36,9 +45,40 @@ pub(super) fn against_rest(
     let newest = space.current_revision();
     let records = records(&space, newest.saturating_sub(writes.last()))?;
     let pins = writes.pins(&records, newest);
-    let found = [writes.missing(&pins, &entries), writes.changed(&records, &pins, &entries)];
-    let finding = |message| Finding::damage(Code::WriteNotInDb, Place::File, message);
-    Ok(found.into_iter().flatten().map(finding).collect())
+    let sure = writes.sure(&pins);
+    let changed = writes.changed(records.iter(), sure, &entries).map(|(count, named)| {
+        format!(
+            "{} from what the log wrote: {named}. Look up the right values in the log, and put them again after the start",
+            counted(count, "record in the db differs", "records in the db differ")
+        )
+    });
+    let found = [writes.missing(sure, &entries), changed].into_iter().flatten();
+    let mut findings: Vec<_> =
+        found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
+    let suspects = records.iter().filter(|record| writes.has_only_other_values(record));
+    if findings.is_empty()
+        && let Some((count, named)) = writes.changed(suspects, &pins, &entries)
+    {
+        let message = format!(
+            "the log has another value for {}: {named}. That is right if the server refused those writes, and the files do not \
+             show whether it did",
+            counted(count, "record", "records")
+        );
+        findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
+    }
+    Ok(findings)
+}
+
+/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None` for all others.
+fn read_revision(txn: &TxnRequest) -> Option<i64> {
+    let read = |compare: &Compare| match compare.target_union {
+        Some(TargetUnion::ModRevision(revision)) if revision > 0 => Some(revision),
+        _ => None,
+    };
+    match txn.outermost().compare.as_slice() {
+        [] if txn.count() == 1 => Some(0),
+        conditions => conditions.iter().filter_map(read).max(),
+    }
 }
 
 /// A record of the db that is not a deletion.
@@ -87,8 +127,13 @@ struct Writes {
     by_content: HashMap<u64, Vec<i64>>,
     /// The same for keys whose old value or lease was kept.
     by_key: HashMap<u64, Vec<i64>>,
+    /// The keys of all puts.
+    keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
     certain: Vec<i64>,
+    /// The numbers of puts and updates, each with a revision that precedes its own. Requests that create a key only if it
+    /// is absent are not among them.
+    likely: HashMap<i64, i64>,
 }
 
 impl Writes {
@@ -113,8 +158,11 @@ impl Writes {
             if request.put.as_ref().is_some_and(plain) {
                 writes.certain.push(number);
             }
+            let read = request.txn.as_ref().map_or(Some(0), read_revision);
+            writes.likely.extend(read.map(|revision| (number, revision)));
             for change in changes {
                 let KeyWrite::Put(put) = change else { continue };
+                writes.keys.insert(digest(&put.key, 0, &[]));
                 let numbers = if put.ignore_value || put.ignore_lease {
                     writes.by_key.entry(digest(&put.key, 0, &[])).or_default()
                 } else {
@@ -149,8 +197,7 @@ impl Writes {
         pins.dedup_by_key(|pin| pin.revision);
         let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
         pins.push(Pin { revision, number });
-        // A record from before the log can equal one that an entry tried to write. So if two pins contradict each other, the
-        // older one is wrong.
+        // Only a record from before the log gives a wrong pin. So if two pins contradict each other, the older one is wrong.
         let mut least = i64::MAX;
         pins.reverse();
         pins.retain(|pin| {
@@ -159,6 +206,23 @@ impl Writes {
         });
         pins.reverse();
         pins
+    }
+
+    /// The `pins` from the first one on whose record is known to come from the log. The last pin is always among them.
+    fn sure<'p>(&self, pins: &'p [Pin]) -> &'p [Pin] {
+        let mut likely = 0;
+        let first = pins.iter().position(|pin| {
+            let read = self.likely.get(&pin.number);
+            likely += usize::from(read.is_some_and(|read| *read < pin.revision));
+            likely == REPEATED || self.certain.binary_search(&pin.number).is_ok()
+        });
+        pins.get(first.unwrap_or(pins.len().saturating_sub(1))..).unwrap_or_default()
+    }
+
+    /// Whether the log has puts for the key of `record`, but none with its content.
+    fn has_only_other_values(&self, record: &Found<'_>) -> bool {
+        !self.by_content.contains_key(&record.content)
+            && self.keys.contains(&digest(record.key, 0, &[]))
     }
 
     /// Describes the revisions that the db lacks: a put without a condition always creates one.
@@ -185,20 +249,20 @@ impl Writes {
         ))
     }
 
-    /// Describes the records that the log wrote with another content.
-    fn changed(
+    /// Counts and names the `records` that the log wrote with another content.
+    fn changed<'r>(
         &self,
-        records: &[Found<'_>],
+        records: impl Iterator<Item = &'r Found<'r>>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
-    ) -> Option<String> {
+    ) -> Option<(u64, String)> {
         let first = pins.first()?;
         // At least as many revisions before this one come from the log.
         let certain = self.certain_before(first.number);
         let start =
             Pin { revision: first.revision.saturating_sub(certain).saturating_sub(1), number: 0 };
         let (mut count, mut named) = (0, Vec::new());
-        for record in records.iter().filter(|record| record.revision > start.revision) {
+        for record in records.filter(|record| record.revision > start.revision) {
             let next = pins.partition_point(|pin| pin.revision < record.revision);
             let before = next.checked_sub(1).and_then(|place| pins.get(place)).unwrap_or(&start);
             let Some(after) = pins.get(next) else { continue };
@@ -216,12 +280,7 @@ impl Writes {
                 named.push(format!("{key} at revision {}{entry}", record.revision));
             }
         }
-        let message = format!(
-            "{} from what the log wrote: {}. Look up the right values in the log, and put them again after the start",
-            counted(count, "record in the db differs", "records in the db differ"),
-            first_of(count, &named)
-        );
-        (count > 0).then_some(message)
+        (count > 0).then(|| (count, first_of(count, &named)))
     }
 
     /// How many entries before the one with this number certainly created a revision.
@@ -290,6 +349,17 @@ mod tests {
     fn a_refused_write_that_equals_an_older_record_keeps_the_other_pins() {
         let records = [found(9, "old"), found(11, "a"), found(12, "b")];
         assert_eq!(pinned(&log(&["a", "b", "old"]), &records, 12), [(11, 1), (12, 2), (13, 4)]);
+    }
+
+    #[test]
+    fn pins_are_sure_from_a_certain_write_on_or_after_many_updates() {
+        let pins: Vec<_> = (1..=12).map(|number| Pin { revision: 100 + number, number }).collect();
+        let first = |writes: Writes| writes.sure(&pins)[0].number;
+        let updates = |read| (1..12).map(|number| (number, read)).collect();
+        assert_eq!(first(Writes::default()), 12);
+        assert_eq!(first(Writes { certain: vec![3], ..Writes::default() }), 3);
+        assert_eq!(first(Writes { likely: updates(100), ..Writes::default() }), 8);
+        assert_eq!(first(Writes { likely: updates(111), ..Writes::default() }), 12);
     }
 
     /// Entry 4 kept the value of entry 1, whose own record was compacted.

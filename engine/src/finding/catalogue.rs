@@ -600,8 +600,8 @@ catalogue! {
         "A segment of the log, or the raft snapshot that it continues from, is missing. No server starts on these files, and writes that were only in the missing part are lost from this member.",
         "Use another member. If the finding says that the state is complete, save it and restore from that. Otherwise save the db alone.", [Save, SaveDbAlone]),
     /// The db lacks something that the log wrote.
-    WriteNotInDb("write-not-in-db", Member, [Damage],
-        "The beginning of the log was deleted, but its newest entries are here, and the db lacks one of their writes or has another value. The disk, a defect of the server or something other than etcd caused this. The log has the right value.",
+    WriteNotInDb("write-not-in-db", Member, [Damage, Note],
+        "The beginning of the log was deleted, but its newest entries are here, and the db lacks one of their writes or has another value. The disk, a defect of the server or something other than etcd caused this. The log has the right value. It is a note if the server may have refused that write.",
         "Compare all members, and use one without this finding. If there is none, read the values in the log, and put them again after the restore. Check the disk.", [DiagnoseAll, ShowLog]),
     /// One of two histories was written last.
     WrittenLast("written-last", Cluster, [Note],

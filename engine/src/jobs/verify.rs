@@ -9,7 +9,7 @@ use crate::{
     container::Checked,
     diagnose::{against_log, log_findings},
     error::Error,
-    finding::{self, Finding, counted},
+    finding::{self, Finding, Severity, counted},
     limits::Limits,
     member::{self, Opened},
     progress::Progress,
@@ -127,10 +127,10 @@ fn against(
     let detail = match (against.is_whole, against.findings.is_empty()) {
         (true, true) => "the db equals the state that the log produces",
         (true, false) => "the db differs from the state that the log produces",
-        (false, true) => {
-            "the beginning of the log is missing; the db has the values that the log wrote since"
+        (false, _) if !against.findings.iter().any(|it| it.severity == Severity::Damage) => {
+            "the beginning of the log is missing, so only the newest records were compared"
         }
-        (false, false) => {
+        (false, _) => {
             "the beginning of the log is missing; the db differs from what the log wrote since"
         }
     };
