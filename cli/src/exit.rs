@@ -7,6 +7,7 @@ use etcdsnap_engine::{Cause, Error, ErrorKind, snapshot};
 use crate::{
     hint,
     output::{self, Spool, error_line, for_terminal},
+    secret,
 };
 
 /// The exit codes.
@@ -81,6 +82,13 @@ pub fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     fail_code(error).into()
 }
 
+/// Prints a mistake in the command line, or the help that it asks for.
+pub fn usage(error: &clap::Error) -> ExitCode {
+    let Some(text) = secret::discreet(error) else { error.exit() };
+    say_whole(&text);
+    Exit::CouldNot.into()
+}
+
 /// After all other output, prints how to look up the codes of findings.
 pub fn offer_explanation(quiet: bool) {
     if let Some(line) = output::explanation().filter(|_| !quiet) {
@@ -119,7 +127,7 @@ fn of_engine(error: &anyhow::Error) -> Option<&Error> {
 
 /// Prints a line on standard error. Ignores errors, because a closed stderr must not stop the program.
 pub fn say(line: &str) {
-    let _ = std::io::stderr().write_all(error_line(line).as_bytes());
+    let _ = std::io::stderr().write_all(error_line(&secret::hidden(line)).as_bytes());
 }
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.

@@ -36,7 +36,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     exit::on_panic(|| {
         allow_open_files();
-        let arguments = args::Arguments::parse();
+        let arguments = match args::Arguments::try_parse() {
+            Ok(arguments) => arguments,
+            Err(error) => return exit::usage(&error),
+        };
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
         match pool(threads).and_then(|pool| pool.install(|| commands::run(arguments))) {
             Ok(answer) => {

@@ -1,6 +1,8 @@
-//! Gets the passphrase of encrypted backups.
+//! Gets the passphrase of encrypted backups, and keeps secrets of the command line out of errors.
 
 use std::{env, io, sync::OnceLock};
+
+use clap::error::{ContextKind, ErrorKind};
 
 const VARIABLE: &str = "ETCDSNAP_PASSPHRASE";
 
@@ -24,4 +26,47 @@ fn ask(prompt: &str) -> io::Result<String> {
     env::var(VARIABLE).or_else(|_| rpassword::prompt_password(prompt)).map_err(|_| {
         io::Error::other(format!("there is no terminal to ask for the passphrase: set {VARIABLE}"))
     })
+}
+
+/// Returns the text for an `error` in the command line if its own text could repeat a secret.
+pub fn discreet(error: &clap::Error) -> Option<String> {
+    let is_flag = |word: &str| word.split('=').next() == Some("--passphrase");
+    let word = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let is_surplus = match error.kind() {
+        ErrorKind::UnknownArgument => !word.starts_with("--") && words().any(|it| is_flag(&it)),
+        ErrorKind::TooManyValues => is_flag(&word),
+        _ => false,
+    };
+    if is_surplus {
+        return Some(format!(
+            "error: --passphrase takes no value: it asks for one, or reads {VARIABLE}"
+        ));
+    }
+    let text = error.to_string();
+    (hidden(&text) != text).then(|| hidden(text.trim_end()))
+}
+
+/// Returns `text` without the age identities and the passwords of URLs that the command line contains.
+pub fn hidden(text: &str) -> String {
+    const IDENTITY: &str = "AGE-SECRET-KEY-1";
+    let mut text = text.to_owned();
+    for word in words() {
+        if let Some(identity) =
+            word.to_ascii_uppercase().find(IDENTITY).and_then(|at| word.get(at..))
+        {
+            text = text.replace(identity, "AGE-SECRET-KEY-***");
+        }
+        let login = word.rsplit_once('@').and_then(|(before, _)| before.split_once("://"));
+        if let Some((user, password)) = login.and_then(|(_, login)| login.split_once(':')) {
+            // A list of endpoints is split at its commas, even at those in a password.
+            for secret in [password].into_iter().chain(password.split(',').next()) {
+                text = text.replace(&format!("//{user}:{secret}"), &format!("//{user}:***"));
+            }
+        }
+    }
+    text
+}
+
+fn words() -> impl Iterator<Item = String> {
+    env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned())
 }

@@ -223,6 +223,13 @@ fn credentials(dir: &Path) -> Result<()> {
         "echo AGE-SECRET-KEY-1$S > k; etcdsnap save s.db o --encrypt k",
         "etcdsnap save s.db o --encrypt AGE-SECRET-KEY-1$S",
         "etcdsnap status s.age --identity AGE-SECRET-KEY-1$S",
+        "etcdsnap status s.age --identity age-secret-key-1$S",
+        "etcdsnap status AGE-SECRET-KEY-1$S",
+        "etcdsnap status s.db --threads=AGE-SECRET-KEY-1$S",
+        "etcdsnap save s.db o --passphrase $S",
+        "etcdsnap save s.db o --passphrase=$S",
+        "etcdsnap save --endpoints http://root:$S,a@127.0.0.1:1 o",
+        "etcdsnap status ftp://root:$S@host/x",
     ];
     let mut wrong = Vec::new();
     for script in malformed.map(configuration).into_iter().chain(others.map(str::to_owned)) {
