@@ -64,7 +64,7 @@ fn by_one(model: &Model, options: &Options) -> Added {
         }
     }
     let mut keys: Vec<&Modelled> = live.values().copied().collect();
-    let order = |record: &&Modelled| (record.kv.mod_revision, record.kv.key.clone());
+    let order = |record: &&Modelled| record.at.revision;
     keys.sort_by_key(|record| (std::cmp::Reverse(record.kv.value.len()), order(record)));
     let largest = keys.iter().map(|record| (record.kv.key.clone(), record.kv.value.len() as u64));
     let largest = largest.take(options.most).collect();

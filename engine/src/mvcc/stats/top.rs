@@ -1,86 +1,68 @@
 //! Finds the keys with the largest values and the most writes.
 
-use std::{cmp::Reverse, collections::BinaryHeap};
+use std::cmp::Reverse;
 
 use rayon::prelude::*;
 
 use super::{KeyUse, tally::Seen};
 use crate::{
     bolt::Bucket,
-    mvcc::{Error, KeyIndex, Record},
+    mvcc::{Error, KeyIndex, Record, index::RecordRef},
 };
 
 /// The lists, in descending order.
+#[derive(Default)]
 pub(super) struct Found<'a> {
     pub largest: Vec<KeyUse<'a>>,
     pub rewritten: Vec<KeyUse<'a>>,
     pub heaviest: Vec<KeyUse<'a>>,
 }
 
-/// Finds the first `most` keys for each list.
+/// Finds the first `most` keys for each list. Of two equal keys, the one written first comes first.
+///
+/// Only the records of these keys are read: their pages may have left the cache.
 pub(super) fn find<'a>(
     bucket: Option<&Bucket<'a>>,
     index: &KeyIndex<'a, Seen>,
     most: usize,
 ) -> Result<Found<'a>, Error> {
-    let Some(bucket) = bucket.filter(|_| most > 0) else {
-        return Ok(Found { largest: Vec::new(), rewritten: Vec::new(), heaviest: Vec::new() });
-    };
-    let list = |number: fn(&Seen) -> u32, rank: fn(&KeyUse<'_>) -> u64| {
-        let least = least(index, most, number);
-        let found: Vec<Result<Top<'a>, Error>> = index
-            .shards()
-            .map(|shard| {
-                let mut found = Top::new(most);
-                for (place, seen) in shard {
-                    if !place.is_tombstone() && number(seen) >= least {
-                        let key = KeyUse::of(&place.record(bucket)?, seen);
-                        found.push(Ranked { rank: (rank(&key), Reverse(key.mod_revision)), key });
-                    }
-                }
-                Ok(found)
-            })
-            .collect();
-        let mut all = Top::new(most);
-        for found in found {
-            all.join(found?);
-        }
-        Ok::<_, Error>(all.finish())
+    let Some(bucket) = bucket else { return Ok(Found::default()) };
+    let list = |number: fn(&Seen) -> u64| {
+        let rank = |(_, seen): &(RecordRef, &Seen)| (Reverse(number(seen)), seen.number());
+        let of_shards = index.shards().flat_map_iter(|shard| {
+            first(shard.filter(|(place, _)| !place.is_tombstone()), most, rank)
+        });
+        first(of_shards.collect::<Vec<_>>(), most, rank)
+            .into_iter()
+            .map(|(place, seen)| Ok(KeyUse::of(&place.record(bucket)?, seen)))
+            .collect::<Result<_, Error>>()
     };
     Ok(Found {
-        largest: list(|seen| seen.value, |key| key.value_bytes)?,
-        rewritten: list(|seen| seen.version, |key| u64::try_from(key.version).unwrap_or_default())?,
-        heaviest: list(
-            |seen| u32::try_from(seen.records().bytes).unwrap_or(u32::MAX),
-            |key| key.records.bytes,
-        )?,
+        largest: list(|seen| seen.value.into())?,
+        rewritten: list(|seen| seen.version.into())?,
+        heaviest: list(|seen| seen.records().bytes)?,
     })
 }
 
-/// The lowest number among the `most` highest, or 0 if there are fewer keys.
-fn least(index: &KeyIndex<'_, Seen>, most: usize, number: fn(&Seen) -> u32) -> u32 {
-    let greatest = |numbers: &mut dyn Iterator<Item = u32>| {
-        let mut heap = BinaryHeap::new();
-        for number in numbers {
-            if heap.len() < most {
-                heap.push(Reverse(number));
-            } else if let Some(mut least) = heap.peek_mut()
-                && least.0 < number
-            {
-                *least = Reverse(number);
-            }
+/// Returns the `most` items with the lowest `rank`, in order. Keeps about twice as many in memory.
+fn first<T, R: Ord>(
+    items: impl IntoIterator<Item = T>,
+    most: usize,
+    rank: impl Fn(&T) -> R,
+) -> Vec<T> {
+    let (mut kept, mut too_high) = (Vec::new(), None);
+    for item in items {
+        if too_high.as_ref().is_none_or(|it| rank(&item) < *it) {
+            kept.push(item);
         }
-        heap
-    };
-    let shards: Vec<BinaryHeap<Reverse<u32>>> = index
-        .shards()
-        .map(|shard| {
-            let live = shard.filter(|(place, _)| !place.is_tombstone());
-            greatest(&mut live.map(|(_, seen)| number(seen)))
-        })
-        .collect();
-    let heap = greatest(&mut shards.into_iter().flatten().map(|Reverse(number)| number));
-    if heap.len() < most { 0 } else { heap.peek().map_or(0, |least| least.0) }
+        if kept.len() / 2 > most {
+            too_high = Some(rank(kept.select_nth_unstable_by_key(most, &rank).1));
+            kept.truncate(most);
+        }
+    }
+    kept.sort_unstable_by_key(rank);
+    kept.truncate(most);
+    kept
 }
 
 impl<'a> KeyUse<'a> {
@@ -97,58 +79,17 @@ impl<'a> KeyUse<'a> {
     }
 }
 
-/// The keys with the highest numbers. If two are equal, the one written first comes first.
-struct Top<'a> {
-    most: usize,
-    heap: BinaryHeap<Reverse<Ranked<'a>>>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-struct Ranked<'a> {
-    rank: (u64, Reverse<i64>),
-    key: KeyUse<'a>,
-}
-
-impl PartialEq for Ranked<'_> {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Ranked<'_> {}
-
-impl PartialOrd for Ranked<'_> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Ranked<'_> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        // Several keys can be written in one revision.
-        (self.rank, other.key.key).cmp(&(other.rank, self.key.key))
-    }
-}
-
-impl<'a> Top<'a> {
-    fn new(most: usize) -> Self {
-        Self { most, heap: BinaryHeap::new() }
-    }
-
-    fn push(&mut self, ranked: Ranked<'a>) {
-        if self.heap.len() < self.most {
-            self.heap.push(Reverse(ranked));
-        } else if let Some(mut least) = self.heap.peek_mut()
-            && least.0 < ranked
-        {
-            *least = Reverse(ranked);
+    proptest::proptest! {
+        #[test]
+        fn the_first_items_are_those_of_a_full_sort(items: Vec<u8>, most in 0..40_usize) {
+            let mut sorted = items.clone();
+            sorted.sort_unstable();
+            sorted.truncate(most);
+            assert_eq!(first(items, most, |item| *item), sorted);
         }
-    }
-
-    fn join(&mut self, other: Top<'a>) {
-        other.heap.into_iter().for_each(|Reverse(ranked)| self.push(ranked));
-    }
-
-    fn finish(self) -> Vec<KeyUse<'a>> {
-        self.heap.into_sorted_vec().into_iter().map(|Reverse(ranked)| ranked.key).collect()
     }
 }
