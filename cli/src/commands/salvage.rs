@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    finding::{Code, Finding, Place, Severity, counted},
+    finding::{Finding, Place, Severity, counted},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
     salvage::{BucketFrom, LostPages, LostRecord, Sizing},
@@ -120,7 +120,7 @@ fn simple(answer: &Salvaged) -> String {
         damaged,
         answer.damaged_records.len() as u64,
     );
-    if answer.damaged_records.iter().any(|one| one.code == Code::RevisionGap) {
+    if answer.freed_may_help {
         text += "free pages may still have the missing records; --include-freed uses them\n";
     }
     if report.compaction != report.compact_revision && report.compaction > 0 {

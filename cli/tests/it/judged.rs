@@ -132,6 +132,18 @@ fn a_salvage_with_damaged_records_is_never_reported_as_sound() {
 }
 
 #[test]
+fn salvage_suggests_freed_pages_for_missing_revisions_unless_it_has_read_them() {
+    let dir = case("fuzz-salvage-whole");
+    let (gap, saved) = (dir.path().join("salv-gap.db"), dir.path().join("saved.db"));
+    for (flag, is_suggested) in [("--dry-run", true), ("--include-freed", false)] {
+        let ran = etcdsnap(&["salvage", text(&gap), "--output", text(&saved), flag]);
+        let shown = String::from_utf8(ran.stdout).unwrap();
+        assert!(shown.contains("revision-gap"), "{shown}");
+        assert_eq!(shown.contains("--include-freed"), is_suggested, "{shown}");
+    }
+}
+
+#[test]
 fn salvage_and_verify_agree_about_the_output() {
     let sound = unpack("clean-36");
     let sound = fs::read(sound.path().join("snapshot.db")).unwrap();

@@ -38,6 +38,9 @@ pub struct Salvaged {
     pub doubtful: Vec<Doubtful>,
     /// Records that are damaged in the source and were copied unchanged.
     pub damaged_records: Vec<DamagedRecord>,
+    /// Whether revisions are missing, and `include_freed` may find their records on free pages.
+    #[serde(skip)]
+    pub freed_may_help: bool,
     /// Whether the member's WAL was applied.
     pub wal: LogUse,
     /// Id of the new cluster; `None` if the output is a db file.
@@ -134,6 +137,7 @@ impl Salvaged {
             report: judged.report,
             doubtful: judged.doubtful,
             damaged_records: judged.damaged,
+            freed_may_help: judged.freed_may_help,
             wal,
             cluster_id: made.cluster_id,
             restored: made.restored,

@@ -4,7 +4,7 @@ use super::{Options, log::Saved};
 use crate::{
     bolt::Db,
     error::Error,
-    finding::{Finding, Severity},
+    finding::{Code, Finding, Severity},
     mvcc::{KeyIndex, KeySpace},
     progress::Progress,
     salvage::{DamagedRecord, Doubtful, Report, damaged_records, doubtful},
@@ -22,6 +22,7 @@ pub(super) struct Judged {
     pub(super) live_keys: u64,
     pub(super) doubtful: Vec<Doubtful>,
     pub(super) damaged: Vec<DamagedRecord>,
+    pub(super) freed_may_help: bool,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -48,6 +49,8 @@ impl Judged {
             live_keys: index.live_keys(),
             doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
             damaged: damaged_records(&db, &findings)?,
+            freed_may_help: !options.include_freed
+                && findings.iter().any(|finding| finding.code == Code::RevisionGap),
             findings,
             report,
         })
