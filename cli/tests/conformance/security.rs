@@ -229,6 +229,7 @@ fn credentials(dir: &Path) -> Result<()> {
         "etcdsnap save s.db o --passphrase $S",
         "etcdsnap save s.db o --passphrase=$S",
         "etcdsnap save --endpoints http://root:$S,a@127.0.0.1:1 o",
+        "etcdsnap get n2/member/wal AGE-SECRET-KEY-1$S",
         "etcdsnap status ftp://root:$S@host/x",
     ];
     let mut wrong = Vec::new();

@@ -47,6 +47,7 @@ impl Identities {
     /// # Errors
     /// If the file cannot be read or has no such key.
     pub fn add_file(&mut self, path: &Path) -> Result<(), Error> {
+        // Only capital letters, as `age-keygen` writes them: `age-secret-key-1.txt` is a likely name for a file.
         if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
             return Err(Error::Key(
                 "an identity is the name of a file, not the secret key itself".to_owned(),
