@@ -67,8 +67,8 @@ impl Sum {
         Ok(())
     }
 
-    /// Like [`Sum::add_leaf`], but returns the keys and values instead of adding them if they lie in one piece. The caller
-    /// must add that piece to the checksum next.
+    /// Counts the entries of `leaf`. If its keys and values lie in one piece, returns that piece, and the caller must add it
+    /// to the checksum next. Otherwise adds them itself, and returns no bytes.
     pub(crate) fn begin_leaf<'a>(&mut self, leaf: &Leaf<'a>) -> Result<&'a [u8], bolt::Error> {
         self.entries += leaf.count() as u64;
         if let Some(run) = leaf.packed()? {

@@ -131,8 +131,8 @@ struct Writes {
     keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
     certain: Vec<i64>,
-    /// The numbers of puts and updates, each with a revision that precedes its own. Requests that create a key only if it
-    /// is absent are not among them.
+    /// For the number of each put or update, the revision that it has read, or 0. A server rarely refuses these. It often
+    /// refuses a request that creates a key only if it is absent, so those are left out.
     likely: HashMap<i64, i64>,
 }
 
@@ -162,9 +162,10 @@ impl Writes {
             writes.likely.extend(read.map(|revision| (number, revision)));
             for change in changes {
                 let KeyWrite::Put(put) = change else { continue };
-                writes.keys.insert(digest(&put.key, 0, &[]));
+                let key = digest(&put.key, 0, &[]);
+                writes.keys.insert(key);
                 let numbers = if put.ignore_value || put.ignore_lease {
-                    writes.by_key.entry(digest(&put.key, 0, &[])).or_default()
+                    writes.by_key.entry(key).or_default()
                 } else {
                     writes.by_content.entry(digest(&put.key, put.lease, &put.value)).or_default()
                 };
@@ -208,7 +209,7 @@ impl Writes {
         pins
     }
 
-    /// The `pins` from the first one on whose record is known to come from the log. The last pin is always among them.
+    /// Skips the leading `pins` whose records may be older than the log. Always keeps the last pin.
     fn sure<'p>(&self, pins: &'p [Pin]) -> &'p [Pin] {
         let mut likely = 0;
         let first = pins.iter().position(|pin| {

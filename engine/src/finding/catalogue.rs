@@ -601,7 +601,7 @@ catalogue! {
         "Use another member. If the finding says that the state is complete, save it and restore from that. Otherwise save the db alone.", [Save, SaveDbAlone]),
     /// The db lacks something that the log wrote.
     WriteNotInDb("write-not-in-db", Member, [Damage, Note],
-        "The beginning of the log was deleted, but its newest entries are here, and the db lacks one of their writes or has another value. The disk, a defect of the server or something other than etcd caused this. The log has the right value. It is a note if the server may have refused that write.",
+        "The beginning of the log was deleted, but its newest entries are here, and the db lacks one of their writes or has another value. The disk, a defect of the server or something other than etcd caused this. The log has the right value. If the server may have refused that write, the finding is only a note.",
         "Compare all members, and use one without this finding. If there is none, read the values in the log, and put them again after the restore. Check the disk.", [DiagnoseAll, ShowLog]),
     /// One of two histories was written last.
     WrittenLast("written-last", Cluster, [Note],

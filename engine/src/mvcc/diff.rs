@@ -188,7 +188,7 @@ fn is_same<'a>(was: &Record<'a>, is: &Record<'a>) -> bool {
         || (rest(was) == rest(is) && is_equal(was.kv.value, is.kv.value))
 }
 
-/// Returns `one == other`. That would call `memcmp`, which compares byte by byte in musl.
+/// Compares 16 bytes at a time. `==` would call `memcmp`, and musl's compares single bytes.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
     let difference =
