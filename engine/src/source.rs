@@ -33,7 +33,9 @@ mod guard;
 mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
-pub(crate) use guard::{exceeds_cache, load, prefer_huge_pages, read_in_blocks, will_need};
+pub(crate) use guard::{
+    evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks, will_need,
+};
 pub(crate) use pieces::Pieces;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
@@ -463,9 +465,10 @@ mod guard {
     use super::*;
     use std::sync::atomic::{AtomicUsize, Ordering, fence};
     use std::sync::{Mutex, OnceLock, PoisonError};
+    use std::thread;
 
     use libc::{c_int, c_void, siginfo_t};
-    use memmap2::{Mmap, MmapOptions};
+    use memmap2::{Mmap, MmapOptions, UncheckedAdvice};
     use rustix::mm::{Advice, MapFlags, ProtFlags};
 
     /// Proof that the SIGBUS handler is installed, which is required to map files.
@@ -496,12 +499,9 @@ mod guard {
         }
     }
 
-    /// Asks the kernel to back `memory` with huge pages. This is only a hint, and needs an address at a page boundary.
-    pub fn prefer_huge_pages(memory: &mut [u8]) {
-        // SAFETY: the range is borrowed memory, and this advice does not change its content.
-        let _refused = unsafe {
-            rustix::mm::madvise(memory.as_mut_ptr().cast(), memory.len(), Advice::LinuxHugepage)
-        };
+    /// Asks the kernel to back `memory` with huge pages. This is only a hint.
+    pub fn prefer_huge_pages(memory: &[u8]) {
+        advise(memory, Advice::LinuxHugepage);
     }
 
     /// Whether the page cache may be too small to keep all of `bytes`, which can be a map.
@@ -523,6 +523,21 @@ mod guard {
     /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This is only a hint.
     pub fn read_in_blocks(bytes: &[u8], is_wanted: bool) {
         advise(bytes, if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage });
+    }
+
+    /// Asks the kernel to remove `bytes` from the page cache. It keeps pages that another process has mapped, and all pages
+    /// of a file that this user neither owns nor may write. Needs Linux 5.4.
+    pub fn evict(bytes: &[u8]) {
+        advise(bytes, Advice::LinuxPageOut);
+    }
+
+    /// Whether `byte` is in memory, without reading it. Returns `true` if the kernel does not tell.
+    pub fn is_cached(byte: &u8) -> bool {
+        let (byte, mut state) = (std::ptr::from_ref(byte), 1);
+        let page = byte.wrapping_sub(byte.addr() % rustix::param::page_size());
+        // SAFETY: the range is one page, so the kernel writes one byte to `state`. It does not access the page.
+        let _refused = unsafe { libc::mincore(page.cast_mut().cast(), 1, &raw mut state) };
+        state & 1 == 1
     }
 
     /// Only for `advice` that keeps the content.
@@ -724,6 +739,33 @@ mod guard {
         // Runs before the field `map` is unmapped, so the slot is free before another map can get the same addresses.
         fn drop(&mut self) {
             drop(Release(self.slot));
+            clear_in_parallel(&mut self.map);
+        }
+    }
+
+    /// Removes the pages of a large `map` from the page tables. `munmap` does that in one thread, which takes a
+    /// twelfth of the time of a fast scan. Writes to the map are lost.
+    fn clear_in_parallel(map: &mut Mmap) {
+        /// The bytes that are worth a thread.
+        const SHARE: usize = 256 << 20;
+        // Outside a pool, the number of threads would start rayon's global pool.
+        let threads = rayon::current_thread_index().map_or(1, |_| rayon::current_num_threads());
+        let (len, map) = (map.len(), &*map);
+        let step = len.div_ceil(threads).next_multiple_of(SHARE / 8).max(SHARE);
+        let clear = move |start: usize| {
+            // SAFETY: the map was borrowed exclusively, so no reference can see its bytes change.
+            let _refused = unsafe {
+                map.unchecked_advise_range(UncheckedAdvice::DontNeed, start, step.min(len - start))
+            };
+        };
+        // Not in the pool: while it waits, a thread there runs other tasks, and the caller may hold a lock.
+        if step < len {
+            thread::scope(|scope| {
+                for start in (step..len).step_by(step) {
+                    let _refused = thread::Builder::new().spawn_scoped(scope, move || clear(start));
+                }
+                clear(0);
+            });
         }
     }
 

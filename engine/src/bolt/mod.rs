@@ -30,3 +30,5 @@ pub use db::Db;
 pub(crate) use error::from_read_error;
 pub use error::{Error, ReadError};
 pub use page::{Item, Leaf, PageId, TxId};
+pub(crate) use read_ahead::Sequential;
+pub use read_ahead::{Others, Passes};

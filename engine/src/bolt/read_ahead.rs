@@ -5,32 +5,36 @@
 //! the kernel evicts a block before the scan needs the rest of it, and reads the file many times. So the scan then asks for
 //! exactly the pages that it needs.
 
+mod others;
+mod regions;
+
+pub(crate) use others::Sequential;
+pub use others::{Others, Passes};
+
 use std::{
-    collections::BTreeSet,
     ops::Range,
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
+        mpsc::{SyncSender, sync_channel},
     },
     thread,
 };
 
+use self::regions::{REGION, Window};
 use super::{Db, PageId, page::Branch};
-use crate::source::{exceeds_cache, load, read_in_blocks, will_need};
+use crate::source::{exceeds_cache, read_in_blocks, will_need};
 
 /// Up to this length in bytes, the kernel's own choice is good enough.
 const SMALL: usize = 64 << 20;
 /// The size of a huge page on x86-64 and aarch64, in bytes.
 const BLOCK: u64 = 2 << 20;
 /// Pages are in order if this many bytes of them lie in at most [`MOST_BLOCKS`] blocks.
-const WINDOW: u64 = 256 << 20;
-const MOST_BLOCKS: usize = (WINDOW / BLOCK * 3 / 2) as usize;
-/// While pages are in order, another thread loads the regions of this many blocks beside the scan.
-const REGION: u64 = 16;
+const SAMPLE: u64 = 256 << 20;
+const MOST_BLOCKS: usize = (SAMPLE / BLOCK * 3 / 2) as usize;
 
 /// Runs a `scan` of all pages of `db`.
-pub(super) fn during<T>(db: &Db<'_>, scan: impl FnOnce(ReadAhead) -> T) -> T {
+pub(super) fn during<T>(db: &Db<'_>, others: &Others, scan: impl FnOnce(ReadAhead) -> T) -> T {
     let bytes = db.bytes();
     if bytes.len() <= SMALL {
         return scan(ReadAhead(None));
@@ -40,33 +44,20 @@ pub(super) fn during<T>(db: &Db<'_>, scan: impl FnOnce(ReadAhead) -> T) -> T {
         return scan(ReadAhead(None));
     }
     let result = thread::scope(|scope| {
-        let (visited, regions) = sync_channel(16);
+        let (window, (visited, regions)) = (Window::of(bytes), sync_channel(16));
         // Without this thread, the scan only waits longer.
         let _refused =
-            thread::Builder::new().spawn_scoped(scope, || load_beside(bytes, regions, load));
+            thread::Builder::new().spawn_scoped(scope, || window.follow(bytes, regions, others));
         scan(ReadAhead(Some(Tight {
             recent: Mutex::default(),
             is_in_order: false.into(),
             visited,
+            others: others.clone(),
         })))
     });
     // A later lookup of one page must not read a whole block into a full cache.
     read_in_blocks(bytes, false);
     result
-}
-
-/// Calls `load` once for each neighbour of the `visited` regions. Some scans run backwards.
-fn load_beside(bytes: &[u8], visited: Receiver<u64>, mut load: impl FnMut(&[u8])) {
-    let mut known = BTreeSet::new();
-    for region in visited {
-        known.insert(region);
-        for next in
-            [region + 1, region.saturating_sub(1)].into_iter().filter(|it| known.insert(*it))
-        {
-            let mut regions = bytes.chunks((REGION * BLOCK) as usize);
-            regions.nth(next as usize).into_iter().for_each(&mut load);
-        }
-    }
 }
 
 /// The state of one scan. [`during`] waits until it is dropped.
@@ -81,6 +72,7 @@ struct Tight {
     is_in_order: AtomicBool,
     /// The regions that the scan has reached.
     visited: SyncSender<u64>,
+    others: Others,
 }
 
 impl ReadAhead {
@@ -91,23 +83,38 @@ impl ReadAhead {
         }
     }
 
-    /// Called after the scan has visited the pages of `trail`. Empties it.
+    /// Adds a page of `bytes` at `offset` to `trail`, if the file needs one.
+    #[inline]
+    pub(super) fn visit(&self, trail: &mut Trail, offset: u64, bytes: u64) {
+        if self.0.is_some() {
+            trail.add(offset, bytes);
+        }
+    }
+
+    /// Called after the scan has visited the pages of `trail`. Empties it. May wait for another reader.
     pub(super) fn after(&self, db: &Db<'_>, trail: &mut Trail) {
-        if let Some(tight) = &self.0 {
-            let mut recent = tight.recent.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(is_in_order) = recent.judge(trail)
-                && tight.is_in_order.swap(is_in_order, Ordering::Relaxed) != is_in_order
-            {
-                read_in_blocks(db.bytes(), is_in_order);
-            }
-            if let Some(block) = trail.blocks.last()
-                && tight.is_in_order.load(Ordering::Relaxed)
-            {
-                // If the queue is full, the disk is busy anyway.
-                let _full = tight.visited.try_send(block / REGION);
-            }
+        let Some(tight) = &self.0 else { return };
+        if tight.judge(db, trail)
+            && let Some(offset) = trail.blocks.last().map(|block| block * BLOCK)
+        {
+            // If the queue is full, the disk is busy anyway.
+            let _full = tight.visited.try_send(offset / REGION);
+            tight.others.wait_at(offset);
         }
         trail.clear();
+    }
+}
+
+impl Tight {
+    /// Returns whether the pages are in order, including those of `trail`. Tells the kernel if that has changed.
+    fn judge(&self, db: &Db<'_>, trail: &Trail) -> bool {
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(is_in_order) = recent.judge(trail)
+            && self.is_in_order.swap(is_in_order, Ordering::Relaxed) != is_in_order
+        {
+            read_in_blocks(db.bytes(), is_in_order);
+        }
+        self.is_in_order.load(Ordering::Relaxed)
     }
 }
 
@@ -120,7 +127,7 @@ pub(super) struct Trail {
 
 impl Trail {
     /// Adds a page of `bytes` at `offset`.
-    pub(super) fn add(&mut self, offset: u64, bytes: u64) {
+    fn add(&mut self, offset: u64, bytes: u64) {
         if self.blocks.last() != Some(&(offset / BLOCK)) {
             self.blocks.push(offset / BLOCK);
         }
@@ -134,7 +141,7 @@ impl Trail {
         self.blocks.dedup();
         self.bytes += more.bytes;
         let is_in_order = self.blocks.len() <= MOST_BLOCKS;
-        (!is_in_order || self.bytes >= WINDOW).then(|| {
+        (!is_in_order || self.bytes >= SAMPLE).then(|| {
             self.clear();
             is_in_order
         })
@@ -238,18 +245,6 @@ mod tests {
         let found = decisions(|leaf| if leaf < 70_000 { leaf } else { leaf * 7919 });
         assert_eq!(found[..2], [true, false]);
         assert!(found.len() > 900, "a decision every two branches: {}", found.len());
-    }
-
-    #[test]
-    fn each_region_beside_the_scan_is_loaded_once() {
-        let size = (REGION * BLOCK) as usize;
-        let (bytes, (visited, regions)) = (vec![0; 4 * size + 1], sync_channel(8));
-        [3, 3, 2, 1, 0, 4].into_iter().for_each(|region| visited.send(region).unwrap());
-        drop(visited);
-        let mut loaded = Vec::new();
-        let region = |part: &[u8]| (part.as_ptr().addr() - bytes.as_ptr().addr()) / size;
-        load_beside(&bytes, regions, |part| loaded.push((region(part), part.len())));
-        assert_eq!(loaded, [(4, 1), (2, size), (1, size), (0, size)]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Input, KeyName, Long, Record, Sink, StateRead, ask, ask::named, json, sink::full};
 use crate::{
+    bolt::Passes,
     error::{Cause, Error, Hint},
     member::{self, Committed},
     mvcc::{self, Difference as Compared, KeySpace},
@@ -192,7 +193,7 @@ fn scan<T>(
     progress: &dyn Progress,
     job: impl Fn(One<'_, '_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let result = input.scan(progress, |db| {
+    let result = input.scan(Passes::Several, progress, |db| {
         let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
         job(One { space: &space, path, committed: input.committed() })
     });

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::{Answered, ask, not_negative};
 use crate::{
+    bolt::Passes,
     error::Error,
     member,
     mvcc::{KeySpace, hash_kv},
@@ -47,7 +48,7 @@ pub fn hashkv(
 ) -> Result<Answered<HashKv>, Error> {
     not_negative(options.revision)?;
     ask(path, &options.reading, progress, |input| {
-        let hash = input.scan(progress, |db| {
+        let hash = input.scan(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
         })??;
         Ok(HashKv {

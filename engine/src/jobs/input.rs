@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::{
     archive,
     bolt::{
-        self, Db, ReadError,
+        self, Db, Passes, ReadError,
         check::{Regular, check_during},
     },
     container::Manifest,
@@ -179,10 +179,11 @@ impl Input {
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
     pub(super) fn scan<T>(
         &self,
+        passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
-        match self.scan_regular(progress, &job)? {
+        match self.scan_regular(passes, progress, &job)? {
             Some(regular) => Ok(regular.result),
             None => Ok(job(&self.sound_db(progress)?)),
         }
@@ -194,11 +195,13 @@ impl Input {
     /// As [`Input::db`].
     pub(super) fn scan_regular<T>(
         &self,
+        passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<Option<Regular<T>>, Error> {
         let (db, name) = (self.db()?, bucket::KEY.as_bytes());
-        Ok(self.known_pages().is_none().then(|| check_during(&db, name, progress, job)).flatten())
+        let scan = || check_during(&db, name, &passes.into(), progress, job);
+        Ok(self.known_pages().is_none().then(scan).flatten())
     }
 
     /// Returns the key space at `revision`, or at the latest revision if it is `None`.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{Answered, ask, ask_container};
 use crate::{
     archive::is_url,
-    bolt::Db,
+    bolt::{Db, Passes},
     datadir::Kind,
     error::Error,
     finding::{Finding, Purpose},
@@ -81,7 +81,7 @@ pub fn status(
     }
     ask(path, reading, progress, |input| {
         let count = |db: &Db<'_>| snapshot::status(db, progress);
-        let (numbers, findings) = match input.scan_regular(progress, count)? {
+        let (numbers, findings) = match input.scan_regular(Passes::One, progress, count)? {
             Some(regular) => (regular.result?, regular.findings),
             None => {
                 let db = input.db()?;

@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 use super::{Answered, Input, KeyName, ask, not_negative};
 use crate::{
     bolt::{
-        Db,
+        Db, Passes,
         map::{PageCounts, PageMap},
     },
     error::Error,
@@ -261,7 +261,10 @@ pub(super) fn measure<T>(
     let job = |db: &Db<'_>| {
         usage(&Store::new(*db), wanted, progress).map(|usage| (summarize(&usage), usage.total))
     };
-    let (result, totals) = match input.scan_regular(progress, job)? {
+    // The prediction for an older revision reads the records again.
+    let is_newest = wanted.revision.is_none_or(|it| it == 0) && wanted.compaction.is_none();
+    let passes = if is_newest { Passes::One } else { Passes::Several };
+    let (result, totals) = match input.scan_regular(passes, progress, job)? {
         Some(regular) => (regular.result, regular.totals),
         None => {
             let db = input.sound_db(progress)?;

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::{Answered, Input, ask, described, json};
 use crate::{
+    bolt::Passes,
     container::Checked,
     diagnose::{against_log, log_findings},
     error::Error,
@@ -72,7 +73,8 @@ pub fn verify(
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
     let mut verified = ask(path, &options.reading, progress, |input| {
-        let mut verification = of_input(input, progress)?;
+        let passes = if options.against_log { Passes::Several } else { Passes::One };
+        let mut verification = of_input(input, passes, progress)?;
         if options.against_log {
             let (detail, findings) = against(input, &options.reading, progress)?;
             verification.add("against-wal", detail, findings);
@@ -84,14 +86,17 @@ pub fn verify(
     Ok(verified)
 }
 
-fn of_input(input: &Input, progress: &dyn Progress) -> Result<Verification, Error> {
+fn of_input(input: &Input, passes: Passes, progress: &dyn Progress) -> Result<Verification, Error> {
     let Some(unpacked) = input.unpacked().filter(|unpacked| unpacked.kind.is_some()) else {
-        return of_content(input, progress);
+        return of_content(input, passes, progress);
     };
     let Checked { mut findings, has_loss } = unpacked.checked.clone();
     // Every finding about a database with lost pages would only be a consequence.
-    let mut verification =
-        if has_loss { Verification::default() } else { of_content(input, progress)? };
+    let mut verification = if has_loss {
+        Verification::default()
+    } else {
+        of_content(input, Passes::Several, progress)?
+    };
     if findings.is_empty() && verification.is_usable() {
         findings = described::compare(input, verification.file_digest, progress)?;
     }
@@ -104,9 +109,14 @@ fn of_input(input: &Input, progress: &dyn Progress) -> Result<Verification, Erro
     Ok(verification)
 }
 
-fn of_content(input: &Input, progress: &dyn Progress) -> Result<Verification, Error> {
+fn of_content(
+    input: &Input,
+    passes: Passes,
+    progress: &dyn Progress,
+) -> Result<Verification, Error> {
     input.file_db()?;
-    let verification = snapshot::verify(&input.image(), Limits::default(), progress);
+    let verification =
+        snapshot::verify_in(passes, &input.image(), Limits::default(), None, progress);
     let mut verification = verification.map_err(|error| input.explain(error))?;
     if let Some((detail, findings)) = log_check(input) {
         verification.add("wal", detail, findings);
@@ -124,15 +134,15 @@ fn against(
         let detail = "not compared: there is no log that can be applied to the db";
         return Ok((detail.to_owned(), Vec::new()));
     };
-    let detail = match (against.is_whole, against.findings.is_empty()) {
-        (true, true) => "the db equals the state that the log produces",
-        (true, false) => "the db differs from the state that the log produces",
-        (false, _) if !against.findings.iter().any(|it| it.severity == Severity::Damage) => {
-            "the beginning of the log is missing, so only the newest records were compared"
+    let detail = if against.is_whole {
+        match against.findings.is_empty() {
+            true => "the db equals the state that the log produces",
+            false => "the db differs from the state that the log produces",
         }
-        (false, _) => {
-            "the beginning of the log is missing; the db differs from what the log wrote since"
-        }
+    } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
+        "the beginning of the log is missing; the db differs from what the log wrote since"
+    } else {
+        "the beginning of the log is missing, so only the newest records were compared"
     };
     Ok((detail.to_owned(), against.findings))
 }

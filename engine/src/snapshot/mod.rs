@@ -28,4 +28,4 @@ pub use status::{Status, status};
 pub use trailer::{Digest, Image, Trailer};
 pub(crate) use trailer::{Hashed, TRAILER};
 pub use verify::{Check, Depth, Verification, verify};
-pub(crate) use verify::{verify_records, verify_with_scratch};
+pub(crate) use verify::{verify_in, verify_records, verify_with_scratch};

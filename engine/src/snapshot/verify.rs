@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     bolt::{
-        self, Db, ReadError,
+        self, Db, Others, Passes, ReadError, Sequential,
         check::{self, Regular},
     },
     finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
@@ -104,13 +104,26 @@ pub fn verify_with_scratch(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
+    verify_in(Passes::Several, image, limits, scratch, progress)
+}
+
+/// Like [`verify_with_scratch`]. With [`Passes::One`], the caller does not read the pages again.
+pub(crate) fn verify_in(
+    passes: Passes,
+    image: &Image<'_>,
+    limits: Limits,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<Verification, ReadError> {
     let db = image.db(limits)?;
+    let (others, sequential) = Others::with_sequential(passes);
+    // The scan may wait for the digest. That is safe because `join` begins its first task at once.
     let (digests, structure) = rayon::join(
-        || match image.trailer() {
-            Trailer::Present(stored) => digests(image, stored, progress).map(Some),
+        move || match image.trailer() {
+            Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
             Trailer::Absent | Trailer::Odd { .. } => Ok(None),
         },
-        || structure(&db, scratch, progress),
+        || structure(&db, &others, scratch, progress),
     );
     let ((digest, file_digest), structure) = (digests?.unzip(), structure?);
     let mut verification = Verification::default();
@@ -128,6 +141,7 @@ pub fn verify_with_scratch(
 fn digests(
     image: &Image<'_>,
     trailer: Digest,
+    sequential: &Sequential,
     progress: &dyn Progress,
 ) -> Result<(Digest, Digest), Interrupted> {
     const STEP: usize = 4 << 20;
@@ -137,6 +151,7 @@ fn digests(
     for step in rest.chunks(STEP) {
         progress.go_on()?;
         hashed.add(step);
+        sequential.reached(hashed.len_bytes());
         progress.advance(step.len() as u64);
     }
     let of_database = hashed.digest();
@@ -255,6 +270,7 @@ pub fn verify_records(
 /// All checks except the digest.
 fn structure(
     db: &Db<'_>,
+    others: &Others,
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
@@ -263,7 +279,7 @@ fn structure(
     let pages = counted(db.meta().high_water_mark.0, "page", "pages");
     let detail = format!("{pages} of {} bytes, {freelist}", db.page_size());
     let mut verification = Verification::default();
-    let regular = check::check_during(db, bucket::KEY.as_bytes(), progress, |db| {
+    let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {
         let mut records = Verification::default();
         of_records(&mut records, db, Depth::All, scratch, progress).map(|()| records)
     });

@@ -18,7 +18,7 @@ impl FaultGuard {
     }
 }
 
-pub fn prefer_huge_pages(_: &mut [u8]) {}
+pub fn prefer_huge_pages(_: &[u8]) {}
 
 pub fn exceeds_cache(_: &[u8]) -> bool {
     false
@@ -29,6 +29,12 @@ pub fn will_need(_: &[u8]) {}
 pub fn load(_: &[u8]) {}
 
 pub fn read_in_blocks(_: &[u8], _: bool) {}
+
+pub fn evict(_: &[u8]) {}
+
+pub fn is_cached(_: &u8) -> bool {
+    true
+}
 
 fn unsupported() -> Error {
     Error::Guard { source: io::ErrorKind::Unsupported.into() }

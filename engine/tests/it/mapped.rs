@@ -269,7 +269,7 @@ fn a_scan_that_leaves_a_part_out_completes_no_check() {
                 parts.iter().skip(*left_out).for_each(|part| part.leaves().for_each(drop));
             }
         };
-        check_during(&db, b"key", &Silent, job).is_some()
+        check_during(&db, b"key", &Default::default(), &Silent, job).is_some()
     };
     assert_eq!([&[0][..], &[0, 1]].map(is_complete), [true; 2]);
     assert_eq!([&[][..], &[1], &[1, 0]].map(is_complete), [false; 3]);

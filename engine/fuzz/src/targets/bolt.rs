@@ -66,7 +66,8 @@ pub fn check(bytes: &[u8]) {
         let parts = db.root().bucket(b"key").ok()??.subtrees(7);
         Some(parts.iter().flat_map(Subtree::items).map(|item| item.map(|it| it.flags)).collect())
     };
-    let Some(regular) = bolt::check::check_during(&db, b"key", &Silent, scan) else {
+    let Some(regular) = bolt::check::check_during(&db, b"key", &Default::default(), &Silent, scan)
+    else {
         let has_pages = |key: Bucket<'_>| matches!(key.root(), Root::Page(_));
         let is_usual = findings.is_empty()
             && db.root().bucket(b"key").unwrap().is_some_and(has_pages)

@@ -15,8 +15,13 @@ use super::{
 };
 use crate::{
     bolt::{
-        Bucket, Db, PageId, bucket::Root, freelist::Freelist, map::Totals, page_set::PageSet,
-        read_ahead, walk::Subtree,
+        Bucket, Db, PageId,
+        bucket::Root,
+        freelist::Freelist,
+        map::Totals,
+        page_set::PageSet,
+        read_ahead::{self, Others},
+        walk::Subtree,
     },
     finding::{self, Finding, Severity},
     progress::{Progress, Silent},
@@ -43,6 +48,7 @@ pub struct Regular<T> {
 pub fn check_during<T>(
     db: &Db<'_>,
     name: &[u8],
+    others: &Others,
     progress: &dyn Progress,
     job: impl FnOnce(&Db<'_>) -> T,
 ) -> Option<Regular<T>> {
@@ -52,7 +58,7 @@ pub fn check_during<T>(
         return None;
     }
     let Root::Page(root) = db.root().bucket(name).ok()??.root() else { return None };
-    read_ahead::during(db, |ahead| {
+    read_ahead::during(db, others, |ahead| {
         let deferred = Deferred {
             root,
             reached: Reached::new(db, ahead),

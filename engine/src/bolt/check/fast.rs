@@ -16,7 +16,7 @@ use crate::{
         map::Totals,
         page::{Branch, Leaf, Node, Page},
         page_set::PageSet,
-        read_ahead::{self, ReadAhead, Trail},
+        read_ahead::{self, Others, ReadAhead, Trail},
         walk::{AHEAD, Reference, Subtree, Top},
     },
     progress::{Interrupted, Progress},
@@ -44,7 +44,7 @@ pub(super) fn is_sound(
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
     progress.begin("check", db.bytes_in_file());
-    let verdict = read_ahead::during(db, |ahead| {
+    let verdict = read_ahead::during(db, &Others::default(), |ahead| {
         let checker = Checker { db: *db, reached: &Reached::new(db, ahead), progress };
         checker.buckets(None).and_then(|()| checker.other_pages(freelist))
     });
@@ -178,7 +178,8 @@ impl<'a> Checker<'a, '_> {
                     }
                 }
                 let bytes = page.bytes().len() as u64;
-                trail.add(page.id.0.saturating_mul(self.db.page_size()), bytes);
+                let offset = page.id.0.saturating_mul(self.db.page_size());
+                self.reached.ahead.visit(&mut trail, offset, bytes);
                 done += bytes;
             }
             let Some((parent, branch, children)) = stack.last_mut() else { break };
