@@ -8,6 +8,8 @@ use std::{
 
 use etcdsnap_engine::{Cause, Error, Hint, datadir, shell};
 
+use crate::secret;
+
 /// An error that brings its own command.
 #[derive(Debug)]
 pub struct Next {
@@ -42,7 +44,16 @@ fn up_to(words: impl Iterator<Item = OsString>, to: u64) -> Option<String> {
         return None;
     }
     let ends = ["--to".into(), to.to_string().into()];
-    Some(shell::line(["etcdsnap".into()].into_iter().chain(words).chain(ends)))
+    Some(without_secrets(["etcdsnap".into()].into_iter().chain(words).chain(ends)))
+}
+
+/// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
+fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
+    shell::line(words.into_iter().map(|word| {
+        let hidden = secret::hidden(&word.to_string_lossy());
+        // A path need not be UTF-8.
+        if hidden == word.to_string_lossy() { word } else { hidden.into() }
+    }))
 }
 
 /// This command line with `flags` instead of `--plan-from` and its `manifests`.
@@ -87,7 +98,7 @@ fn elsewhere(error: &anyhow::Error) -> Option<String> {
         replaced |= new.is_some();
         words.push(new.unwrap_or(word));
     }
-    replaced.then(|| shell::line(&words))
+    replaced.then(|| without_secrets(words))
 }
 
 /// Replaces `path` by `meant` in `word`, which is the path itself or a flag with the path as its value.

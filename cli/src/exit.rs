@@ -132,7 +132,7 @@ pub fn say(line: &str) {
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.
 pub fn say_whole(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", secret::hidden(line));
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Returns 1 for damage in the input and 2 for all other errors.

@@ -48,12 +48,9 @@ pub fn discreet(error: &clap::Error) -> Option<String> {
 
 /// Returns `text` without the age identities and the passwords of URLs that the command line contains.
 pub fn hidden(text: &str) -> String {
-    const IDENTITY: &str = "AGE-SECRET-KEY-1";
     let mut text = text.to_owned();
     for word in words() {
-        if let Some(identity) =
-            word.to_ascii_uppercase().find(IDENTITY).and_then(|at| word.get(at..))
-        {
+        if let Some(identity) = identity_in(&word) {
             text = text.replace(identity, "AGE-SECRET-KEY-***");
         }
         let login = word.rsplit_once('@').and_then(|(before, _)| before.split_once("://"));
@@ -65,6 +62,17 @@ pub fn hidden(text: &str) -> String {
         }
     }
     text
+}
+
+/// Returns the rest of `word` from an age identity on. A name like `age-secret-key-1.txt` is none.
+fn identity_in(word: &str) -> Option<&str> {
+    const START: &str = "AGE-SECRET-KEY-1";
+    let capitals = word.to_ascii_uppercase();
+    let has_key = |at: &usize| {
+        let key = word.as_bytes().get(at + START.len()..).and_then(<[u8]>::first_chunk::<8>);
+        key.is_some_and(|key| key.iter().all(u8::is_ascii_alphanumeric))
+    };
+    word.get(capitals.match_indices(START).map(|(at, _)| at).find(has_key)?..)
 }
 
 fn words() -> impl Iterator<Item = String> {

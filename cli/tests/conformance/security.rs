@@ -230,8 +230,13 @@ fn credentials(dir: &Path) -> Result<()> {
         "etcdsnap save s.db o --passphrase=$S",
         "etcdsnap save --endpoints http://root:$S,a@127.0.0.1:1 o",
         "etcdsnap get n2/member/wal AGE-SECRET-KEY-1$S",
+        "etcdsnap get n2/member/wal \"AGE-SECRET-KEY-1$S'\"",
+        "etcdsnap get n2/member/wal \"https://root:'$S@host\"",
         "etcdsnap status ftp://root:$S@host/x",
     ];
+    ensure!(
+        shows(&desk, "etcdsnap save n2/member/wal age-secret-key-1.db", "key-1.db")? == (2, true)
+    );
     let mut wrong = Vec::new();
     for script in malformed.map(configuration).into_iter().chain(others.map(str::to_owned)) {
         if shows(&desk, &script, SECRET)? != (2, false) {
