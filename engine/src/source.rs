@@ -34,7 +34,8 @@ mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
 pub(crate) use guard::{
-    evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks, will_need,
+    evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks, read_single_pages,
+    will_need,
 };
 pub(crate) use pieces::Pieces;
 
@@ -523,6 +524,11 @@ mod guard {
     /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This is only a hint.
     pub fn read_in_blocks(bytes: &[u8], is_wanted: bool) {
         advise(bytes, if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage });
+    }
+
+    /// Tells the kernel whether a fault in `bytes` should read nothing but its own page. This is only a hint.
+    pub fn read_single_pages(bytes: &[u8], is_wanted: bool) {
+        advise(bytes, if is_wanted { Advice::Random } else { Advice::Normal });
     }
 
     /// Asks the kernel to remove `bytes` from the page cache. It keeps pages that another process has mapped, and all pages

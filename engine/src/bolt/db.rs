@@ -76,6 +76,11 @@ impl<'a> Db<'a> {
         self.deferred_check
     }
 
+    /// Announces that the scan of a job with one pass is over, and that only lookups of single records follow. This is only a hint.
+    pub(crate) fn before_lookups(&self) {
+        self.deferred_check.inspect(|check| check.before_lookups(self));
+    }
+
     /// The meta in use.
     pub fn meta(&self) -> &Meta {
         &self.metas.active

@@ -23,7 +23,7 @@ use std::{
 
 use self::regions::{REGION, Window};
 use super::{Db, PageId, page::Branch};
-use crate::source::{exceeds_cache, read_in_blocks, will_need};
+use crate::source::{exceeds_cache, read_in_blocks, read_single_pages, will_need};
 
 /// Up to this length in bytes, the kernel's own choice is good enough.
 const SMALL: usize = 64 << 20;
@@ -57,6 +57,7 @@ pub(super) fn during<T>(db: &Db<'_>, others: &Others, scan: impl FnOnce(ReadAhea
     });
     // A later lookup of one page must not read a whole block into a full cache.
     read_in_blocks(bytes, false);
+    read_single_pages(bytes, false);
     result
 }
 
@@ -80,6 +81,15 @@ impl ReadAhead {
     pub(super) fn before(&self, db: &Db<'_>, branch: &Branch<'_>, these: Range<usize>) {
         if self.0.as_ref().is_some_and(|tight| !tight.is_in_order.load(Ordering::Relaxed)) {
             children(db, branch, these, will_need);
+        }
+    }
+
+    /// Called if the job only looks up single records after its scan. Their pages may have left the cache, and a block for
+    /// each would read the file many times.
+    pub(super) fn before_lookups(&self, db: &Db<'_>) {
+        if self.0.as_ref().is_some_and(|tight| tight.others.passes == Passes::One) {
+            read_in_blocks(db.bytes(), false);
+            read_single_pages(db.bytes(), true);
         }
     }
 

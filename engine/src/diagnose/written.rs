@@ -131,7 +131,7 @@ struct Writes {
     keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
     certain: Vec<i64>,
-    /// For the number of each put or update, the revision that it has read, or 0. A server rarely refuses these. It often
+    /// Maps the number of each put or update to the revision that it has read, or to 0. A server rarely refuses these. It often
     /// refuses a request that creates a key only if it is absent, so those are left out.
     likely: HashMap<i64, i64>,
 }

@@ -117,6 +117,11 @@ impl Deferred {
         })
     }
 
+    /// See [`Db::before_lookups`].
+    pub(in crate::bolt) fn before_lookups(&self, db: &Db<'_>) {
+        self.reached.ahead.before_lookups(db);
+    }
+
     fn has_passed(&self) -> bool {
         let all = |parts: &Vec<OnceLock<bool>>| parts.iter().all(|it| it.get() == Some(&true));
         !self.is_irregular.load(Ordering::Relaxed) && self.parts.get().is_some_and(all)

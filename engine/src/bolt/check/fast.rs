@@ -58,7 +58,7 @@ pub(super) struct Reached {
     pub(super) pages: PageSet,
     /// Only counts the pages of trees.
     totals: Mutex<Totals>,
-    ahead: ReadAhead,
+    pub(super) ahead: ReadAhead,
 }
 
 impl Reached {

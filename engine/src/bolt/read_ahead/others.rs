@@ -12,7 +12,7 @@ const APART: u64 = 1 << 30;
 pub enum Passes {
     /// Once. The scan may evict the pages that it has loaded.
     One,
-    /// Again after the scan, or in another thread.
+    /// More than once: after the scan, or in another thread.
     #[default]
     Several,
 }
@@ -20,7 +20,7 @@ pub enum Passes {
 /// The other readers of a file.
 #[derive(Clone, Debug, Default)]
 pub struct Others {
-    passes: Passes,
+    pub(super) passes: Passes,
     beside: Option<Arc<Position>>,
 }
 

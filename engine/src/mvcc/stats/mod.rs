@@ -185,6 +185,7 @@ pub fn usage<'a>(
     let tallying = || Tallying::new(&options.grouping, db, current);
     let (index, tallying) =
         KeyIndex::build_watched(space.bucket(), revision, Scan::Parallel, progress, tallying)?;
+    db.before_lookups();
     let (total, prefixes, depth, Lengths { all, last_deletions, .. }) = tallying.finish(&index);
     let kept = |to| {
         let mut layout = Layout::new(db);
@@ -197,7 +198,7 @@ pub fn usage<'a>(
     };
     let (kept, top) = rayon::join(
         || compaction.map(kept).transpose(),
-        || top::find(space.bucket(), &index, options.most),
+        || top::find(space.bucket(), &index, options.most, progress),
     );
     let (kept, top) = (kept?, top?);
     Ok(Usage {

@@ -8,6 +8,7 @@ use super::{KeyUse, tally::Seen};
 use crate::{
     bolt::Bucket,
     mvcc::{Error, KeyIndex, Record, index::RecordRef},
+    progress::Progress,
 };
 
 /// The lists, in descending order.
@@ -18,13 +19,14 @@ pub(super) struct Found<'a> {
     pub heaviest: Vec<KeyUse<'a>>,
 }
 
-/// Finds the first `most` keys for each list. Of two equal keys, the one written first comes first.
+/// Finds the first `most` keys for each list. If two keys have the same number, the one with the older record comes first.
 ///
 /// Only the records of these keys are read: their pages may have left the cache.
 pub(super) fn find<'a>(
     bucket: Option<&Bucket<'a>>,
     index: &KeyIndex<'a, Seen>,
     most: usize,
+    progress: &dyn Progress,
 ) -> Result<Found<'a>, Error> {
     let Some(bucket) = bucket else { return Ok(Found::default()) };
     let list = |number: fn(&Seen) -> u64| {
@@ -34,7 +36,10 @@ pub(super) fn find<'a>(
         });
         first(of_shards.collect::<Vec<_>>(), most, rank)
             .into_iter()
-            .map(|(place, seen)| Ok(KeyUse::of(&place.record(bucket)?, seen)))
+            .map(|(place, seen)| {
+                progress.go_on()?;
+                Ok(KeyUse::of(&place.record(bucket)?, seen))
+            })
             .collect::<Result<_, Error>>()
     };
     Ok(Found {
