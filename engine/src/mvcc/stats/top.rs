@@ -28,7 +28,7 @@ pub(super) fn find<'a>(
     most: usize,
     progress: &dyn Progress,
 ) -> Result<Found<'a>, Error> {
-    let Some(bucket) = bucket else { return Ok(Found::default()) };
+    let Some(bucket) = bucket.filter(|_| most > 0) else { return Ok(Found::default()) };
     let list = |number: fn(&Seen) -> u64| {
         let rank = |(_, seen): &(RecordRef, &Seen)| (Reverse(number(seen)), seen.number());
         let of_shards = index.shards().flat_map_iter(|shard| {
