@@ -64,7 +64,7 @@ pub fn hidden(text: &str) -> String {
     text
 }
 
-/// Returns the rest of `word` from an age identity on. A name like `age-secret-key-1.txt` is none.
+/// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like `age-secret-key-1.txt`.
 fn identity_in(word: &str) -> Option<&str> {
     const START: &str = "AGE-SECRET-KEY-1";
     let capitals = word.to_ascii_uppercase();

@@ -754,7 +754,7 @@ mod guard {
     fn clear_in_parallel(map: &mut Mmap) {
         /// The bytes that are worth a thread.
         const SHARE: usize = 256 << 20;
-        // Outside a pool, the number of threads would start rayon's global pool.
+        // Outside a pool, `current_num_threads` would start rayon's global pool.
         let threads = rayon::current_thread_index().map_or(1, |_| rayon::current_num_threads());
         let (len, map) = (map.len(), &*map);
         let step = len.div_ceil(threads).next_multiple_of(SHARE / 8).max(SHARE);
@@ -764,7 +764,7 @@ mod guard {
                 map.unchecked_advise_range(UncheckedAdvice::DontNeed, start, step.min(len - start))
             };
         };
-        // Not in the pool: while it waits, a thread there runs other tasks, and the caller may hold a lock.
+        // Uses plain threads. A waiting thread of the pool runs other tasks, which may need a lock that the caller holds.
         if step < len {
             thread::scope(|scope| {
                 for start in (step..len).step_by(step) {

@@ -76,7 +76,7 @@ impl<'a> Db<'a> {
         self.deferred_check
     }
 
-    /// Announces that the scan of a job with one pass is over, and that only lookups of single records follow. This is only a hint.
+    /// Tells the kernel to read single pages from now on. Only affects a job with one pass over a file that exceeds the cache.
     pub(crate) fn before_lookups(&self) {
         self.deferred_check.inspect(|check| check.before_lookups(self));
     }

@@ -84,8 +84,8 @@ impl ReadAhead {
         }
     }
 
-    /// Called if the job only looks up single records after its scan. Their pages may have left the cache, and a block for
-    /// each would read the file many times.
+    /// Called if the job only looks up single records after its scan. Their pages may have left the cache. With
+    /// one block for each record, the kernel would read the file many times.
     pub(super) fn before_lookups(&self, db: &Db<'_>) {
         if self.0.as_ref().is_some_and(|tight| tight.others.passes == Passes::One) {
             read_in_blocks(db.bytes(), false);
@@ -93,7 +93,7 @@ impl ReadAhead {
         }
     }
 
-    /// Adds a page of `bytes` at `offset` to `trail`, if the file needs one.
+    /// Adds a page of `bytes` at `offset` to `trail`, unless the file fits into the page cache.
     #[inline]
     pub(super) fn visit(&self, trail: &mut Trail, offset: u64, bytes: u64) {
         if self.0.is_some() {

@@ -1,10 +1,10 @@
-//! Describes who else reads a file during and after a scan. This only matters if the file does not fit into the page cache.
+//! Describes the other readers of a file during and after a scan. This only matters if the file does not fit into the page cache.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 /// A scan may be this many bytes ahead of the reader beside it. The page cache must keep them for that reader.
 const LEAD: u64 = 128 << 20;
-/// A scan that is more bytes ahead began elsewhere in the file. If it waited, the two would run one after the other.
+/// A scan that is this many bytes ahead does not wait: the scan and the reader would run one after the other.
 const APART: u64 = 1 << 30;
 
 /// How often a job reads the pages of a file.
@@ -31,8 +31,8 @@ impl From<Passes> for Others {
 }
 
 impl Others {
-    /// Adds a reader that goes from the start of the file to its end. It shares the pass of the scan, which waits for it. So
-    /// it must never wait for the scan, or for a thread of the pool.
+    /// Adds a reader that goes from the start of the file to its end. The scan waits for this reader, so the reader must
+    /// never wait for the scan or for a thread of the pool.
     pub(crate) fn with_sequential(passes: Passes) -> (Self, Sequential) {
         let position = Arc::<Position>::default();
         (Self { passes, beside: Some(position.clone()) }, Sequential(position))

@@ -1,4 +1,4 @@
-//! Moves a window of cached pages through the file with a scan whose pages are in order.
+//! Loads the file ahead of a scan and evicts the pages behind it. The leaves must be in order.
 //!
 //! Without eviction, the scan would replace the whole page cache, including the part of the file that is already there. It
 //! would also touch all free memory, which a virtual machine provides more slowly than a fast disk reads.
