@@ -359,3 +359,21 @@ fn a_data_dir_of_k3s_or_rke2_gets_their_steps() {
         assert!(shown(dir, "recover n1 --manifest n1/config", 2).contains(program));
     }
 }
+
+#[test]
+fn a_flipped_compaction_mark_is_damage_that_the_log_repairs() {
+    let dir = crate::facts::unpack("clean-35");
+    let dir = dir.path();
+    let right = said(dir, "hashkv data", 0)["hash"].clone();
+    let (db, name) = (dir.join("data/member/snap/db"), b"scheduledCompactRev");
+    let mut bytes = fs::read(&db).unwrap();
+    for at in 0..1 << 20 {
+        if bytes[at..].starts_with(name) {
+            bytes[at + name.len() + 7] ^= 2;
+        }
+    }
+    fs::write(db, bytes).unwrap();
+    assert!(shown(dir, "verify data", 1).contains("compacted to revision 1146"));
+    shown(dir, "recover data --output whole.db --bump-revision 0", 0);
+    assert_eq!(said(dir, "hashkv whole.db", 0)["hash"], right);
+}

@@ -4,14 +4,14 @@ use std::cmp::Ordering;
 
 use super::{Way, compare, compare::is_same_but_value, records, written};
 use crate::{
-    bolt::{Bucket, Item},
+    bolt::{self, Bucket, Item},
     finding::{Code, Finding, Place, Severity, counted, first_of},
     member::{self, DbState, Opened},
     mvcc::{self, KeySpace, View},
     pb::wire::KeyValueRef,
     progress::Progress,
     replay::{Base, Divergent, Report},
-    schema::{RecordKey, Revision, Store},
+    schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
 };
 
 /// Why a db could not be compared with its log.
@@ -94,6 +94,12 @@ fn both(
     let found = keys(&ours, &theirs, progress)?;
     let found = found.map(|found| found.explained(&replayed.divergent).unwrap_or(found.finding));
     let mut findings: Vec<Finding> = found.into_iter().collect();
+    let is_end = opened
+        .report()
+        .is_some_and(|it| it.left_out() == 0 && it.broken.is_none() && it.unsynced == 0);
+    if is_end && findings.is_empty() && replayed.divergent.is_empty() {
+        findings.extend(raised_mark(&ours, &theirs).map_err(mvcc::Error::from)?);
+    }
     let records = records::against_log(&ours, &theirs, &replayed.resalted);
     findings.extend(records.map_err(mvcc::Error::from)?);
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage);
@@ -107,6 +113,20 @@ fn both(
         _ => Some(vec![Way::FromWal]),
     };
     Ok(Some(Against { is_whole: true, findings, ways }))
+}
+
+/// Finds a pending compaction that no entry of the whole log asked for. A server would delete that history when it starts. A
+/// finished one may come from a program that compacted the db.
+fn raised_mark(ours: &Store<'_>, theirs: &Store<'_>) -> Result<Option<Finding>, bolt::Error> {
+    let ((ours, _), (theirs, _)) = (MetaRecords::read(ours)?, MetaRecords::read(theirs)?);
+    let mark = ours.compact_revision();
+    Ok((ours.compaction_pending() && mark > theirs.compact_revision()).then(|| {
+        let message = format!(
+            "the db is marked as compacted to revision {mark}, which no entry of its log asked for"
+        );
+        let place = Place::Record { bucket: bucket::META, key: meta::SCHEDULED_COMPACT.into() };
+        Finding::damage(Code::ValueChanged, place, message)
+    }))
 }
 
 /// A difference between the key spaces.
