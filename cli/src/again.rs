@@ -35,6 +35,7 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
     let makes_a_copy = words.iter().any(|word| word == "save" || word == "restore");
     match engine.and_then(Error::next) {
         Some(Hint::GoOnTo(to)) if !makes_a_copy => up_to(words.into_iter(), to),
+        Some(Hint::DeltasTo(to)) if makes_a_copy => up_to(words.into_iter(), to.unsigned_abs()),
         Some(Hint::GoOnTo(_) | Hint::Recover) => Some(recover(&words, engine?.path()?)),
         _ => elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone())),
     }
@@ -67,6 +68,8 @@ fn recover(words: &[OsString], path: &Path) -> String {
     let mut line: Vec<OsString> =
         vec!["etcdsnap".into(), "recover".into(), shell::operand(path).into_owned()];
     line.extend(kept.iter().filter_map(|(old, new)| Some([(*new).into(), value(old)?])).flatten());
+    let opening = ["--identity", "--entry", "--max-unpacked"];
+    line.extend(opening.iter().filter_map(|flag| Some([(*flag).into(), value(flag)?])).flatten());
     let has_target =
         ["--data-dir", "--all-members", "--manifest"].iter().any(|flag| value(flag).is_some());
     match (restores, has_target) {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use etcdsnap_engine::{
     archive::Unpacking,
     diagnose,
-    finding::Finding,
+    finding::{Finding, Severity},
     jobs::{Answered, StateRead},
 };
 
@@ -51,9 +51,16 @@ impl Context {
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
         let uncertain = output::uncertain(state, !judges_logs);
         uncertain.iter().for_each(|line| say(&output::for_terminal(line.as_bytes())));
-        if say_findings(&state.archive_damage) == Exit::Damage
-            || (state.lacking.is_some() && !judges_logs)
-        {
+        let mut is_damaged = say_findings(&state.archive_damage) == Exit::Damage;
+        // A command that judges its inputs has the remarks among its findings.
+        for remark in state.remarks.iter().filter(|_| !judges_logs) {
+            is_damaged |= remark.severity == Severity::Damage;
+            match remark.severity {
+                Severity::Note => self.warn(&format!("note: {}", output::escape(&remark.message))),
+                _ => say(&output::finding(remark)),
+            }
+        }
+        if is_damaged || (state.lacking.is_some() && !judges_logs) {
             self.damaged.store(true, Ordering::Relaxed);
         }
     }

@@ -36,7 +36,10 @@ pub fn said(hint: Hint) -> String {
         Hint::OtherDataDir => "choose another directory: --data-dir for restore, --output for salvage".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::Recover => "`etcdsnap recover` takes the right values from the log".to_owned(),
-Hint::Identity => "give its key with --identity FILE".to_owned(),
+        Hint::Entry => "choose one with --entry NAME".to_owned(),
+        Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),
+        Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
+        Hint::Identity => "give its key with --identity FILE".to_owned(),
         Hint::Stores => "`cargo install --path cli --features stores` adds it".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
     }
@@ -71,6 +74,7 @@ pub fn ways(code: Code) -> &'static [&'static str] {
         Code::RevisionLower => &["--bump-revision", "--mark-compacted"],
         Code::RevisionsLost | Code::ValueChanged => &["etcdsnap recover"],
         Code::SameClusterId => &["--initial-cluster-token"],
+        Code::Transit => &["etcdsnap convert FILE OUT"],
         Code::WalMissing => &["--wal-dir"],
         _ => &[],
     }
@@ -83,6 +87,7 @@ pub fn command(action: Action) -> &'static str {
         Action::CancelDowngrade => "etcdctl downgrade cancel",
         Action::Check => "etcdsnap check PATH",
         Action::CompareWithLog => "etcdsnap verify --against-wal PATH",
+        Action::Convert => "etcdsnap convert PATH OUT",
         Action::Diagnose => "etcdsnap doctor PATH",
         Action::DiagnoseAll => "etcdsnap doctor DIR1 DIR2 DIR3",
         Action::DiagnoseWithLog => "etcdsnap doctor --wal-dir DIR PATH",

@@ -7,13 +7,12 @@ use etcdsnap_engine::{
     shell,
 };
 
-/// Returns the command for `task`, quoted for a shell. `identities` are the keys with which the inputs were read.
-pub fn command(task: &Task, identities: &[PathBuf]) -> String {
+/// Returns the command for `task`, quoted for a shell. `opening` are the flags with which the inputs were opened.
+pub fn command(task: &Task, opening: &[OsString]) -> String {
     let words = |words: &[&str]| -> Vec<OsString> {
         ["etcdsnap"].iter().chain(words).map(OsString::from).collect()
     };
-    let keys: Vec<OsString> =
-        identities.iter().flat_map(|file| flag("--identity", Some(file))).collect();
+
     let line = match task {
         Task::Doctor { paths: given, wal_dirs } => {
             let elsewhere = wal_dirs.iter().flat_map(|wal_dir| flag("--wal-dir", Some(wal_dir)));
@@ -36,7 +35,8 @@ pub fn command(task: &Task, identities: &[PathBuf]) -> String {
         }
         Task::ExportV2 { input, wal_dir, output } => {
             let elsewhere = flag("--wal-dir", wal_dir.as_ref());
-            let export = [words(&["export-v2"]), paths([input]), elsewhere].concat();
+            let export =
+                [words(&["export-v2"]), paths([input]), elsewhere, opening.to_vec()].concat();
             return format!("{} > {}", shell::line(export), shell::quote(output));
         }
         Task::Recover {
@@ -61,7 +61,7 @@ pub fn command(task: &Task, identities: &[PathBuf]) -> String {
             ] {
                 line.extend(value.into_iter().flat_map(|value| [name.into(), value.into()]));
             }
-            line.extend(keys);
+            line.extend_from_slice(opening);
             line.extend(flag(
                 if snapshot.is_some() { "--output" } else { "--all-members" },
                 Some(output),
@@ -70,7 +70,7 @@ pub fn command(task: &Task, identities: &[PathBuf]) -> String {
         }
         _ => words(&["help"]),
     };
-    shell::line([line, keys].concat())
+    shell::line([&line, opening].concat())
 }
 
 /// Returns a flag with a path, or nothing without a path.

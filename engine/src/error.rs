@@ -82,6 +82,12 @@ pub enum Hint {
     Stores,
     /// Recover the input, which takes the right values from its log.
     Recover,
+    /// Choose one of the backups in an archive.
+    Entry,
+    /// Raise the limit on what a file may expand to.
+    MostBytes,
+    /// Apply the deltas up to this revision, the last one before the damage.
+    DeltasTo(i64),
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -223,6 +229,12 @@ impl Error {
     pub fn next(&self) -> Option<Hint> {
         let of_cause = match &self.0.cause {
             Cause::Archive(archive::Error::NoIdentity) => Some(Hint::Identity),
+            Cause::Archive(
+                archive::Error::SeveralEntries { .. } | archive::Error::NoSuchEntry { .. },
+            ) => Some(Hint::Entry),
+            Cause::Archive(archive::Error::Bomb { .. } | archive::Error::Endless { .. }) => {
+                Some(Hint::MostBytes)
+            }
             Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
             _ => self.has_moved().then_some(Hint::StopServer),
         };
@@ -329,6 +341,7 @@ impl Cause {
 fn of_archive(error: &archive::Error) -> ErrorKind {
     match error {
         archive::Error::Interrupted(_) => ErrorKind::Interrupted,
+        archive::Error::NoBackup(_) => ErrorKind::NotEtcd,
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
@@ -358,7 +371,7 @@ fn of_open(error: &member::Error) -> ErrorKind {
         member::Error::Interrupted(_) => ErrorKind::Interrupted,
         member::Error::NotEtcd { .. } => ErrorKind::NotEtcd,
         member::Error::Archive { source, .. } => of_archive(source),
-        member::Error::Digest { .. } => ErrorKind::Damage,
+        member::Error::Digest { .. } | member::Error::Deltas { .. } => ErrorKind::Damage,
         member::Error::Bolt(error) => of_bolt(error),
         _ => ErrorKind::Cannot,
     }

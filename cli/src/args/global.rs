@@ -1,8 +1,12 @@
 //! Flags of every command.
 
-use std::path::PathBuf;
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use clap::{Args, ValueEnum};
+use etcdsnap_engine::shell;
 
 /// clap prints flags with a heading after those without, so a command's own flags come first.
 const HEADING: &str = "Global options";
@@ -28,6 +32,26 @@ pub struct Global {
     /// An age identity that decrypts the input. Can be repeated.
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     pub identity: Vec<PathBuf>,
+    /// The backup to read in a tar or zip archive that has several.
+    #[arg(long, global = true, help_heading = HEADING, value_name = "NAME")]
+    pub entry: Option<String>,
+    /// How far a compressed input may expand, such as 200GiB. [default: derived from its size]
+    #[arg(long, global = true, help_heading = HEADING, value_name = "SIZE", value_parser = |text: &str| parse_size::parse_size(text))]
+    pub max_unpacked: Option<u64>,
+}
+
+impl Global {
+    /// The flags without which another command cannot open the same inputs.
+    pub fn opening(&self) -> Vec<OsString> {
+        let keys =
+            self.identity.iter().map(|file| ("--identity", shell::operand(file).into_owned()));
+        let entry = self
+            .entry
+            .as_ref()
+            .map(|name| ("--entry", shell::operand(Path::new(name)).into_owned()));
+        let limit = self.max_unpacked.map(|bytes| ("--max-unpacked", bytes.to_string().into()));
+        keys.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]).collect()
+    }
 }
 
 /// Output formats, with etcdutl's names.

@@ -59,7 +59,7 @@ pub struct Until {
     /// Which WAL entries to apply.
     #[command(flatten)]
     pub which: Which,
-    /// Apply the WAL only up to this raft index.
+    /// Apply the WAL only up to this raft index, or deltas up to this revision.
     #[arg(long, value_name = "INDEX", conflicts_with = "no_wal")]
     pub to: Option<u64>,
     /// Rebuild the state from the WAL alone, without the db. The WAL must have every entry since the first.

@@ -41,6 +41,9 @@ pub struct Prune {
     /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d (m is months).
     #[arg(long, value_name = "AGE")]
     pub keep_within: Option<Age>,
+    /// Also remove backups without a readable manifest, by the times of their files: plain ones, archives, and encrypted ones without their key.
+    #[arg(long)]
+    pub by_file_time: bool,
     /// Show what would be removed, without removing it.
     #[arg(long)]
     pub dry_run: bool,

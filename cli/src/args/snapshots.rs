@@ -86,7 +86,7 @@ pub struct Packing {
 /// Arguments of `convert`.
 #[derive(Debug, Args)]
 pub struct Convert {
-    /// A snapshot: plain, compressed (zstd, gzip, zip) or encrypted; `-` is standard input.
+    /// A snapshot: plain, compressed, encrypted or in an archive; `-` is standard input.
     pub path: PathBuf,
     /// File to write; `-` is standard output.
     pub out: PathBuf,

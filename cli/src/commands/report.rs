@@ -52,7 +52,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
     let options = input::options(context, reading)?;
     let report =
-        html::read(paths, &options, keys, now()?, &context.ui, &Spoken(&context.global.identity))?;
+        html::read(paths, &options, keys, now()?, &context.ui, &Spoken(context.global.opening()))?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
     let exit = if report.is_sound() { Exit::Sound } else { Exit::Damage };
@@ -96,15 +96,15 @@ fn write(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
 }
 
 /// Prints errors about inputs that cannot be read. The page contains them too.
-struct Spoken<'i>(&'i [PathBuf]);
+struct Spoken(Vec<std::ffi::OsString>);
 
-impl Words for Spoken<'_> {
+impl Words for Spoken {
     fn sentence(&self, error: &Error) -> String {
         engine_sentence(error)
     }
 
     fn command(&self, task: &Task) -> String {
-        task::command(task, self.0)
+        task::command(task, &self.0)
     }
 
     fn refused(&self, path: &Path, error: &Error) {

@@ -1,9 +1,12 @@
 //! `list` and `prune`: show and thin out a directory of backups.
 
+use std::path::Path;
+
 use anyhow::Result;
 use etcdsnap_engine::{
+    finding::counted,
     jobs::{
-        list::{self, Backup},
+        list::{self, Backup, Companion},
         prune,
     },
     shelf::Policy,
@@ -12,7 +15,7 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::{
     args::{Format, List, Prune, Reading},
-    exit::{Answer, Exit, with_hint},
+    exit::{Answer, Exit, say, with_hint},
     input,
     output::{self, Table, escape, or_dash},
 };
@@ -22,19 +25,21 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
     let mut options = list::Options::default();
     (options.reading, options.state) =
         (input::options(context, &Reading::default())?, args.state.clone());
-    let backups = list::list(&args.dir, &options, &context.ui)?;
+    let listed = list::shelf(&args.dir, &options, &context.ui)?;
+    let backups = &listed.backups;
     let mut table =
         Table::new(&["FILE", "TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "VERIFIED"]);
-    for one in &backups {
+    for one in backups {
         let verified = one.verified.map(|time| time.whole());
         let verified = if one.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
         let numbers = [or_dash(one.revision), or_dash(one.keys), output::bytes(one.bytes)];
-        table.row([&cells(one)[..], &numbers, &[verified]].concat());
+        table.row([&cells(&args.dir, one)[..], &numbers, &[verified]].concat());
     }
     let text = match context.global.format {
-        Format::Json => output::json(&serde_json::json!({ "backups": backups }))?,
+        Format::Json => output::json(&listed)?,
         _ => table.render(),
     };
+    say_skipped(context, &listed.companions);
     Ok(Answer::new(text, say_problems(context, backups.iter(), Exit::Sound)))
 }
 
@@ -43,6 +48,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let mut options = prune::Options::default();
     (options.reading, options.dry_run) =
         (input::options(context, &Reading::default())?, args.dry_run);
+    options.by_file_time = args.by_file_time;
     options.policy = Policy {
         last: args.keep_last.unwrap_or_default(),
         hourly: args.keep_hourly.unwrap_or_default(),
@@ -57,7 +63,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"]).left();
     for one in &pruned.backups {
         let kept = format!("kept: {}", one.reasons.join(", "));
-        let [file, time, cluster] = cells(&one.backup);
+        let [file, time, cluster] = cells(&args.dir, &one.backup);
         table.row(vec![file, if one.removed { removed.to_owned() } else { kept }, time, cluster]);
     }
     let count = pruned.backups.iter().filter(|one| one.removed).count();
@@ -65,6 +71,12 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
         Format::Json => output::json(&pruned)?,
         _ => format!("{}{removed}: {count} of {}\n", table.render(), pruned.backups.len()),
     };
+    for path in &pruned.unverified {
+        let path = escape(&path.display().to_string());
+        say(&format!(
+            "warning: no backup in the series of {path} could be verified without its key, so the ones that stay may be damaged"
+        ));
+    }
     // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read.
     Ok(Answer::new(
         text,
@@ -72,9 +84,35 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     ))
 }
 
-fn cells(backup: &Backup) -> [String; 3] {
-    let name = backup.path.file_name().unwrap_or_default().to_string_lossy();
-    [escape(&name), backup.time.whole().to_string(), or_dash(backup.cluster_id)]
+/// Counts the files of a shelf that are no backups, and names the first.
+pub fn say_skipped(context: &Context, companions: &[Companion]) {
+    const NAMED: usize = 5;
+    if companions.is_empty() {
+        return;
+    }
+    let named =
+        companions.iter().take(NAMED).map(|one| format!("{} ({})", one.path.display(), one.reason));
+    let named: Vec<String> = named
+        .chain(
+            (companions.len() > NAMED).then(|| "… (`etcdsnap list -w json` names all)".to_owned()),
+        )
+        .collect();
+    let count =
+        counted(companions.len() as u64, "file that is no backup", "files that are no backups");
+    context.warn(&format!("note: skipped {count}: {}", escape(&named.join(", "))));
+}
+
+fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
+    let name = backup.path.strip_prefix(dir).unwrap_or(&backup.path).to_string_lossy();
+    let deltas = backup
+        .deltas
+        .filter(|count| *count > 0)
+        .map(|count| format!(" + {}", counted(count as u64, "delta", "deltas")));
+    [
+        escape(&name) + &deltas.unwrap_or_default(),
+        backup.time.whole().to_string(),
+        or_dash(backup.cluster_id),
+    ]
 }
 
 /// Prints why backups cannot be read, and returns the worst exit code.

@@ -6,7 +6,7 @@ use etcdsnap_engine::{
     jobs::{
         Answered,
         verify::Verified,
-        verify_many::{Options, verify_many},
+        verify_many::{Options, verify_shelves},
     },
 };
 
@@ -26,7 +26,7 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
     (options.each.against_log, options.state) = (args.against_wal, args.state.clone());
     (options.subset, options.max_duration) = (args.subset, args.max_duration);
     let (mut texts, mut worst) = (Vec::new(), Exit::Sound);
-    let ended = verify_many(&args.inputs.paths, &options, &context.ui, |path, verified| {
+    let ended = verify_shelves(&args.inputs.paths, &options, &context.ui, |path, verified| {
         let (text, exit) = match verified.map_err(anyhow::Error::from) {
             Ok(verified) => {
                 let verified = context.told(verified);
@@ -55,9 +55,12 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
         worst = worst.max(exit);
     });
     // Print the results so far even if the run was interrupted.
-    if let Err(error) = ended {
-        say_error(&error.into());
-        worst = Exit::CouldNot;
+    match ended {
+        Ok(companions) => super::shelf::say_skipped(context, &companions),
+        Err(error) => {
+            say_error(&error.into());
+            worst = Exit::CouldNot;
+        }
     }
     Ok(Answer::new(texts.into_iter().collect::<Result<String>>()?, worst))
 }

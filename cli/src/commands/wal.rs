@@ -21,7 +21,7 @@ const SHOWN: usize = 200;
 pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let mut options = Options::default();
     options.access = input::access(context)?;
-    options.wal_dir = args.wal_dir.clone();
+    (options.wal_dir, options.unpacking) = (args.wal_dir.clone(), context.unpacking.clone());
     (options.from, options.to, options.types) = (args.from, args.to, args.types.clone());
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);

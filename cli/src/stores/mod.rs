@@ -5,7 +5,7 @@ mod create_only;
 use std::{
     collections::HashMap,
     io::{self, Write},
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::SystemTime,
 };
@@ -96,7 +96,9 @@ impl Stores for Buckets {
 
     fn open(&self, url: &Path) -> io::Result<Arc<dyn ReadAt>> {
         let object = self.object(url)?;
-        let meta = object.head()?.ok_or_else(|| io::Error::other("no such object"))?;
+        let meta = object
+            .head()?
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such object"))?;
         Ok(Arc::new(Reading(object, meta)))
     }
 
@@ -108,6 +110,13 @@ impl Stores for Buckets {
         Ok(listed
             .filter_map(|meta| Some(stored(&url.join(meta.location.filename()?), meta)))
             .collect())
+    }
+
+    fn folders(&self, url: &Path) -> io::Result<Vec<PathBuf>> {
+        let prefix = self.object(url)?;
+        let listed =
+            prefix.wait(prefix.store.list_with_delimiter(Some(&prefix.key)))?.common_prefixes;
+        Ok(listed.iter().filter_map(|folder| Some(url.join(folder.filename()?))).collect())
     }
 
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>> {

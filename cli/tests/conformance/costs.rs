@@ -39,7 +39,7 @@ pub fn trials(suite: &mut Suite) {
             costly_files::write(dir)?;
             Desk::new(dir).ok("etcdsnap status 16\\ MiB*")?;
             Desk::new(dir)
-                .expect("etcdsnap status 250*", 2, &["decompression bomb", "zstd -d"])
+                .expect("etcdsnap status 250*", 2, &["decompression bomb", "--max-unpacked"])
                 .map(drop)
         },
     );

@@ -149,9 +149,9 @@ fn other_file_types_are_identified() {
     );
 }
 
-/// `xz` and others refuse a file without their suffix, unless they read it from standard input.
+/// `lz4` and others refuse a file without their suffix, unless they read it from standard input.
 #[test]
-#[ignore = "needs xz, bzip2, lz4 and xxd"]
+#[ignore = "needs lz4 and xxd"]
 fn the_printed_command_unpacks_a_file_whatever_its_name_is() {
     let dir = unpack("clean-36");
     let sh = |script: &str| {
@@ -159,7 +159,7 @@ fn the_printed_command_unpacks_a_file_whatever_its_name_is() {
     };
     let snapshot = fs::read(dir.path().join("snapshot.db")).unwrap();
     for name in ["it's the backup", "-backup"] {
-        for packer in ["xz", "bzip2", "lz4", "base64 -w0", "xxd -p"] {
+        for packer in ["lz4", "base64 -w0", "xxd -p"] {
             let packed = sh(&format!("{packer} < snapshot.db > \"./{name}\""));
             assert!(packed.status.success(), "{packer}: {}", said(&packed).1);
             let mut verify = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
@@ -483,15 +483,8 @@ fn a_snapshot_in_a_tar_archive_is_no_damaged_snapshot() {
                 let mut args = vec![command, text(&archive)];
                 args.extend((command == "save").then_some(text(&out)));
                 let (code, said) = said(&etcdsnap(&args));
-                assert_eq!(code, Some(2), "{command}, {entries_before} entries before: {said}");
-                let unpack = format!(
-                    "is a tar archive, not an etcd database: unpack it first with `tar -xf {}`",
-                    text(&archive)
-                );
-                assert!(
-                    said.contains(&unpack),
-                    "{command}, {entries_before} entries before: {said}"
-                );
+                assert_eq!(code, Some(0), "{command}, {entries_before} entries before: {said}");
+                assert!(command != "save" || fs::read(&out).unwrap() == snapshot);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use crate::{progress::Interrupted, source};
+use crate::{finding::counted, progress::Interrupted, source};
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -41,13 +41,53 @@ pub enum Error {
     Undecodable(String),
     /// A small file holds so much that reading it could fill the disk or the memory.
     #[error(
-        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, like a decompression bomb; if you trust it, unpack it with `zstd -d` first"
+        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, like a decompression bomb"
     )]
     Bomb {
         /// The length of the compressed file.
         stored_bytes: u64,
         /// How much a file of this length may hold.
         most_bytes: u64,
+    },
+    /// A compressed file goes on long after the end of its database.
+    #[error(
+        "the meta pages describe a db of {db_bytes} bytes, but it expands to more than {plain_bytes}, like a decompression bomb"
+    )]
+    Endless {
+        /// The size of the database.
+        db_bytes: u64,
+        /// How much was unpacked.
+        plain_bytes: u64,
+    },
+    /// An archive has more than this many backups, or files of one member.
+    #[error(
+        "the archive has more than {0} databases or files of a member: unpack the one that you need with tar or unzip"
+    )]
+    TooMany(usize),
+    /// The file can be unpacked, but holds something else. The text says what.
+    #[error("there is no etcd database in this file; {0}")]
+    NoBackup(String),
+    /// An archive has several backups, and the caller chose none.
+    #[error("the archive has {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names))]
+    SeveralEntries {
+        /// Their names.
+        names: Vec<String>,
+    },
+    /// An archive does not have the backup that the caller chose.
+    #[error("the archive has no backup {wanted:?}, only {}", listed(names))]
+    NoSuchEntry {
+        /// The caller's choice.
+        wanted: String,
+        /// The names of the backups.
+        names: Vec<String>,
+    },
+    /// An entry of a zip archive has a password or a rare compression.
+    #[error("the entry {name} cannot be read ({why}): unpack it with `unzip` or `7z x`")]
+    Closed {
+        /// The name of the entry.
+        name: String,
+        /// What the decoder says.
+        why: String,
     },
     /// The path is a URL, and the caller has no object stores.
     #[error("this build has no support for object stores")]
@@ -82,7 +122,25 @@ pub enum Error {
     Truncated,
 }
 
+fn listed(names: &[String]) -> String {
+    const NAMED: usize = 100;
+    match names.split_at_checked(NAMED) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
 impl Error {
+    /// Whether the file is encrypted for a key that the caller does not have.
+    pub(crate) fn lacks_key(&self) -> bool {
+        matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
+    }
+
+    /// Whether an object store has no object of that name.
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::NotFound)
+    }
+
     /// Whether a file could not be opened although its path is right, as on a failing disk.
     pub(super) fn is_fault(&self) -> bool {
         use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};

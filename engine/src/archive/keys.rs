@@ -10,7 +10,7 @@ use std::{
 
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
 
-use super::{Error, open::BadBlock, stream::Cursor};
+use super::{Error, stream::Cursor, unpacking::BadBlock};
 use crate::{container::ReadAt, progress::Silent};
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.

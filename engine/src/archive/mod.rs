@@ -1,22 +1,40 @@
-//! Opens backups that are compressed or encrypted, or that come from standard input or an object store.
+//! Opens backups that are compressed, encrypted or in an archive, or that come from standard input or an object store.
 //!
 //! An [`Archive`] is recognised by its content. [`Archive::container`] reads our own compressed snapshots at random.
-//! [`Archive::unpack`] writes any archive to an unnamed temporary file, which the modules above read like every other
-//! file. This module does not know what is in a database.
+//! [`Archive::unpack`] writes the backup in any archive to unnamed temporary files, which the modules above read like all
+//! others: `walk` removes the layers, and `contents` chooses among the files inside. This module does not know what the records
+//! of a database mean.
 
+mod bounds;
+mod compression;
+mod contents;
+#[cfg(feature = "deflate")]
+mod entries;
 mod error;
+mod folder;
 mod hashing;
+mod holds;
 #[cfg_attr(not(feature = "age"), path = "without_age.rs")]
 mod keys;
+mod member;
+mod names;
 mod open;
 mod spool;
 mod stores;
 mod stream;
+mod transit;
+mod unpacking;
+mod walk;
 
 pub use error::Error;
+pub(crate) use holds::{HEAD, Holds};
 pub use keys::{Identities, Recipients};
-pub use open::{Archive, Unpacked, Unpacking, is_archive, is_file};
-pub(crate) use open::{decompress, is_local};
+pub(crate) use member::PackedMember;
+pub(crate) use open::decompress;
+pub use open::{Archive, Unpacked, is_archive};
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;
+pub(crate) use stream::{is_armoured, is_encrypted};
+pub(crate) use unpacking::is_local;
+pub use unpacking::{Unpacking, is_file};

@@ -3,130 +3,33 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, IsTerminal as _},
+    io,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use super::{
-    Error, Identities, Spool, Stores,
+    Error, HEAD, PackedMember, Spool, Unpacking,
+    bounds::{Bounds, db_bytes},
+    contents::{self, Contents, Kept},
     hashing::Hashing,
-    is_url,
-    stores::ReadAhead,
-    stream::{Compression, Cursor, StandardInput, copy, refuse_bomb},
+    is_local, is_url,
+    stream::{Cursor, STEP, copy, is_encrypted},
+    transit::{self, Transit},
+    walk::has_layer,
 };
 use crate::{
     container::{Checked, Container, Manifest, ReadAt},
-    datadir::Kind,
+    datadir::{Kind, is_later_part},
+    finding::Finding,
     progress::Progress,
     snapshot::{Hashed, TRAILER},
     source::{Access, Pieces, Source},
 };
 
-/// The beginning of an encrypted file. Source: <https://age-encryption.org/v1>.
-const AGE: &[u8] = b"age-encryption.org/";
-
-/// What opening an archive needs besides its path.
-#[derive(Clone, Debug, Default)]
-pub struct Unpacking {
-    /// The keys for encrypted files.
-    pub identities: Identities,
-    /// The object stores, for paths that are URLs.
-    pub stores: Option<Arc<dyn Stores>>,
-    /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
-    input: Arc<OnceLock<Spool>>,
-    bad_block: BadBlock,
-}
-
-/// What happens to an encrypted block that fails authentication.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum BadBlock {
-    /// Reading it fails.
-    #[default]
-    Refused,
-    /// It reads as zeros.
-    Zeroed,
-}
-
-impl Unpacking {
-    /// The same for a caller that takes what is left of a damaged file.
-    pub(crate) fn salvaging(&self) -> Self {
-        Self { bad_block: BadBlock::Zeroed, ..self.clone() }
-    }
-
-    /// The same for a caller that makes `path` its output in `directory`. If that is standard input and nobody has read
-    /// it yet, its copy goes there. The original options do not share this copy, because it will change.
-    pub(crate) fn keeping(
-        &self,
-        path: &Path,
-        directory: Option<&Path>,
-        progress: &dyn Progress,
-    ) -> Result<Self, Error> {
-        if path != Path::new("-") || directory.is_none() || self.input.get().is_some() {
-            return Ok(self.clone());
-        }
-        let input = Arc::new(read_standard_input(directory, progress)?.into());
-        Ok(Self { input, ..self.clone() })
-    }
-
-    fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
-        let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
-        // Only the checksums of a compressed snapshot tell the zeros from data.
-        if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
-            return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
-        }
-        Ok(content)
-    }
-
-    fn standard_input(&self, progress: &dyn Progress) -> Result<&Spool, Error> {
-        if let Some(known) = self.input.get() {
-            return Ok(known);
-        }
-        let spool = read_standard_input(None, progress)?;
-        Ok(self.input.get_or_init(|| spool))
-    }
-
-    /// Returns the stores if `path` is a URL.
-    ///
-    /// # Errors
-    /// If it is one, and there are no stores.
-    pub fn stores_for(&self, path: &Path) -> Result<Option<&dyn Stores>, Error> {
-        is_url(path).then(|| self.stores.as_deref().ok_or(Error::NoStores)).transpose()
-    }
-
-    /// Opens a file, an object or standard input, without decrypting it.
-    ///
-    /// # Errors
-    /// If it cannot be opened.
-    pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
-        Ok(match self.stores_for(path)? {
-            Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),
-            None if is_local(path) => Arc::new(Pieces::open(path)?),
-            None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.file, path)?),
-        })
-    }
-}
-
-fn read_standard_input(directory: Option<&Path>, progress: &dyn Progress) -> Result<Spool, Error> {
-    if io::stdin().is_terminal() {
-        return Err(Error::Io(io::Error::other("standard input is a terminal, not a snapshot")));
-    }
-    copy(StandardInput, directory, progress)
-}
-
-/// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
-pub(crate) fn is_local(path: &Path) -> bool {
-    path != Path::new("-") && !is_url(path)
-}
-
-/// Whether `path` is a single file, an object or standard input.
-pub fn is_file(path: &Path) -> bool {
-    !is_local(path) || path.is_file()
-}
-
-/// Whether a file that begins with `head` is compressed or encrypted in a way that this module reads.
+/// Whether a file that begins with `head` is compressed, encrypted or archived in a way that this module reads.
 pub fn is_archive(head: &[u8]) -> bool {
-    head.starts_with(AGE) || Compression::of(head).is_some()
+    has_layer(head)
 }
 
 impl ReadAt for Pieces {
@@ -144,9 +47,11 @@ impl ReadAt for Pieces {
 }
 
 /// An opened file that may be compressed or encrypted.
+#[derive(Clone)]
 pub struct Archive {
     path: PathBuf,
     file: Arc<dyn ReadAt>,
+    bounds: Bounds,
     /// Its content, if it is encrypted.
     decrypted: Option<Arc<dyn ReadAt>>,
 }
@@ -173,20 +78,31 @@ pub struct Unpacked {
     pub(crate) linkable: Option<File>,
     /// The part of the temporary file that was hashed on the way.
     pub(crate) hashed: Hashed,
+    /// Which entry was read, and what was undone.
+    pub(crate) remarks: Vec<Finding>,
+    /// All files, if the archive holds a member.
+    pub(crate) member: Option<Arc<PackedMember>>,
 }
 
 impl Unpacked {
-    /// Describes a sound compressed snapshot that is read where it is.
-    pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
-        let (kind, manifest) = (Some(archive.kind()), container.manifest().cloned());
+    pub(super) fn of(archive: Archive, kind: Option<Kind>) -> Self {
+        let (checked, hashed, remarks) = Default::default();
         Self {
             archive,
             kind,
-            manifest,
-            checked: Checked::default(),
+            manifest: None,
+            checked,
             linkable: None,
-            hashed: Hashed::default(),
+            hashed,
+            remarks,
+            member: None,
         }
+    }
+
+    /// Describes a sound compressed snapshot that is read where it is.
+    pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
+        let kind = Some(archive.kind());
+        Self { manifest: container.manifest().cloned(), ..Self::of(archive, kind) }
     }
 }
 
@@ -207,10 +123,19 @@ impl Archive {
         Self::of(path, file, unpacking).map(Some)
     }
 
-    fn of(path: &Path, file: Arc<dyn ReadAt>, unpacking: &Unpacking) -> Result<Self, Error> {
-        let is_encrypted = file.read(0..AGE.len() as u64)? == AGE;
-        let decrypted = is_encrypted.then(|| unpacking.decrypt(&file));
-        Ok(Self { path: path.to_path_buf(), file, decrypted: decrypted.transpose()? })
+    pub(super) fn of(
+        path: &Path,
+        file: Arc<dyn ReadAt>,
+        unpacking: &Unpacking,
+    ) -> Result<Self, Error> {
+        let decrypted =
+            is_encrypted(&file.read(0..64)?).then(|| unpacking.decrypt(&file)).transpose()?;
+        Ok(Self {
+            path: path.to_path_buf(),
+            bounds: unpacking.bounds(file.size()),
+            file,
+            decrypted,
+        })
     }
 
     /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that reads it several times.
@@ -232,7 +157,7 @@ impl Archive {
         &self.path
     }
 
-    fn content(&self) -> &Arc<dyn ReadAt> {
+    pub(super) fn content(&self) -> &Arc<dyn ReadAt> {
         self.decrypted.as_ref().unwrap_or(&self.file)
     }
 
@@ -252,7 +177,10 @@ impl Archive {
     /// Those of [`Container::open`], and [`Error::Bomb`].
     pub fn container(&self) -> Result<Option<Container>, Error> {
         let container = Container::open(Arc::clone(self.content()))?;
-        refuse_bomb(self.file.size(), container.as_ref().map_or(0, Container::plain_bytes))?;
+        self.bounds.require(
+            container.as_ref().map_or(0, Container::plain_bytes),
+            self.bounds.of_container(),
+        )?;
         Ok(container)
     }
 
@@ -264,11 +192,12 @@ impl Archive {
         Ok(self.file.check()?)
     }
 
-    /// Unpacks the file to a temporary one, if possible in `directory`. Returns `None` for a local file that is neither
-    /// encrypted nor a compressed database.
+    /// Unpacks the backup to a temporary file, if possible in `directory`. Of a member, it returns the db alone, which is empty
+    /// if there is none. Returns `None` for a local file that has nothing to unpack.
     ///
     /// # Errors
-    /// If the file cannot be read or decrypted or changes meanwhile, or if the temporary file cannot be written.
+    /// If the file cannot be read or decrypted, changes meanwhile, expands too far or does not hold exactly one backup, or if
+    /// the temporary file cannot be written.
     pub fn unpack(
         self,
         unpacking: &Unpacking,
@@ -276,45 +205,88 @@ impl Archive {
         access: Access,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Unpacked)>, Error> {
-        let (content, container) = (&**self.content(), self.container()?);
-        let mut hashed = Hashed::default();
-        let decompressed = match (&container, Compression::of(&content.read(0..4)?)) {
-            (Some(container), _) => {
-                let (spool, checked);
-                (spool, checked, hashed) = decompress(container, directory, progress)?;
-                Some((spool, checked))
-            }
-            (None, Some(compression)) => compression.unpack(content, directory, progress)?,
-            (None, None) => None,
+        let (content, mut container) = (&**self.content(), self.container()?);
+        let head = match &container {
+            Some(container) if container.has_sound_ends() => Vec::new(),
+            _ => head_unless_whole(content)?,
         };
-        let kind = (decompressed.is_some() || self.decrypted.is_some()).then(|| self.kind());
-        let (spool, checked) = match decompressed {
-            Some(decompressed) => decompressed,
-            None if kind.is_none() && is_local(&self.path) => return Ok(None),
-            // Standard input is already in a temporary file.
-            None if kind.is_none() && !is_url(&self.path) => {
-                (unpacking.standard_input(progress)?.try_clone()?, Checked::default())
-            }
-            None => {
+        container.take_if(|_| Transit::of(&head).is_some());
+        let plain =
+            |spool, checked| Contents { kept: Kept::File(spool), checked, remarks: Vec::new() };
+        let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
+        let Contents { kept, checked, remarks } = if let Some(container) = &container {
+            let (spool, checked);
+            (spool, checked, hashed) = decompress(container, directory, progress)?;
+            plain(spool, checked)
+        } else if let Some(contents) =
+            self.contents(&head, unpacking, (directory, access), progress)?
+        {
+            contents
+        } else {
+            kind = kind.filter(|_| self.decrypted.is_some());
+            if kind.is_none() && is_local(&self.path) {
+                return Ok(None);
+            } else if kind.is_none() && !is_url(&self.path) {
+                // Standard input is already in a temporary file.
+                plain(unpacking.standard_input(progress)?.try_clone()?, Checked::default())
+            } else {
                 progress.begin("unpack", content.size());
-                (copy(Cursor::new(content, progress), directory, progress)?, Checked::default())
+                plain(
+                    copy(Cursor::new(content, progress), directory, progress)?,
+                    Checked::default(),
+                )
             }
         };
         self.check()?;
-        let manifest = container.and_then(|container| container.manifest().cloned());
-        let source = spool.source(&self.path, access)?;
-        Ok(Some((
-            source,
-            Unpacked {
-                archive: self,
-                kind,
-                manifest,
-                checked,
-                linkable: spool.into_linkable(),
-                hashed,
-            },
-        )))
+        Ok(Some(match kept {
+            Kept::File(spool) => {
+                let source = spool.source(&self.path, access)?;
+                let (manifest, linkable) =
+                    (container.and_then(|one| one.manifest().cloned()), spool.into_linkable());
+                (
+                    source,
+                    Unpacked {
+                        manifest,
+                        checked,
+                        linkable,
+                        hashed,
+                        remarks,
+                        ..Unpacked::of(self, kind)
+                    },
+                )
+            }
+            Kept::Member(name, files) => {
+                let member = PackedMember::new(self, (&name, files), (checked, remarks), unpacking);
+                let db = member.source(&member.located().db, access).transpose()?;
+                (db.unwrap_or_else(|| Source::from_bytes(Vec::new())), member.unpacked())
+            }
+        }))
     }
+
+    /// Takes apart what another program has packed. Returns `None` if the file, which begins with `head`, has no such layer.
+    fn contents(
+        &self,
+        head: &[u8],
+        unpacking: &Unpacking,
+        to: (Option<&Path>, Access),
+        progress: &dyn Progress,
+    ) -> Result<Option<Contents>, Error> {
+        let content = &**self.content();
+        if has_layer(head) {
+            return contents::unpack(content, unpacking, to, progress).map(Some);
+        }
+        let is_part =
+            db_bytes(head).map_or_else(|| is_later_part(head), |bytes| bytes >= content.size());
+        let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
+        parts.map_or(Ok(None), |parts| contents::join(parts, to, progress))
+    }
+}
+
+/// Reads the beginning of a file. Returns no bytes for a db or snapshot of the right length, which most files are.
+fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
+    let after = db_bytes(&file.read(0..HEAD)?).and_then(|bytes| file.size().checked_sub(bytes));
+    let is_whole = after.is_some_and(|after| after == TRAILER as u64 || after % 4096 == 0);
+    if is_whole { Ok(Vec::new()) } else { file.read(0..STEP as u64) }
 }
 
 /// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.

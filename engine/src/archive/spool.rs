@@ -69,6 +69,10 @@ impl Spool {
         Ok(())
     }
 
+    pub(super) fn set_len(&self, bytes: u64) -> io::Result<()> {
+        self.file.set_len(bytes).map_err(|error| self.failed(error))
+    }
+
     /// Maps or reads what was written. `label` names it in errors.
     ///
     /// # Errors

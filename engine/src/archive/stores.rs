@@ -34,10 +34,14 @@ pub struct Stored {
 pub trait Stores: Debug + Send + Sync {
     /// Describes an object, or returns `None` if it does not exist.
     fn find(&self, url: &Path) -> io::Result<Option<Stored>>;
-    /// Opens an object. Reading must fail if the object is replaced later.
+    /// Opens an object; the error for a missing one is [`io::ErrorKind::NotFound`]. Reading must fail if the object is replaced later.
     fn open(&self, url: &Path) -> io::Result<Arc<dyn ReadAt>>;
     /// Lists the objects directly below a prefix.
     fn list(&self, url: &Path) -> io::Result<Vec<Stored>>;
+    /// Lists the prefixes directly below a prefix. Without them, a shelf has no subfolders.
+    fn folders(&self, _url: &Path) -> io::Result<Vec<PathBuf>> {
+        Ok(Vec::new())
+    }
     /// Begins a new object.
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>>;
     /// Deletes an object.

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Error, open::BadBlock};
+use super::{Error, unpacking::BadBlock};
 use crate::container::ReadAt;
 
 /// The keys that decrypt files. There are none without the feature `age`.

@@ -19,6 +19,7 @@ pub(crate) mod zstd;
 pub use check::Checked;
 pub use index::Entry;
 pub use manifest::{Facts, Manifest};
+pub(crate) use read::is_container;
 pub use read::{Container, ReadAt};
 pub(crate) use window::Window;
 pub use write::{Contents, DEFAULT_LEVEL, Written, write};

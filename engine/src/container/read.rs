@@ -62,6 +62,11 @@ impl ReadAt for Vec<u8> {
     }
 }
 
+/// Whether `head` is the beginning of a compressed snapshot.
+pub(crate) fn is_container(head: &[u8]) -> bool {
+    head.starts_with(&HEADER.concat())
+}
+
 /// An opened compressed snapshot. Any of its parts may be damaged; methods fail only if the file cannot be read.
 pub struct Container {
     pub(super) file: Arc<dyn ReadAt>,

@@ -22,7 +22,9 @@ pub fn frame_bytes(frames: &[u8]) -> Option<usize> {
     zstd_safe::find_frame_compressed_size(frames).ok()
 }
 
-/// Decompresses all frames in order.
+/// Decompresses all frames in order, with the largest window that `zstd --long` can choose. The memory is only used as the window fills.
 pub fn decoder(frames: impl BufRead) -> io::Result<impl Read> {
-    Decoder::with_buffer(frames)
+    let mut decoder = Decoder::with_buffer(frames)?;
+    decoder.window_log_max(if cfg!(target_pointer_width = "64") { 31 } else { 30 })?;
+    Ok(decoder)
 }

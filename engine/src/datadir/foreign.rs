@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-use crate::{shell, snapfile, wal};
+use crate::{raw::Raw, shell, snapfile, wal};
 
 /// A file that is not a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +46,22 @@ impl Foreign {
         self.name == SEGMENT
     }
 
+    /// Whether the engine opens files of this kind, if it has all its features.
+    pub(super) fn is_opened(&self) -> bool {
+        let words = ["gzip", "zip", "zstd", "xz", "bzip2", "zlib", "age", "tar"];
+        self.name.split([' ', '-']).any(|word| words.contains(&word))
+    }
+
+    /// What it is, with its first words.
+    pub(crate) fn in_words(&self) -> String {
+        let says = self.says.as_ref().map(|says| format!(", which says {says:?}"));
+        let name = if self.name.starts_with("empty") { "nothing (0 bytes)" } else { self.name };
+        format!("{name}{}", says.unwrap_or_default())
+    }
+
     /// Whether the user may have meant this file. Other files may simply be next to a backup.
     pub(super) fn is_candidate(&self) -> bool {
-        !matches!(self.advice, Advice::Other(words) if words != SQLITE)
+        !matches!(self.advice, Advice::Other(words) if ![SQLITE, RECODED].contains(&words))
     }
 
     /// A sentence that describes the file at `path` and says what to do with it. `data_dir` is the data dir that
@@ -82,10 +95,14 @@ pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
     if bytes.is_empty() {
         return Some(Foreign::new("empty (0 bytes)", Advice::Other(EMPTY)));
     }
-    packed(bytes).or_else(|| raft(bytes)).or_else(|| text(bytes)).or_else(|| {
-        let blank = is_blank(bytes);
-        blank.then_some(Foreign::new("nothing but zeros", Advice::Other(ZEROS)))
-    })
+    packed(bytes)
+        .or_else(|| raft(bytes))
+        .or_else(|| text(bytes))
+        .or_else(|| in_transit(bytes))
+        .or_else(|| {
+            let blank = is_blank(bytes);
+            blank.then_some(Foreign::new("nothing but zeros", Advice::Other(ZEROS)))
+        })
 }
 
 const SEGMENT: &str = "a segment of a WAL";
@@ -94,6 +111,8 @@ const ZEROS: &str =
     "its space was reserved, but its content was never written or was lost: look for another copy";
 const SQLITE: &str = "k3s keeps its state there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`";
 const ANSWERED: &str = "a server sent this instead of the file: download it again";
+const RECODED: &str = "PowerShell's `>` or `|` took the file for text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
+const PART: &str = "put all parts into one folder under the names that `split` gave them, or join them in order with `cat`";
 const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";
 
 /// Compressed and encrypted files, archives, and other databases.
@@ -183,6 +202,39 @@ fn open_pgp(bytes: &[u8]) -> Option<&'static str> {
         (8, [0..=3, ..]) | (4, [3, 0 | 1, ..]) => Some("a GPG message"),
         _ => None,
     }
+}
+
+/// Backups that lost something on their way.
+fn in_transit(bytes: &[u8]) -> Option<Foreign> {
+    // In UTF-8, the first bytes of bbolt's magic become replacement characters or letters.
+    let magic =
+        bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).get(16..).unwrap_or_default();
+    let is_recoded = ["\u{fffd}\u{fffd}\u{c}", "\u{ed}\u{da}\u{c}", "??\u{c}"]
+        .iter()
+        .any(|it| magic.starts_with(it.as_bytes()));
+    let (name, advice) = match bytes {
+        [0xff, 0xfe, ..] => ("UTF-16 text", RECODED),
+        _ if is_recoded => ("a snapshot that was converted to text", RECODED),
+        _ if is_later_part(bytes) => ("a later part of a split file", PART),
+        _ => return None,
+    };
+    Some(Foreign::new(name, Advice::Other(advice)))
+}
+
+/// Whether the first leaf of records in `bytes` has an id that belongs further back in a file.
+pub(crate) fn is_later_part(bytes: &[u8]) -> bool {
+    const HEAD: usize = 1 << 20;
+    let head = bytes.get(..HEAD).unwrap_or(bytes);
+    let leaf = |flags: usize| {
+        let start = flags.checked_sub(8)?;
+        let page = Raw::new(head.get(start..)?);
+        let (id, count) = (page.u64_le(0)?, u32::from(page.u16_le(10)?));
+        // The first element is no bucket, follows the table, and has a revision as its key.
+        let first = (page.u32_le(16)?, page.u32_le(20)?, page.u32_le(24)?);
+        let is_leaf = count > 0 && matches!(first, (0, at, 17 | 18) if at == 16 * count);
+        (is_leaf && id < 1 << 32).then(|| id * 4096 > start as u64)
+    };
+    memchr::memmem::find_iter(head, &[2, 0]).find_map(leaf) == Some(true)
 }
 
 /// Other files of a member.

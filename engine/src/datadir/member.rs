@@ -38,13 +38,31 @@ impl MemberFiles {
     /// # Errors
     /// If a directory cannot be read.
     pub fn list(member: &Path, wal_dir: Option<&Path>) -> Result<Self, Error> {
+        Self::list_with(member, wal_dir, &|_| None)
+    }
+
+    /// Like [`MemberFiles::list`]. `packed` returns the files of a directory that lies in an archive.
+    pub(crate) fn list_with(
+        member: &Path,
+        wal_dir: Option<&Path>,
+        packed: &dyn Fn(&Path) -> Option<Vec<PathBuf>>,
+    ) -> Result<Self, Error> {
+        let named = |path: PathBuf| {
+            (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), path)
+        };
+        let entries = |dir: &Path| {
+            packed(dir)
+                .map_or_else(|| entries(dir), |files| Ok(files.into_iter().map(named).collect()))
+        };
         let snap = member.join("snap");
         let wal_dir = wal_dir.map_or_else(|| member.join("wal"), Path::to_path_buf);
         let mut files =
             Self { member: member.to_path_buf(), db: snap.join("db"), wal_dir, ..Self::default() };
         let of_log = files.wal_dir.parent().map(|other| other.join("snap"));
         let of_log = of_log.filter(|other| {
-            files.wal_dir.file_name() == Some("wal".as_ref()) && *other != snap && other.is_dir()
+            files.wal_dir.file_name() == Some("wal".as_ref())
+                && *other != snap
+                && (other.is_dir() || packed(other).is_some())
         });
         for (name, path) in of_log.as_deref().map(entries).transpose()?.unwrap_or_default() {
             files.snapfiles.extend(SnapfileName::parse(&name).map(|snapfile| (snapfile, path)));
@@ -85,8 +103,12 @@ impl MemberFiles {
     /// If a directory cannot be read.
     pub fn of_file(db: &Path, wal_dir: &Path) -> Result<Self, Error> {
         let member = wal_dir.parent().unwrap_or(wal_dir);
-        let listed = Self::list(member, Some(wal_dir))?;
-        Ok(Self { db: db.to_path_buf(), received: Vec::new(), leftovers: Vec::new(), ..listed })
+        Ok(Self::list(member, Some(wal_dir))?.continuing(db))
+    }
+
+    /// Only the raft files, as those that continue from the file `db`.
+    pub(crate) fn continuing(self, db: &Path) -> Self {
+        Self { db: db.to_path_buf(), received: Vec::new(), leftovers: Vec::new(), ..self }
     }
 
     /// Whether the WAL has a segment now that is not listed here, because a server has begun it in the meantime.

@@ -9,10 +9,11 @@ mod member;
 mod nearby;
 mod running;
 
-pub(crate) use foreign::is_tar;
 pub use foreign::{Advice, Foreign, foreign, is_blank};
+pub(crate) use foreign::{is_later_part, is_tar};
 pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
+pub(crate) use nearby::is_member;
 pub use nearby::{Near, Nearby, data_dir_of};
 pub(crate) use running::is_in_use;
 pub use running::is_running;

@@ -46,6 +46,8 @@ pub struct Nearby {
     pub denied: Vec<PathBuf>,
     /// Whether the search stopped early because there were too many files.
     pub cut_short: bool,
+    /// If the path is a folder of backups that were judged: the one to use, if any, and a phrase about them.
+    pub(crate) judged: Option<(Option<PathBuf>, String)>,
 }
 
 impl Nearby {
@@ -63,6 +65,9 @@ impl Nearby {
     /// The path that the user probably meant: the member that contains the path, or the only member in it. If there is
     /// no member, the newest database.
     pub fn meant(&self) -> Option<&Path> {
+        if let Some((meant, _)) = &self.judged {
+            return meant.as_deref();
+        }
         if let Some((path, _)) = &self.within {
             return Some(path);
         }
@@ -87,6 +92,9 @@ impl Nearby {
 impl fmt::Display for Nearby {
     /// Writes phrases such as "it contains the data dir /a", or nothing if nothing was found.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((_, phrase)) = &self.judged {
+            return f.write_str(phrase);
+        }
         let mut parts = Vec::new();
         if let Some((path, kind)) = &self.within {
             parts.push(format!("it is part of the {} {}", dir(*kind), path.display()));
@@ -118,7 +126,14 @@ impl fmt::Display for Nearby {
                 0 => String::new(),
                 more => format!(" ({more} more such files)"),
             };
-            parts.push(format!("{}{more}", newest.sentence(path, None)));
+            parts.push(match newest.is_opened() {
+                true => format!(
+                    "it contains {}, which is {}{more}: name that file if it is the backup",
+                    path.display(),
+                    newest.name
+                ),
+                false => format!("{}{more}", newest.sentence(path, None)),
+            });
         }
         match self.denied.as_slice() {
             [] => {}
@@ -161,6 +176,12 @@ fn around(path: &Path) -> Option<(PathBuf, Kind)> {
     let nearest = found.next()?;
     // Prefer the data dir that contains the member dir.
     Some(found.next().filter(|(_, kind)| *kind == Kind::DataDir).unwrap_or(nearest))
+}
+
+/// Whether `path` is a member dir.
+pub(crate) fn is_member(path: &Path) -> bool {
+    member_at(path) == Some(Kind::MemberDir)
+        || (path.ends_with("member") && has_segments(&path.join("wal")))
 }
 
 /// The type of `path`, if it is a data dir or a member dir.
@@ -254,7 +275,7 @@ impl Search {
         });
         self.denied.sort();
         let found = self.found.into_iter().map(|(path, near, _)| (path, near)).collect();
-        Nearby { within: None, found, denied: self.denied, cut_short: self.cut_short }
+        Nearby { within: None, found, denied: self.denied, cut_short: self.cut_short, judged: None }
     }
 }
 
@@ -369,7 +390,7 @@ mod tests {
         age(&packed.path().join("c.zip"), 100);
         let said = Nearby::of(packed.path()).to_string();
         let expected = format!(
-            "unpack it first with `unzip {}` (1 more such files)",
+            "{}, which is a zip archive (1 more such files): name that file if it is the backup",
             packed.path().join("d.zip").display()
         );
         assert!(said.ends_with(&expected), "{said}");

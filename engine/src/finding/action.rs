@@ -74,4 +74,6 @@ pub enum Action {
     Recover,
     /// The same, with the bump of an earlier restore.
     RecoverWithBump,
+    /// Write a snapshot in another form.
+    Convert,
 }

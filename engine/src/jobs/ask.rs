@@ -54,6 +54,8 @@ pub struct StateRead {
     pub db_alone: bool,
     /// Damage in the compressed file that held the state.
     pub archive_damage: Vec<Finding>,
+    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    pub remarks: Vec<Finding>,
 }
 
 impl StateRead {
@@ -70,6 +72,7 @@ impl StateRead {
                 .unpacked()
                 .map(|one| one.checked.findings.clone())
                 .unwrap_or_default(),
+            remarks: input.remarks().to_vec(),
         }
     }
 
@@ -89,6 +92,7 @@ impl StateRead {
             without_restored: None,
             db_alone: false,
             archive_damage: Vec::new(),
+            remarks: Vec::new(),
         }
     }
 }
@@ -165,7 +169,9 @@ pub(super) fn ask_container<T>(
     progress: &dyn Progress,
     question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
-    if options.asks_for_log() {
+    if options.asks_for_log()
+        || options.chain.as_ref().is_some_and(|chain| !chain.deltas.is_empty())
+    {
         return Ok(None);
     }
     let ask = || -> Result<_, archive::Error> {
@@ -181,7 +187,11 @@ pub(super) fn ask_container<T>(
             Committed { entries_uncommitted: 0, revision_committed: Some(facts.revision) };
         Ok(answer.map(|answer| Answered { committed, ..Answered::unread(path, answer) }))
     };
-    ask().map_err(of_archive(path))
+    match ask() {
+        // It may be a folder.
+        Err(error) if error.is_missing() => Ok(None),
+        asked => asked.map_err(of_archive(path)),
+    }
 }
 
 fn finish<T>(input: &Input, answer: Result<T, Error>) -> Result<Answered<T>, Error> {

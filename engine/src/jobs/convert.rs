@@ -43,17 +43,23 @@ pub fn convert(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    if path.is_dir() {
+    let no_file = || {
         let message = "only a file can be converted: save a snapshot of a data dir instead";
-        return Err(Error::new(Cause::Option(message.into())).at(path));
+        Err(Error::new(Cause::Option(message.into())).at(path))
+    };
+    if path.is_dir() {
+        return no_file();
     }
     let Options { reading, packing, dry_run } = options.clone();
     let options =
         save::Options { reading: reading.for_file(), packing, dry_run, ..save::Options::default() };
     let order = Order::new(&sources(path, &options.reading), out, &options, progress)?;
-    let modified = || super::list::stored(path, &reading).ok()?.map(|file| file.modified);
+    let modified = || reading.unpacking.stored(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
     Input::work_on(path, &options.reading, progress, |input| {
+        if input.located().db != path {
+            return no_file();
+        }
         input.db()?;
         let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
         let origin = || Origin::of(input, &options.reading, created, progress);

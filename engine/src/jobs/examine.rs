@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Input, Words};
+use super::{Input, Words, shelved::name_newest};
 use crate::{
-    archive,
+    archive, datadir,
     diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
     error::{Cause, Error, ErrorKind},
     member::{ATTEMPTS, Opened, Options},
@@ -96,7 +96,13 @@ impl<'e> Examiner<'e> {
                 }
             }
             let problem = self.refused(place).map(|error| self.words.sentence(error));
-            examined.push(Examined::unreadable(path, problem.unwrap_or_default()));
+            let mut unread = Examined::unreadable(path, problem.unwrap_or_default());
+            if let Some(Cause::Locate(datadir::Error::NoDatabase { nearby, .. })) =
+                self.refused(place).map(Error::cause)
+            {
+                unread.facts.inside = nearby.meant().map(Path::to_path_buf);
+            }
+            examined.push(unread);
         }
         if self.refused.iter().any(Option::is_none) {
             return Ok(examined);
@@ -170,7 +176,8 @@ impl<'e> Examiner<'e> {
         let alone = reading.for_file();
         let is_alone = self.paths.len() > 1 && archive::is_file(path);
         let reading = if is_alone { &alone } else { reading };
-        let input = Input::open(path, reading, self.progress)?;
+        let input = Input::open(path, reading, self.progress)
+            .map_err(|error| name_newest(error, reading, self.progress))?;
         if input.files().is_none()
             && let Err(error) = input.file_db()
             && error.kind() != ErrorKind::Damage

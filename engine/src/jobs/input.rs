@@ -128,7 +128,8 @@ impl Input {
     /// snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
         self.require_meant()?;
-        if let Some(why) = self.not_replayed() {
+        let is_cut = self.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss);
+        if let Some(why) = self.not_replayed().filter(|_| !is_cut) {
             return Err(Error::new(why.clone())
                 .at(&self.located().path)
                 .while_doing("the WAL could not be applied")
@@ -244,11 +245,21 @@ impl Input {
         }
     }
 
-    /// Refuses an input that lacks entries because its WAL is damaged, unless the caller asked for an earlier end.
+    /// Refuses an input that lacks entries because its WAL or a delta is damaged, unless the caller asked for an earlier end.
     ///
     /// # Errors
     /// If entries are missing.
     pub fn require_whole(&self) -> Result<(), Error> {
+        if let (Some(_), Some((revision, _))) = (self.deltas_lost_to, self.known_revisions()) {
+            let findings = self
+                .remarks()
+                .iter()
+                .filter(|it| it.severity == Severity::Damage)
+                .cloned()
+                .collect();
+            let error = Error::new(snapshot::Error::Damaged { findings }).at(&self.located().path);
+            return Err(error.while_doing("nothing was written").hint(Hint::DeltasTo(revision)));
+        }
         let Some(lacking) = self.lacking() else { return Ok(()) };
         let hint = Hint::GoOnTo(lacking.0.good_to);
         Err(Error::new(lacking)

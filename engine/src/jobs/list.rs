@@ -1,31 +1,28 @@
 //! Lists the backups in a directory, or below a prefix of an object store.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{ask_container, input::of_archive, json, status::status};
+pub use super::shelved::Companion;
+use super::{
+    ask_container, json,
+    shelved::{Depth, Item, Role, Shelf},
+    status::status,
+};
 use crate::{
-    archive::{Stored, is_archive, is_database, is_url},
+    archive::is_url,
     container::Facts,
     datadir::Kind,
     error::{Error, ErrorKind},
+    finding::{Code, Severity},
     ids::ClusterId,
     member,
     progress::Progress,
     shelf::State,
     source,
-    staging::{IoError, final_name, in_use},
     time::Time,
 };
-
-/// A file with such a name counts as a backup even if its content is unknown: it may be a destroyed one.
-const EXTENSIONS: [&str; 6] = ["db", "snapshot", "zst", "age", "gz", "zip"];
-/// How many bytes are read to recognise a file. They include both meta pages.
-pub(super) const HEAD: u64 = 128 << 10;
 
 /// How to list backups.
 #[derive(Clone, Debug, Default)]
@@ -57,76 +54,122 @@ pub struct Backup {
     pub keys: Option<u64>,
     /// Length of the file in bytes.
     pub bytes: u64,
+    /// Number of deltas that continue it. Its revision and its keys include them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deltas: Option<usize>,
     /// When all of it was last verified.
     pub verified: Option<Time>,
-    /// Whether it is known to be damaged. Listing does not verify a backup.
+    /// Whether it is known to be damaged, or is no backup at all. Listing does not verify a backup.
     pub damaged: bool,
     /// Why it cannot be read.
     pub problem: Option<String>,
     #[serde(skip)]
     pub(super) facts: Option<Facts>,
+    /// Whether its content is not etcd's.
+    #[serde(skip)]
+    is_other: bool,
 }
 
-/// Lists the backups directly in `dir`, the oldest first. Of a compressed snapshot, it only reads the manifest. Other
-/// backups are read completely, unless they are in an object store.
+/// Everything on a shelf.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Listed {
+    /// The backups, also ruined ones, the oldest first.
+    pub backups: Vec<Backup>,
+    /// All other files.
+    pub companions: Vec<Companion>,
+}
+
+/// Like [`shelf`], without the companions.
+///
+/// # Errors
+/// As [`shelf`].
+pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Vec<Backup>, Error> {
+    Ok(shelf(dir, options, progress)?.backups)
+}
+
+/// Accounts for every file in `dir` and its subfolders. Of a compressed snapshot, it only reads the manifest. Other backups
+/// are read completely, unless they are in an object store.
 ///
 /// # Errors
 /// If the directory or the state file cannot be read. A backup that cannot be read is not an error.
-pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Vec<Backup>, Error> {
+pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Listed, Error> {
+    let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
+    let Shelf { items, companions } = Shelf::of(dir, Depth::All, reading, progress)?;
     let mut backups = Vec::new();
-    for (file, mut backup) in by_manifests(dir, &options.reading, progress)? {
-        if backup.facts.is_none() && backup.problem.is_none() && !is_url(dir) {
-            backup.read_content(&options.reading, progress)?;
+    for item in &items {
+        let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
+        if backup.facts.is_none()
+            && backup.problem.is_none()
+            && (!is_url(dir) || item.role == Role::Ruin)
+        {
+            backup.read_content(&item.reading(reading), progress)?;
         }
+        backup.damaged |= item.role == Role::Ruin && backup.is_other;
         // The size and the note belong to the file that the directory listed, which must be the one that was read.
         if !is_url(dir)
-            && local_file(&file.path).is_ok_and(|now| now.is_some_and(|now| now != file))
+            && reading
+                .unpacking
+                .stored(&file.path)
+                .is_ok_and(|now| now.is_some_and(|now| now != *file))
         {
             let (path, change) = (file.path.clone(), source::Change::Written);
             backup.note(source::Error::Changed { path, change }.into())?;
         }
-        let note = state.note(&file);
+        let note = state.note(file);
         backup.damaged |= note.damaged;
-        backups.push(Backup { verified: note.verified, ..backup });
+        backups.push((Backup { verified: note.verified, ..backup }, file.modified));
     }
-    Ok(backups)
-}
-
-/// Describes the backups in `dir` by their manifests, the oldest first.
-pub(super) fn by_manifests(
-    dir: &Path,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Vec<(Stored, Backup)>, Error> {
-    let mut backups = Vec::new();
-    for file in files(dir, reading, progress)? {
-        let read = ask_container(&file.path, reading, progress, |_, facts, kind| {
-            Ok(Some((facts.clone(), kind)))
-        });
-        let (facts, kind) =
-            read.as_ref().ok().and_then(|read| Some(read.as_ref()?.answer.clone())).unzip();
-        let mut backup = Backup {
-            path: file.path.clone(),
-            kind,
-            time: facts.as_ref().map_or(file.modified, |facts| facts.created),
-            cluster_id: facts.as_ref().and_then(|facts| facts.cluster_id),
-            revision: facts.as_ref().map(|facts| facts.revision),
-            keys: facts.as_ref().map(|facts| facts.total_key),
-            bytes: file.bytes,
-            verified: None,
-            damaged: false,
-            problem: None,
-            facts,
-        };
-        read.map(drop).or_else(|error| backup.note(error))?;
-        backups.push((file, backup));
-    }
-    backups.sort_by_key(|(file, backup)| (backup.time, backup.revision, file.modified));
-    Ok(backups)
+    backups.sort_by_key(|(backup, modified)| {
+        (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
+    });
+    Ok(Listed { backups: backups.into_iter().map(|(backup, _)| backup).collect(), companions })
 }
 
 impl Backup {
+    /// Describes `item` without reading it.
+    pub(super) fn unread(item: &Item) -> Self {
+        Self {
+            path: item.file.path.clone(),
+            kind: None,
+            time: item.time(),
+            cluster_id: None,
+            revision: None,
+            keys: None,
+            bytes: item.deltas().iter().fold(item.file.bytes, |sum, delta| sum + delta.bytes),
+            deltas: item.chain.as_ref().map(|chain| chain.deltas.len()),
+            verified: None,
+            damaged: false,
+            problem: None,
+            facts: None,
+            is_other: false,
+        }
+    }
+
+    /// Describes `item` by its manifest, if it has one.
+    pub(super) fn by_manifest(
+        item: &Item,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let mut backup = Self::unread(item);
+        match ask_container(&item.file.path, &item.reading(reading), progress, |_, facts, kind| {
+            Ok(Some((facts.clone(), kind)))
+        }) {
+            Ok(None) => {}
+            Ok(Some(stated)) => {
+                let (facts, kind) = stated.answer;
+                (backup.kind, backup.time, backup.cluster_id) =
+                    (Some(kind), facts.created, facts.cluster_id);
+                (backup.revision, backup.keys) = (Some(facts.revision), Some(facts.total_key));
+                backup.facts = Some(facts);
+            }
+            Err(error) => backup.note(error)?,
+        }
+        Ok(backup)
+    }
+
     fn read_content(
         &mut self,
         reading: &member::Options,
@@ -138,7 +181,11 @@ impl Backup {
         };
         self.revision = read.committed.revision_committed;
         (self.kind, self.keys) = read.answer.status.map(|one| (one.kind, one.total_key)).unzip();
-        self.damaged = self.kind.is_none() || !read.state.archive_damage.is_empty();
+        let mut remarks = read.state.remarks.iter();
+        self.damaged = self.kind.is_none()
+            || !read.state.archive_damage.is_empty()
+            || read.state.lacking.is_some()
+            || remarks.any(|it| it.severity == Severity::Damage || it.code == Code::Transit);
         Ok(())
     }
 
@@ -146,80 +193,12 @@ impl Backup {
     pub(super) fn note(&mut self, error: Error) -> Result<(), Error> {
         match error.kind() {
             ErrorKind::Interrupted => return Err(error),
-            kind => self.damaged = kind == ErrorKind::Damage,
+            kind => {
+                (self.damaged, self.is_other) =
+                    (kind == ErrorKind::Damage, kind == ErrorKind::NotEtcd)
+            }
         }
         self.problem = Some(format!("{error:?}"));
         Ok(())
     }
-}
-
-/// Finds the files directly in `dir` that are backups by their content or their name, sorted by name. Skips links and
-/// unfinished files.
-pub(super) fn files(
-    dir: &Path,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Vec<Stored>, Error> {
-    let mut files = match reading.unpacking.stores_for(dir).map_err(of_archive(dir))? {
-        Some(stores) => stores.list(dir).map_err(of_archive(dir))?,
-        None => local_files(dir).map_err(IoError::at("list", dir))?,
-    };
-    files.sort_by(|one, other| one.path.cmp(&other.path));
-    files.retain(|Stored { path, .. }| {
-        if path.file_name().and_then(final_name).is_some() {
-            if !in_use(path) {
-                progress.remains(path);
-            }
-            return false;
-        }
-        match path.extension().and_then(|extension| extension.to_str()) {
-            // etcdctl writes to this name until it is done.
-            Some("part") => false,
-            Some(extension) if EXTENSIONS.contains(&extension) => true,
-            _ => may_be_backup(path, reading, progress),
-        }
-    });
-    Ok(files)
-}
-
-/// Whether the file is a database or an archive, or cannot be read.
-pub(super) fn may_be_backup(
-    path: &Path,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> bool {
-    let head =
-        reading.unpacking.bytes(path, progress).ok().and_then(|file| file.read(0..HEAD).ok());
-    head.is_none_or(|head| is_backup(&head))
-}
-
-/// Whether `head` is the beginning of a database or an archive.
-pub(super) fn is_backup(head: &[u8]) -> bool {
-    is_archive(head) || is_database(head)
-}
-
-fn local_files(dir: &Path) -> io::Result<Vec<Stored>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            files.extend(local_file(&entry.path())?);
-        }
-    }
-    Ok(files)
-}
-
-fn local_file(path: &Path) -> io::Result<Option<Stored>> {
-    let metadata = match path.metadata() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        metadata => metadata?,
-    };
-    let (bytes, modified) = (metadata.len(), metadata.modified()?.into());
-    Ok(metadata.is_file().then(|| Stored { path: path.to_path_buf(), bytes, modified }))
-}
-
-/// Describes a file or an object, or returns `None` if there is none at `path`.
-pub(super) fn stored(path: &Path, reading: &member::Options) -> Result<Option<Stored>, Error> {
-    let stores = reading.unpacking.stores_for(path).map_err(of_archive(path))?;
-    stores.map_or_else(|| local_file(path), |stores| stores.find(path)).map_err(of_archive(path))
 }

@@ -8,11 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    Input,
-    list::{self, HEAD},
-};
+use super::Input;
 use crate::{
+    archive::{HEAD, is_archive, is_database},
     datadir::Kind,
     error::{Cause, Error},
     os,
@@ -29,7 +27,7 @@ pub(super) fn backups_beside(path: &Path) -> Vec<PathBuf> {
     let is_backup = |path: &PathBuf| {
         let mut head = Vec::new();
         let read = os::open_input(path).and_then(|file| file.take(HEAD).read_to_end(&mut head));
-        read.is_ok() && list::is_backup(&head)
+        read.is_ok() && (is_archive(&head) || is_database(&head))
     };
     let files = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
     let mut backups: Vec<PathBuf> = files.filter(|path| path.is_file()).filter(is_backup).collect();

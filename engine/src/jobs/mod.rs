@@ -101,6 +101,7 @@ pub mod salvage;
 pub mod save;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod serve;
+mod shelved;
 mod sink;
 pub mod status;
 mod timesketch;

@@ -1,17 +1,24 @@
 //! Deletes the backups that a policy does not keep.
 
-use std::{collections::BTreeMap, fs, path::Path, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 use serde::Serialize;
 
 use super::{
     ask_container,
     input::of_archive,
-    list::{Backup, by_manifests, stored},
+    json,
+    list::Backup,
+    shelved::{Depth, Item, Role, Shelf, series},
     verify,
 };
 use crate::{
-    archive::{Stored, is_url},
+    archive::{self, Stored, is_armoured, is_encrypted, is_url},
     container::Facts,
     error::{Cause, Error},
     ids::{ClusterId, MemberId},
@@ -31,6 +38,9 @@ pub struct Options {
     pub policy: Policy,
     /// Whether to decide without deleting anything.
     pub dry_run: bool,
+    /// Whether backups without a readable manifest count too, by the times of their files. The rules then apply to each series
+    /// of names on its own.
+    pub by_file_time: bool,
 }
 
 /// What happened to the backups, or would happen.
@@ -42,6 +52,9 @@ pub struct Pruned {
     pub dry_run: bool,
     /// All backups, the oldest first.
     pub backups: Vec<Decided>,
+    /// The newest backup of each series of which none could be verified, because they are encrypted.
+    #[serde(serialize_with = "paths", skip_serializing_if = "Vec::is_empty")]
+    pub unverified: Vec<PathBuf>,
 }
 
 /// A backup, and what happened to it.
@@ -57,11 +70,17 @@ pub struct Decided {
     pub reasons: Vec<&'static str>,
 }
 
-/// Deletes compressed snapshots in `dir` by the times in their manifests. It never deletes a file without a readable
-/// manifest, or the newest sound backup of a cluster.
+fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct One<'p>(#[serde(serialize_with = "json::path")] &'p PathBuf);
+    serializer.collect_seq(paths.iter().map(One))
+}
+
+/// Deletes compressed snapshots directly in `dir` by the times in their manifests; with [`Options::by_file_time`], other backups
+/// too. It never deletes anything else, or the newest sound backup of a cluster. A full snapshot only goes with all its deltas.
 ///
 /// A damaged backup must not take the place of a sound one, so the job verifies the newest backup of each cluster. It
-/// compares the other ones that a rule keeps with their checksums, unless they are in an object store.
+/// compares the other compressed snapshots that a rule keeps with their checksums, unless they are in an object store.
 ///
 /// # Errors
 /// If the policy is empty, the directory cannot be read, or a backup cannot be deleted.
@@ -69,39 +88,91 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     if options.policy.is_empty() {
         return Err(Cause::Option("no rule keeps a backup, so nothing was removed".into()).into());
     }
-    let undecided =
-        |(file, backup)| (file, Decided { backup, removed: false, reasons: Vec::new() });
-    let listed = by_manifests(dir, &options.reading, progress)?;
-    let (files, mut backups): (Vec<_>, Vec<_>) = listed.into_iter().map(undecided).unzip();
-    let mut clusters: BTreeMap<_, Vec<&mut Decided>> = BTreeMap::new();
-    for one in backups.iter_mut().rev() {
-        match &one.backup.facts {
-            Some(facts) => clusters.entry(cluster(facts)).or_default().push(one),
+    let reading = &options.reading;
+    let items = Shelf::of(dir, Depth::Top, reading, progress)?.items;
+    let judged = items.iter().map(|item| Judged::new(item, options, progress));
+    let mut all: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
+    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
+    let of_series = options.by_file_time.then(|| numbered_series(&all, reading, progress));
+    progress.go_on()?;
+    let mut groups: BTreeMap<_, Vec<&mut Judged<'_>>> = BTreeMap::new();
+    for (place, one) in all.iter_mut().enumerate().rev() {
+        let group = match &of_series {
+            Some(numbers) => numbers.get(&place).map(|(number, revision)| {
+                one.backup.revision = *revision;
+                Group::Series(*number)
+            }),
+            None => one.backup.facts.as_ref().map(Group::of),
+        };
+        match group {
+            Some(group) => groups.entry(group).or_default().push(one),
             None => one.leave(),
         }
     }
-    clusters.into_values().try_for_each(|backups| decide(backups, options, progress))?;
-    for (file, _) in files.iter().zip(&backups).filter(|(_, one)| one.removed && !options.dry_run) {
-        progress.go_on()?;
-        remove(file, &options.reading)?;
+    let mut unverified = Vec::new();
+    for group in groups.into_values() {
+        unverified.extend(decide(group, options, progress)?);
     }
-    if !options.dry_run && !is_url(dir) && backups.iter().any(|one| one.removed) {
+    for one in all.iter().filter(|one| one.removed && !options.dry_run) {
+        progress.go_on()?;
+        // In this order, whatever a kill leaves is the beginning of a chain.
+        one.item
+            .deltas()
+            .iter()
+            .rev()
+            .chain([&one.item.file])
+            .try_for_each(|file| remove(file, reading))?;
+    }
+    if !options.dry_run && !is_url(dir) && all.iter().any(|one| one.removed) {
         sync_directory(dir)?;
     }
-    Ok(Pruned { dry_run: options.dry_run, backups })
+    let backups = all.into_iter().map(|Judged { backup, removed, reasons, .. }| Decided {
+        backup,
+        removed,
+        reasons,
+    });
+    Ok(Pruned { dry_run: options.dry_run, backups: backups.collect(), unverified })
 }
 
-/// Tells clusters apart. A plain snapshot has no cluster id, but it lists the members.
-fn cluster(facts: &Facts) -> Result<ClusterId, Vec<MemberId>> {
-    facts.cluster_id.ok_or_else(|| facts.members.clone())
+/// The backups to which the rules apply together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    Cluster(ClusterId),
+    /// A plain snapshot has no cluster id, but it lists the members.
+    Members(Vec<MemberId>),
+    Series(usize),
 }
 
-/// Applies the policy to the backups of one cluster, which are sorted with the newest first.
+impl Group {
+    fn of(facts: &Facts) -> Self {
+        facts.cluster_id.map_or_else(|| Self::Members(facts.members.clone()), Self::Cluster)
+    }
+}
+
+/// The number of its series and its revision, for the place of each backup that counts.
+fn numbered_series(
+    all: &[Judged<'_>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> BTreeMap<usize, (usize, Option<i64>)> {
+    let counts = |(_, one): &(usize, &Judged<'_>)| {
+        one.item.role == Role::Backup && one.backup.problem.is_none()
+    };
+    let items = all.iter().enumerate().filter(counts).map(|(place, one)| (place, one.item));
+    let series = series(items, reading, progress).into_iter().enumerate();
+    series
+        .flat_map(|(number, series)| {
+            series.into_iter().map(move |one| (one.place, (number, one.revision)))
+        })
+        .collect()
+}
+
+/// Applies the policy to one group, which is sorted with the newest first. Returns its newest backup if none is verified.
 fn decide(
-    mut backups: Vec<&mut Decided>,
+    mut backups: Vec<&mut Judged<'_>>,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<(), Error> {
+) -> Result<Option<PathBuf>, Error> {
     let now = SystemTime::now().into();
     let (mut at, mut has_sound) = (0, false);
     'again: loop {
@@ -115,7 +186,8 @@ fn decide(
             (one.removed, one.reasons) = (false, vec!["highest revision"]);
         }
         while let Some(one) = backups.get_mut(at) {
-            if !(one.removed || has_sound && is_url(&one.backup.path)) {
+            let has_sums = one.backup.facts.is_some() && !is_url(&one.backup.path);
+            if !(one.removed || one.is_locked || has_sound && !has_sums) {
                 if !one.check(!has_sound, &options.reading, progress)? {
                     backups.remove(at).leave();
                     continue 'again;
@@ -124,11 +196,59 @@ fn decide(
             }
             at += 1;
         }
-        return Ok(());
+        break;
     }
+    if has_sound || !backups.iter().any(|one| one.is_locked) {
+        return Ok(None);
+    }
+    // The rules keep only backups that nobody here can check.
+    for one in backups.iter_mut().filter(|one| one.removed && !one.is_locked) {
+        if one.check(true, &options.reading, progress)? {
+            (one.removed, one.reasons) = (false, vec!["newest verified"]);
+            return Ok(None);
+        }
+        one.leave();
+    }
+    Ok(backups.first().map(|one| one.backup.path.clone()))
 }
 
-impl Decided {
+/// A backup while its fate is decided.
+struct Judged<'i> {
+    item: &'i Item,
+    backup: Backup,
+    removed: bool,
+    reasons: Vec<&'static str>,
+    /// Whether it counts although the caller cannot decrypt it.
+    is_locked: bool,
+}
+
+impl<'i> Judged<'i> {
+    fn new(item: &'i Item, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
+        let (path, reading) = (&item.file.path, &options.reading);
+        let head = || {
+            reading
+                .unpacking
+                .bytes(path, progress)
+                .ok()
+                .and_then(|file| file.read(0..64).ok())
+                .unwrap_or_default()
+        };
+        let lacks_key = || {
+            let opened = archive::Archive::open(path, &reading.unpacking, progress);
+            // Nobody may be there to type a passphrase.
+            opened.is_err_and(|error| error.lacks_key() || matches!(error, archive::Error::Io(_)))
+        };
+        let is_locked = options.by_file_time && is_encrypted(&head()) && lacks_key();
+        // `save` writes no armour, so by default such a file belongs to somebody else.
+        let is_unread = is_locked || (!options.by_file_time && is_armoured(&head()));
+        let backup = if is_unread {
+            Backup::unread(item)
+        } else {
+            Backup::by_manifest(item, reading, progress)?
+        };
+        Ok(Self { item, backup, removed: false, reasons: Vec::new(), is_locked })
+    }
+
     /// Returns whether the backup is sound. Unless it is to be verified `completely`, its checksums decide.
     fn check(
         &mut self,
@@ -138,7 +258,8 @@ impl Decided {
     ) -> Result<bool, Error> {
         let backup = &mut self.backup;
         let is_sound = if completely {
-            let options = verify::Options { reading: reading.clone(), against_log: false };
+            let options =
+                verify::Options { reading: self.item.reading(reading), against_log: false };
             verify::verify(&backup.path, &options, progress).map(|verified| verified.answer.sound)
         } else {
             let sound = ask_container(&backup.path, reading, progress, |container, _, _| {
@@ -170,7 +291,7 @@ fn remove(file: &Stored, reading: &member::Options) -> Result<(), Error> {
         return stores.delete(path).map_err(of_archive(path));
     }
     // Scripts that name backups by the weekday replace the oldest one with the newest.
-    if stored(path, reading)?.is_some_and(|now| now != *file) {
+    if reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file) {
         let message = "the file was replaced after its manifest was read, so it was not removed";
         return Err(Error::new(Cause::Option(message.into())).at(path));
     }

@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 
 use super::{
     Input, Planned, Removed, StateRead, json,
+    shelved::name_newest,
     writing::{
         existing_above, restore_error, restore_plan, scratch, sources, verified,
         write_while_verifying,
@@ -140,6 +141,7 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
         input.require_sound(&options.reading, progress)?;
         restore_input(input, &plan, options, &Known::default(), progress)
     })
+    .map_err(|error| name_newest(error, &options.reading, progress))
 }
 
 /// What the caller has found out about the input already.
@@ -170,7 +172,12 @@ pub(super) fn restore_input(
     let (committed, verified) = (input.committed(), restoring.covered());
     let state = StateRead::of(input);
     let parent = plan.targets().last().map(existing_above);
-    let old_dir = input.located().member.as_ref().map(|_| input.located().path.as_path());
+    let old_dir = input
+        .located()
+        .member
+        .as_ref()
+        .map(|_| input.located().path.as_path())
+        .filter(|dir| dir.is_dir());
     let other_owner = plan.other_owner(&parent.into_iter().chain(old_dir).collect::<Vec<_>>());
     let (outcome, verification, mut findings) =
         restoring.run(|outcome| Ok(warnings(&store, plan, outcome, origin)?))?;

@@ -10,7 +10,7 @@ use crate::{
     container::Checked,
     diagnose::{log_findings, spoiled},
     error::Error,
-    finding::{self, Finding, Severity, counted},
+    finding::{self, Code, Finding, Severity, counted},
     limits::Limits,
     member::{self, Opened},
     progress::Progress,
@@ -86,11 +86,37 @@ pub fn verify(
         {
             verification.add("against-wal", detail, findings);
         }
+        remarks(input, &mut verification);
         Ok(Verified::of(path, verification))
     })?;
     // The answer has these findings.
     verified.state.archive_damage.clear();
+    verified.state.remarks.clear();
     Ok(verified)
+}
+
+/// Adds what was found while `input` was opened. A file that other programs refuse is not sound, even if nothing is lost.
+fn remarks(input: &Input, verification: &mut Verification) {
+    let of = |codes: &[Code]| -> Vec<Finding> {
+        input.remarks().iter().filter(|it| codes.contains(&it.code)).cloned().collect()
+    };
+    let transit =
+        of(&[Code::Transit]).into_iter().map(|it| Finding::damage(it.code, it.place, it.message));
+    let deltas = of(&[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);
+    let of_deltas =
+        match deltas.iter().map(|it| it.code).max_by_key(|code| *code == Code::DeltaLost) {
+            Some(Code::DeltaLost) => "one is missing or damaged",
+            Some(Code::DeltasLeftOut) => "not read",
+            _ => "no gap, all digests right",
+        };
+    for (name, detail, findings) in [
+        ("transit", "the file was changed on its way", transit.collect()),
+        ("deltas", of_deltas, deltas),
+    ] {
+        if !findings.is_empty() {
+            verification.add(name, detail.to_owned(), findings);
+        }
+    }
 }
 
 /// Verifies `input`, and returns whether a server can use its db.
@@ -112,7 +138,9 @@ fn of_input(
     if findings.is_empty() && verification.is_usable() {
         findings = described::compare(input, verification.file_digest, progress)?;
     }
-    let detail = match (has_loss, findings.is_empty()) {
+    let is_sound = findings.is_empty();
+    findings.extend(input.remarks().iter().filter(|it| it.code == Code::ArchiveEntry).cloned());
+    let detail = match (has_loss, is_sound) {
         (true, _) => "a part of the snapshot is lost",
         (false, false) => "damaged, but the snapshot in it is complete",
         (false, true) => "unpacked, all checksums right",
@@ -144,7 +172,7 @@ fn against(
     progress: &dyn Progress,
 ) -> Result<Option<(String, Vec<Finding>)>, Error> {
     let Some(against) = spoiled(input, reading, progress)? else { return Ok(None) };
-    let detail = if against.findings.iter().any(|it| it.code == finding::Code::StrayData) {
+    let detail = if against.findings.iter().any(|it| it.code == Code::StrayData) {
         "a part of the log was set aside, and the state lacks its entries"
     } else if against.is_whole {
         match against.findings.is_empty() {

@@ -1,6 +1,7 @@
 //! Verifies several inputs or whole shelves of backups, completely or a part in each run.
 
 use std::{
+    collections::BTreeSet,
     hash::{BuildHasher as _, RandomState},
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
@@ -8,7 +9,8 @@ use std::{
 
 use super::{
     Answered, ask_container,
-    list::{files, may_be_backup, stored},
+    input::of_archive,
+    shelved::{Companion, Depth, Role, Shelf},
     verify::{self, Verified, verify},
     writing::{file_target, write_small},
 };
@@ -36,57 +38,85 @@ pub struct Options {
     pub state: Option<PathBuf>,
 }
 
-/// Verifies each of `paths`, or the backups in it if it is a directory of backups, and passes the results to `report`.
+/// Like [`verify_shelves`], without the companions.
 ///
 /// # Errors
-/// If the state file cannot be read or written, or the work was interrupted.
+/// As [`verify_shelves`].
 pub fn verify_many(
     paths: &[PathBuf],
     options: &Options,
     progress: &dyn Progress,
-    mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
+    report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
 ) -> Result<(), Error> {
+    verify_shelves(paths, options, progress, report).map(drop)
+}
+
+/// Verifies each of `paths`, or the backups in it and its subfolders if it is a shelf, and passes the results to `report`.
+/// Returns the other files of the shelves.
+///
+/// # Errors
+/// If the state file cannot be read or written, or the work was interrupted.
+pub fn verify_shelves(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+    mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
+) -> Result<Vec<Companion>, Error> {
     let (started, reading) = (Instant::now(), &options.each.reading);
-    let (inputs, errors): (Vec<_>, Vec<_>) = paths
-        .iter()
-        .flat_map(|path| match inputs(path, reading, progress) {
-            Ok(found) => found.into_iter().map(|path| (path, None)).collect(),
-            Err(error) => vec![(path.clone(), Some(error))],
-        })
-        .unzip();
+    let (mut inputs, mut chains, mut companions) = (Vec::new(), Vec::new(), Vec::new());
+    for path in paths {
+        match shelf(path, reading, progress) {
+            Ok(Some(shelf)) => {
+                companions.extend(shelf.companions);
+                shelf.items.into_iter().for_each(|item| {
+                    inputs.push(item.file.path);
+                    chains.push(Ok(item.chain));
+                });
+            }
+            alone => {
+                inputs.push(path.clone());
+                chains.push(alone.map(|_| None));
+            }
+        }
+    }
     let sources: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
     let state_file = options.state.as_deref();
     let target = state_file.map(|file| file_target(&sources, file, progress)).transpose()?;
     let mut state = state_file.map(State::read).transpose()?;
-    for (done, (path, error)) in inputs.iter().zip(errors).enumerate() {
+    let stored = |path: &Path| reading.unpacking.stored(path).map_err(of_archive(path));
+    for (done, (path, chain)) in inputs.iter().zip(chains).enumerate() {
         let left = options.max_duration.map(|all| all.saturating_sub(started.elapsed()));
         let time = left.map(|left| left / u32::try_from(inputs.len() - done).unwrap_or(u32::MAX));
-        let verify = || {
+        let verify = |chain| {
+            let mut options = options.clone();
+            options.each.reading.chain = chain;
             // Without its note, a part of a backup that is known to be damaged would be called sound.
-            let file = if state.is_some() { stored(path, reading)? } else { None };
+            let file = if state.is_some() { stored(path)? } else { None };
             let note = state.as_mut().zip(file).map(|(state, file)| state.note(&file));
-            verify_one(path, options, time, note, progress)
+            verify_one(path, &options, time, note, progress)
         };
-        match error.map_or_else(verify, Err) {
+        match chain.and_then(verify) {
             Err(error) if error.kind() == ErrorKind::Interrupted => break,
             verified => report(path, verified),
         }
     }
     if let (Some(target), Some(mut state)) = (target, state) {
-        state.forget(|path| !sources.contains(&path) && matches!(stored(path, reading), Ok(None)));
+        let sources = BTreeSet::from_iter(sources);
+        state.forget(|path| !sources.contains(path) && matches!(stored(path), Ok(None)));
         write_small(&target, &serde_json::to_vec_pretty(&state).unwrap_or_default(), 0o600)?;
     }
-    Ok(progress.go_on()?)
+    progress.go_on()?;
+    Ok(companions)
 }
 
-/// Returns the backups in `path` if it is a shelf. Otherwise returns `path`, and its verification says what it is.
-fn inputs(
+/// Returns `None` if `path` is no shelf. Its verification then says what it is.
+fn shelf(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
-) -> Result<Vec<PathBuf>, Error> {
+) -> Result<Option<Shelf>, Error> {
     let may_be_shelf = match is_url(path) {
-        true => matches!(stored(path, reading), Ok(None)),
+        true => matches!(reading.unpacking.stored(path), Ok(None)),
         false => match locate(path) {
             // The db in a member's `snap` directory is not a backup: it needs its log.
             Err(datadir::Error::NoDatabase { .. }) => {
@@ -96,15 +126,12 @@ fn inputs(
             _ => false,
         },
     };
-    let found = match may_be_shelf.then(|| files(path, reading, progress)) {
+    let shelf = match may_be_shelf.then(|| Shelf::of(path, Depth::All, reading, progress)) {
         Some(Err(error)) if is_local(path) => return Err(error),
         // A URL that cannot be listed is more likely the name of a missing object.
-        found => found.and_then(Result::ok).unwrap_or_default(),
+        shelf => shelf.and_then(Result::ok),
     };
-    Ok(match found.iter().any(|file| may_be_backup(&file.path, reading, progress)) {
-        true => found.into_iter().map(|file| file.path).collect(),
-        false => vec![path.to_path_buf()],
-    })
+    Ok(shelf.filter(|shelf| shelf.items.iter().any(|item| item.role != Role::DataDir)))
 }
 
 fn verify_one(

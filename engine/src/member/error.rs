@@ -71,6 +71,14 @@ pub enum Error {
         /// The snapshot.
         path: PathBuf,
     },
+    /// The full snapshot of a chain is too damaged for its deltas.
+    #[error("{}: its deltas cannot be applied", path.display())]
+    Deltas {
+        /// The full snapshot.
+        path: PathBuf,
+        /// The cause.
+        source: Box<replay::Error>,
+    },
     /// An option that needs a member's log was used with a file.
     #[error("{} is a file, which has no log", path.display())]
     NoMember {

@@ -9,6 +9,7 @@
 //!
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
+mod chained;
 mod committed;
 mod error;
 mod foreign_files;

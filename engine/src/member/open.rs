@@ -2,26 +2,27 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
 };
 
 use super::{
-    DbState, Error, NotReplayed, Opened, WalFacts,
+    DbState, Error, NotReplayed, Opened, WalFacts, chained,
     foreign_files::foreign_files,
     mended::{Values, with_values},
     opened::{DbCheck, Raft, State},
     restored::if_restored,
 };
 use crate::{
-    archive::{self, Archive, Unpacked, Unpacking},
+    archive::{self, Archive, PackedMember, Unpacked, Unpacking},
     bolt,
-    datadir::{Located, MemberFiles, is_blank, is_tar, is_there, locate},
+    datadir::{self, Located, MemberFiles, is_blank, is_tar, locate},
     finding::{self, Finding, Purpose},
     limits::Limits,
     outline::Outline,
     progress::Progress,
     replay::{self, Base, Boot, BootError, Commit, RaftFiles, ReadSnapfile, Until, empty_db},
     schema::{MetaRecords, NotEtcd, Program, Store, program},
+    shelf::Chain,
     snapshot::{Depth, Digest, Image, Trailer, verify_records},
     source::{self, Access, Source},
     wal::Log,
@@ -46,7 +47,7 @@ pub struct Options {
     pub wal_dir: Option<PathBuf>,
     /// Which entries of the log to apply.
     pub commit: Commit,
-    /// Raft index of the last entry to apply.
+    /// Raft index of the last entry to apply. For a folder with deltas, their last revision to apply.
     pub to: Option<u64>,
     /// How thoroughly the records of a db are checked before it is used, if the log could replace it. A question about
     /// a few records need not wait for a full check: it notices damage in these records itself
@@ -58,6 +59,8 @@ pub struct Options {
     pub(crate) unpack: Unpack,
     /// The records of a member's db that get another value.
     pub(crate) values: Values,
+    /// The chain to read instead of the path, which is its full snapshot.
+    pub(crate) chain: Option<Arc<Chain>>,
 }
 
 /// What a job needs of an archive.
@@ -91,6 +94,7 @@ impl Options {
             any_program: false,
             unpack: Unpack::Pages(None),
             values: Values::new(),
+            chain: None,
         }
     }
 
@@ -103,6 +107,13 @@ impl Options {
     pub(crate) fn needing(&self, unpack: Unpack) -> Self {
         let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
         Self { unpack, ..self.clone() }
+    }
+
+    /// Opens the raft files among `files`, which may be in an archive.
+    pub(crate) fn raft_files(&self, files: &MemberFiles) -> Result<RaftFiles, source::Error> {
+        RaftFiles::open_with(files, self.access, &|path, access| {
+            self.unpacking.source(path, access)
+        })
     }
 
     /// Whether one of the options needs a member's log.
@@ -120,43 +131,88 @@ impl Options {
 /// If there are no etcd files, the database belongs to another program, a file cannot be opened, or the work was
 /// interrupted. A damaged db or log is not an error: [`Opened`] reports what happened to it.
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
-    let located = if archive::is_file(path) { Located::file(path) } else { locate(path)? };
-    let access = options.access;
-    let Some((_, member)) = located.member.clone() else {
-        return open_file(located, options, progress);
+    let unpacking = &options.unpacking;
+    if let Some(chain) = &options.chain {
+        return chained::open(path, chain, options, progress);
+    } else if let Some(packed) = unpacking.member_in(path) {
+        return open_packed(packed, options, progress);
+    }
+    let opened = match if archive::is_file(path) { Ok(Located::file(path)) } else { locate(path) } {
+        Ok(located) if located.member.is_some() => return open_member(located, options, progress),
+        Ok(located) => open_file(located, options, progress),
+        Err(error) => Err(error.into()),
     };
-    if options.no_wal {
-        if !is_there(&located.db)? {
-            return Err(Error::NoDb { path: located.db });
+    match opened {
+        Ok(mut opened) => {
+            opened.remarks.extend(chained::left_out(path, &opened, unpacking));
+            Ok(opened)
         }
-        let source = open_db(&located.db, access)?;
-        require_etcd(&located.db, Image::of_member(source.bytes()), true, options)?;
-        return Ok(Opened::alone(located, source));
+        Err(error) if is_folder(&error) => match chained::newest(path, unpacking) {
+            Some(chain) => chained::open(path, &chain, options, progress),
+            None => Err(error),
+        },
+        Err(error) => Err(error),
     }
-    let member = MemberFiles::list(&member, options.wal_dir.as_deref())?;
-    let file = if is_there(&located.db)? { Some(open_db(&located.db, access)?) } else { None };
-    if let Some(file) = &file {
-        require_etcd(&located.db, Image::of_member(file.bytes()), true, options)?;
-    }
-    let file = file.map(|file| with_values(file, &options.values)).transpose()?;
-    with_log(located, (member, false), file, options, progress)
 }
 
-/// Opens a file, either alone or with a log that continues from it.
-fn open_file(
+/// Whether the path is no file and no member, but may have files below it.
+fn is_folder(error: &Error) -> bool {
+    match error {
+        Error::Locate(error) => matches!(error, datadir::Error::NoDatabase { .. }),
+        Error::Archive { source, .. } => source.is_missing(),
+        _ => false,
+    }
+}
+
+fn open_member(
     located: Located,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
+    let Options { unpacking, wal_dir, .. } = options;
+    let member = located.member.as_ref().filter(|_| !options.no_wal);
+    let member =
+        member.map(|(_, member)| unpacking.member_files(member, wal_dir.as_deref())).transpose()?;
+    let file = unpacking.has(&located.db)?.then(|| open_db(&located.db, options)).transpose()?;
+    if let Some(file) = &file {
+        require_etcd(&located.db, Image::of_member(file.bytes()), true, options)?;
+    }
+    let Some(member) = member else {
+        let file = file.ok_or_else(|| Error::NoDb { path: located.db.clone() })?;
+        return Ok(Opened::alone(located, file));
+    };
+    let file = file.map(|file| with_values(file, &options.values)).transpose()?;
+    with_log(located, (member, false), file, options, progress)
+}
+
+/// Opens a member in an archive.
+fn open_packed(
+    packed: Arc<PackedMember>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    Ok(open_member(packed.located(), options, progress)?.out_of(packed.unpacked()))
+}
+
+/// Opens a file, either alone or with a log that continues from it.
+pub(super) fn open_file(
+    located: Located,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let unpacked = open_archive(&located, options, progress);
+    let opened = match unpacked.map_err(|error| Error::of_archive(&located.db, error))? {
+        Some(opened) => opened,
+        None => Opened::alone(located.clone(), open_db(&located.db, options)?),
+    };
+    if let Some(packed) = opened.unpacked().and_then(|unpacked| unpacked.member.clone()) {
+        drop(opened);
+        return open_packed(packed, options, progress);
+    }
     let wal_dir = options.wal_dir.as_deref().filter(|_| !options.no_wal);
     if wal_dir.is_none() && options.asks_for_log() {
         return Err(Error::NoMember { path: located.path });
     }
-    let unpacked = open_archive(&located, options, progress);
-    let opened = match unpacked.map_err(|error| Error::of_archive(&located.db, error))? {
-        Some(opened) => opened,
-        None => Opened::alone(located.clone(), open_db(&located.db, options.access)?),
-    };
     // Without some of its pages, a database may look like that of another program.
     if !opened.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) {
         require_etcd(&located.db, opened.image(), false, options)?;
@@ -165,7 +221,7 @@ fn open_file(
     let source = without_digest(&located.db, opened.source)?;
     let continued =
         if_restored(on_file(located, source, wal_dir, options, progress)?, options, progress)?;
-    Ok(Opened { unpacked: opened.unpacked, ..continued })
+    Ok(Opened { unpacked: opened.unpacked, remarks: opened.remarks, ..continued })
 }
 
 /// Opens the content of an archive. Returns `None` if the file is not one.
@@ -184,9 +240,8 @@ fn open_archive(
         return Ok(None);
     };
     let opened = |source, unpacked, outline| Opened {
-        unpacked: Some(unpacked),
         outline,
-        ..Opened::alone(located.clone(), source)
+        ..Opened::alone(located.clone(), source).out_of(unpacked)
     };
     if matches!(unpack, Unpack::Records) {
         archive = archive.downloaded(unpacking, progress)?;
@@ -207,12 +262,12 @@ fn on_file(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let files = MemberFiles::of_file(&located.db, wal_dir)?;
+    let files = options.unpacking.log_files(&located.db, wal_dir)?;
     with_log(located, (files, true), Some(file), options, progress)
 }
 
 /// Removes the digest from a file. If there is one, it must match, because a log is only applied to an intact database.
-fn without_digest(path: &Path, source: Source) -> Result<Source, Error> {
+pub(super) fn without_digest(path: &Path, source: Source) -> Result<Source, Error> {
     let image = Image::split(source.bytes());
     let database = image.database();
     if let Trailer::Present(digest) = image.trailer()
@@ -239,7 +294,7 @@ impl Opened {
         self.check()?;
         let located = Located { member: None, ..self.located };
         let continued = on_file(located, self.source, wal_dir, options, progress)?;
-        Ok(Self { unpacked: self.unpacked, ..continued })
+        Ok(Self { unpacked: self.unpacked, remarks: self.remarks, ..continued })
     }
 }
 
@@ -251,11 +306,11 @@ pub(super) fn with_log(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let files = RaftFiles::open(&member, options.access).map_err(Error::Wal)?;
+    let files = options.raft_files(&member).map_err(Error::Wal)?;
     let (facts, built) = {
         let log = files.log();
         let snapfiles = files.snapfiles();
-        let facts = facts(&member, &files, &log, &snapfiles);
+        let facts = facts(&member, file.is_some(), &files, &log, &snapfiles);
 
         let builder = StateBuilder {
             member: &member,
@@ -273,15 +328,7 @@ pub(super) fn with_log(
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened {
-        located,
-        source,
-        unused,
-        raft: Some(raft),
-        unpacked: None,
-        outline: None,
-        revisions: OnceLock::new(),
-    })
+    Ok(Opened { unused, raft: Some(raft), ..Opened::alone(located, source) })
 }
 
 /// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running
@@ -322,15 +369,18 @@ fn unless_moved<T>(source: Option<&Source>, result: Result<T, Error>) -> Result<
 }
 
 /// The file may have changed before its copy was made.
-fn not_applied(source: source::Error) -> Error {
+pub(super) fn not_applied(source: source::Error) -> Error {
     match &source {
         source::Error::Changed { path, .. } => Error::Moved { path: path.clone(), source },
         _ => Error::Apply(source),
     }
 }
 
-fn open_db(path: &Path, access: Access) -> Result<Source, Error> {
-    Source::open(path, access).map_err(|source| Error::Open { path: path.to_path_buf(), source })
+fn open_db(path: &Path, options: &Options) -> Result<Source, Error> {
+    options
+        .unpacking
+        .source(path, options.access)
+        .map_err(|source| Error::Open { path: path.to_path_buf(), source })
 }
 
 /// Refuses a database of another program. A database without buckets is accepted in a member's dir, because a server
@@ -358,6 +408,7 @@ fn require_etcd(
 
 fn facts(
     member: &MemberFiles,
+    has_db: bool,
     raft: &RaftFiles,
     log: &Log<'_>,
     snapfiles: &[ReadSnapfile],
@@ -375,7 +426,7 @@ fn facts(
         restored: log.restored(),
         foreign_files: foreign_files(member, raft, log, snapfiles),
         oversized: log.oversized,
-        summary: (!member.db.exists() && any).then(|| log.summary()),
+        summary: (!has_db && any).then(|| log.summary()),
     }
 }
 
@@ -490,7 +541,7 @@ impl<'a> StateBuilder<'_, 'a> {
     }
 
     fn is_openable(&self, db: &Path) -> bool {
-        let source = open_db(db, self.options.access);
+        let source = open_db(db, self.options);
         source.is_ok_and(|source| Image::of_member(source.bytes()).db(Limits::default()).is_ok())
     }
 
@@ -526,7 +577,7 @@ impl<'a> StateBuilder<'_, 'a> {
                 let Some((_, path)) = received else {
                     return Err(Error::NoDb { path: self.member.db.clone() });
                 };
-                let source = open_db(path, self.options.access)?;
+                let source = open_db(path, self.options)?;
                 let openable = Image::of_member(source.bytes()).db(Limits::default()).is_ok();
                 let taken = Some(path.clone());
                 if !openable {

@@ -1,6 +1,9 @@
 //! An opened path: the state, what happened to the log, and whether the files have changed.
 
-use std::{path::PathBuf, sync::OnceLock};
+use std::{
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use super::{Error, Lacking, NotReplayed};
 use crate::{
@@ -18,7 +21,7 @@ use crate::{
         servers::{Obstacle, Server},
     },
     snapshot::Image,
-    source::{self, Change, Source},
+    source::{self, Access, Change, Source},
     v2store,
     wal::{LogEnd, Oversized, Summary},
 };
@@ -37,6 +40,10 @@ pub struct Opened {
     /// Set if `source` is only the outline of a compressed snapshot.
     pub(super) outline: Option<Box<Outline>>,
     pub(super) revisions: OnceLock<Option<(i64, i64)>>,
+    /// What was chosen, undone or applied to get the state.
+    pub(super) remarks: Vec<Finding>,
+    /// If a delta is lost: the last revision of the deltas after it.
+    pub(crate) deltas_lost_to: Option<i64>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -164,7 +171,31 @@ impl Opened {
             unpacked: None,
             outline: None,
             revisions: OnceLock::new(),
+            remarks: Vec::new(),
+            deltas_lost_to: None,
         }
+    }
+
+    /// The same as the content of an archive.
+    pub(super) fn out_of(self, mut unpacked: Unpacked) -> Self {
+        Self { remarks: std::mem::take(&mut unpacked.remarks), unpacked: Some(unpacked), ..self }
+    }
+
+    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    pub fn remarks(&self) -> &[Finding] {
+        &self.remarks
+    }
+
+    /// Whether this is a member in an archive.
+    pub(crate) fn is_packed_member(&self) -> bool {
+        self.unpacked().is_some_and(|unpacked| unpacked.member.is_some())
+    }
+
+    /// Opens another file of the member.
+    pub(crate) fn open_beside(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
+        let packed =
+            self.unpacked().and_then(|unpacked| unpacked.member.as_ref()?.source(path, access));
+        packed.unwrap_or_else(|| Source::open(path, access))
     }
 
     /// The files that belong to the path.

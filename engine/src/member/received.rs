@@ -9,7 +9,7 @@ use crate::{
     progress::Progress,
     schema::Store,
     snapshot::Image,
-    source::{Access, Source},
+    source::Access,
 };
 
 /// A database that a leader sent.
@@ -48,7 +48,8 @@ impl Opened {
         let own = self.database().ok().and_then(|db| revision(&Store::new(db))).unwrap_or_default();
         let received = self.files().map_or(&[][..], |files| &files.received);
         let look = |(index, path): &(u64, PathBuf)| {
-            let source = Source::open(path, access)
+            let source = self
+                .open_beside(path, access)
                 .map_err(|source| Error::Open { path: path.clone(), source })?;
             let contents = contents(source.bytes(), progress);
             source.check().map_err(|source| Error::Moved { path: path.clone(), source })?;

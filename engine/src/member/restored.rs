@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::{Error, Opened, Options, open::with_log};
 use crate::{
-    datadir::{Located, MemberFiles},
+    datadir::Located,
     progress::Progress,
-    replay::{self, RaftFiles, restored},
+    replay::{self, restored},
 };
 
 /// If `opened` is a file to which a restored log could not be applied, applies it as after a restore. Only does so if the
@@ -41,8 +41,8 @@ impl Opened {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let files = MemberFiles::of_file(&self.located.db, wal_dir)?;
-        let raft = RaftFiles::open(&files, options.access).map_err(Error::Wal)?;
+        let files = options.unpacking.log_files(&self.located.db, wal_dir)?;
+        let raft = options.raft_files(&files).map_err(Error::Wal)?;
         let Ok(patched) = restored::image(&self.database()?, &raft.log(), start) else {
             return Ok(None);
         };
@@ -58,7 +58,7 @@ impl Opened {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let files = MemberFiles::of_file(&self.located.db, wal_dir)?;
+        let files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let copy = self.source.try_clone().map_err(|source| self.moved(source))?;
         let located = Located { member: None, ..self.located.clone() };
         with_log(located, (files, true), Some(copy), options, progress)

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, Write as _},
+    io::Write as _,
     path::{Path, PathBuf},
 };
 
@@ -23,6 +23,7 @@ use crate::{
     member::{self, Committed, Opened, Options},
     progress::Progress,
     schema::{Store, bucket, json, members},
+    source::Access,
     staging::{IoError, Stage, sync_directory},
 };
 
@@ -107,6 +108,7 @@ pub struct Plan {
     whole: Opened,
     files: MemberFiles,
     records: Records,
+    access: Access,
 }
 
 impl Plan {
@@ -124,7 +126,15 @@ impl Plan {
         let (changes, records) = compared?;
         let files = whole.files().cloned().ok_or_else(|| Error::NoProof { path: path.into() })?;
         // The repaired dir contains the whole log, so its server will show the same state as the member.
-        Ok(Self { changes, committed: whole.committed(), db, whole, files, records })
+        Ok(Self {
+            changes,
+            committed: whole.committed(),
+            db,
+            whole,
+            files,
+            records,
+            access: options.access,
+        })
     }
 
     fn compare(
@@ -221,12 +231,22 @@ impl Plan {
         let snapfiles = self.files.snapfiles.iter().map(|(_, path)| (path, &snap));
         let received = self.files.received.iter().map(|(_, path)| (path, &snap));
         for (path, directory) in segments.chain(snapfiles).chain(received) {
-            copy(path, &directory.join(path.file_name().unwrap_or_default()))?;
+            self.copy(path, &directory.join(path.file_name().unwrap_or_default()))?;
         }
         for directory in [&snap, &wal, &member, stage.path()] {
             sync_directory(directory)?;
         }
         Ok(stage)
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> Result<(), Error> {
+        let unread = |source| member::Error::Open { path: from.to_path_buf(), source };
+        let source = self.whole.open_beside(from, self.access).map_err(unread)?;
+        let mut file = create(to)?;
+        file.write_all(source.bytes())
+            .and_then(|()| file.sync_all())
+            .map_err(IoError::at("write", to))?;
+        Ok(source.check().map_err(unread)?)
     }
 }
 
@@ -243,11 +263,4 @@ fn create(path: &Path) -> Result<File, IoError> {
         .mode(0o600)
         .open(path)
         .map_err(IoError::at("create", path))
-}
-
-fn copy(from: &Path, to: &Path) -> Result<(), IoError> {
-    let mut source = File::open(from).map_err(IoError::at("open", from))?;
-    let mut file = create(to)?;
-    let copied = io::copy(&mut source, &mut file).and_then(|_| file.sync_all());
-    copied.map_err(IoError::at("write", to))
 }

@@ -1,5 +1,7 @@
 //! Opens the raft files of a member.
 
+use std::path::Path;
+
 use super::ReadSnapfile;
 use crate::{
     datadir::MemberFiles,
@@ -23,14 +25,23 @@ impl RaftFiles {
     /// # Errors
     /// If one cannot be opened.
     pub fn open(files: &MemberFiles, access: Access) -> Result<Self, Error> {
+        Self::open_with(files, access, &|path, access| Source::open(path, access))
+    }
+
+    /// Like [`RaftFiles::open`], with the caller's way to `open` a file.
+    pub(crate) fn open_with(
+        files: &MemberFiles,
+        access: Access,
+        open: &dyn Fn(&Path, Access) -> Result<Source, Error>,
+    ) -> Result<Self, Error> {
         let segments = files.segments.iter();
         let segments = segments
-            .map(|(name, path)| Ok((*name, Source::open(path, access)?)))
+            .map(|(name, path)| Ok((*name, open(path, access)?)))
             .collect::<Result<_, Error>>()?;
         let snapfiles = files.snapfiles.iter();
         let snapfiles = snapfiles
             .map(|(name, path)| {
-                let source = Source::read(path)?;
+                let source = open(path, Access::Read)?;
                 let content = snapfile::decode(source.bytes());
                 // A server ignores the name once it has read the file.
                 let found = content.as_ref().ok().and_then(|content| content.metadata.as_ref());

@@ -1,9 +1,13 @@
-//! Rules for a shelf of backups: which of them to keep, and how far each one has been verified.
+//! Rules for a shelf of backups: which of them belong together, which to keep, and how far each one has been verified.
 //!
 //! This module reads no backup. Start at [`Policy`] and [`State`].
 
+mod chain;
+mod names;
 mod policy;
 mod state;
 
+pub(crate) use chain::{Chain, Link, chains};
+pub(crate) use names::{Promise, is_packed, shape};
 pub use policy::{Age, Policy};
 pub use state::{Note, State};

@@ -47,7 +47,7 @@ impl Words for Told<'_> {
     }
 
     fn command(&self, task: &Task) -> String {
-        task::command(task, &self.0.global.identity)
+        task::command(task, &self.0.global.opening())
     }
 
     fn refused(&self, _: &Path, error: &Error) {

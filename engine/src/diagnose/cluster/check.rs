@@ -266,6 +266,10 @@ impl Check<'_> {
         } else if (one.usable().is_none() && revision > own) || (one.stranger && revision > 1) {
             found.left_out.push(after(&one.path, revision));
         }
+        if let Some(last) = opened.deltas_lost_to.filter(|last| *last > own) {
+            found.highest = found.highest.max(last.min(HIGHEST));
+            found.left_out.push(after(&one.path, last));
+        }
         for stray in &one.strays {
             match stray.kind {
                 StrayKind::Db(has) | StrayKind::DataDir(Some(has)) if has > own => {

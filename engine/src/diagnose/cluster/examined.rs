@@ -190,6 +190,10 @@ fn examine(
         }
         judged.findings.extend_from_slice(&checked.findings);
     }
+    judged.findings.extend_from_slice(opened.remarks());
+    if opened.deltas_lost_to.is_some() {
+        judged.verdict = judged.verdict.max(Verdict::RecoverableWithLoss);
+    }
     let sound = judged.verdict < Verdict::SalvageOnly;
     let clock = match &store {
         Some(_) if sound && with_times => {

@@ -30,15 +30,17 @@ pub struct FileFact {
 /// Hashes the files of `input` in parallel.
 pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileFact>, Error> {
     // A member may have lost its db.
-    let db = &input.located().db;
-    let mut paths = Vec::from_iter((input.files().is_none() || is_there(db)?).then(|| db.clone()));
-    if let Some(member) = input.files() {
+    let db = if input.is_packed_member() { &input.located().path } else { &input.located().db };
+    let mut paths = Vec::from_iter(
+        (input.files().is_none() || input.is_packed_member() || is_there(db)?).then(|| db.clone()),
+    );
+    if let Some(member) = input.files().filter(|_| !input.is_packed_member()) {
         paths.extend(member.snapfiles.iter().rev().map(|(_, path)| path.clone()));
         paths.extend(member.segments.iter().map(|(_, path)| path.clone()));
     }
     let bytes = |path: &PathBuf| path.metadata().map_or(0, |file| file.len());
     progress.begin("hash", paths.iter().map(bytes).sum());
-    let hash = |path: &PathBuf| match input.unpacked().filter(|_| *path == input.located().db) {
+    let hash = |path: &PathBuf| match input.unpacked().filter(|_| path == db) {
         Some(unpacked) => hashed(path, unpacked.archive.stored(), progress),
         None => hashed(path, &Pieces::open(path).map_err(of_archive(path))?, progress),
     };

@@ -36,8 +36,10 @@ impl MemberLog {
         if options.no_wal {
             return Ok(None);
         }
-        let files = MemberFiles::list(member, options.wal_dir.as_deref())?;
-        let raft = RaftFiles::open(&files, options.access)?;
+        let files = options.unpacking.member_files(member, options.wal_dir.as_deref())?;
+        let raft = RaftFiles::open_with(&files, options.access, &|path, access| {
+            input.open_beside(path, access)
+        })?;
         Ok(Some(Self { files, raft }))
     }
 

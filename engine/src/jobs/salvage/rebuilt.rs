@@ -23,6 +23,7 @@ pub(super) fn rebuilt(
         from_wal: true,
         wal_dir: options.wal_dir.clone(),
         commit: options.commit,
+        unpacking: options.unpacking.clone(),
         ..member::Options::new(options.access)
     };
     let opened = match member::open(&input.located().path, &reading, progress) {

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
+    archive::Unpacking,
     datadir::{self, MemberFiles},
     error::{Cause, Error, Hint},
-    jobs::input::moved,
+    jobs::input::{moved, of_archive},
     limits::Limits,
     snapshot::Image,
     source::{Access, Source},
@@ -23,16 +24,28 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Opens the segments of a data dir, member dir or WAL dir, or a single segment file.
-    pub(super) fn open(path: &Path, wal_dir: Option<&Path>, access: Access) -> Result<Self, Error> {
-        let is_file = !path.is_dir();
-        let (found, is_alone) =
-            if is_file { (of_file(path), false) } else { of_directory(path, wal_dir)? };
+    /// Opens the segments of a data dir, member dir or WAL dir, which may be in an archive, or a single segment file.
+    pub(super) fn open(
+        path: &Path,
+        wal_dir: Option<&Path>,
+        (unpacking, access): (&Unpacking, Access),
+    ) -> Result<Self, Error> {
+        let packed = unpacking.unpack_member(path, access).map_err(of_archive(path))?;
+        let is_file = !path.is_dir() && packed.is_none();
+        let (found, is_alone) = match packed.as_ref().and_then(|packed| packed.located().member) {
+            Some((_, member)) => {
+                let files = unpacking.member_files(&member, wal_dir)?;
+                (files.segments, !unpacking.has(&files.db)?)
+            }
+            None if is_file => (of_file(path), false),
+            None => of_directory(path, wal_dir)?,
+        };
         if found.is_empty() {
             return Err(Error::new(Cause::NoSegments).at(path).hint(Hint::WalDir));
         }
         let open = |(name, path): (SegmentName, PathBuf)| {
-            let source = Source::open(&path, access)
+            let source = unpacking
+                .source(&path, access)
                 .map_err(|error| Error::new(error).while_doing(format!("open {}", path.display())));
             Ok((name, source?))
         };

@@ -6,6 +6,7 @@ use rayon::prelude::*;
 
 use super::{Line, Mark, MarkType, Record, TYPES, files::Files};
 use crate::{
+    archive::Unpacking,
     clock::{LogTimes, Processes, writes},
     error::{Cause, Error},
     finding::counted,
@@ -25,6 +26,8 @@ const BATCH: (usize, usize) = (1024, 4 << 20);
 pub struct Options {
     /// Whether to map files into memory or to read them.
     pub access: Access,
+    /// How to open a data dir in an archive.
+    pub unpacking: Unpacking,
     /// The directory of the WAL; `None` if it is in the member dir.
     pub wal_dir: Option<PathBuf>,
     /// The first raft index to include.
@@ -69,7 +72,8 @@ pub fn wal<T: Send, S: Sink<T>>(
             format!("unknown type {unknown}; the types of records and entries are: {known}");
         return Err(Cause::Option(message.into()).into());
     }
-    let files = Files::open(path, options.wal_dir.as_deref(), options.access)?;
+    let files =
+        Files::open(path, options.wal_dir.as_deref(), (&options.unpacking, options.access))?;
     let segments = files.segments();
     let log = Log::read(&segments);
     if !log.is_some()

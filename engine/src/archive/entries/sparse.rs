@@ -1,0 +1,102 @@
+//! Files with holes in a pax archive, which the library does not read. bsdtar stores the segments of a WAL in this way.
+//!
+//! Source: the manual of GNU tar, "Storing Sparse Files".
+
+use std::{
+    collections::VecDeque,
+    io::{self, Read},
+};
+
+/// No db or segment has more pieces.
+const MOST_PIECES: u64 = 1 << 20;
+
+/// A file with holes.
+pub(super) struct Sparse {
+    /// Its name, if the entry has another.
+    pub name: Option<Vec<u8>>,
+    pub size: u64,
+    /// The offset and the length of each stored piece, in turn.
+    pieces: VecDeque<u64>,
+}
+
+impl Sparse {
+    /// Reads the map of an entry. Returns `None` if it has no holes.
+    pub fn of(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<Self>> {
+        let (mut name, mut size, mut pieces, mut has_map_inside) =
+            (None, None, VecDeque::new(), false);
+        for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
+            let value = extension.value_bytes();
+            match extension.key_bytes().strip_prefix(b"GNU.sparse.") {
+                Some(b"name") => name = Some(value.to_vec()),
+                Some(b"size" | b"realsize") => size = Some(number(value)?),
+                Some(b"major") => has_map_inside = value == b"1",
+                Some(b"map" | b"offset" | b"numbytes") => {
+                    for one in value.split(|byte| *byte == b',') {
+                        pieces.push_back(number(one)?);
+                    }
+                }
+                _ => {}
+            }
+        }
+        let Some(size) = size else { return Ok(None) };
+        let pieces = if has_map_inside { map(entry)? } else { pieces };
+        Ok(Some(Self { name, size, pieces }))
+    }
+
+    /// Reads the whole file from its `stored` pieces.
+    pub fn reader(self, stored: impl Read) -> impl Read {
+        Filled { sparse: self, stored, offset: 0 }
+    }
+}
+
+fn invalid() -> io::Error {
+    io::Error::other("the map of a sparse entry is invalid")
+}
+
+fn number(digits: &[u8]) -> io::Result<u64> {
+    str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).ok_or_else(invalid)
+}
+
+/// Reads the number of pieces and their places, one number on each line, from whole blocks.
+fn map(entry: &mut impl Read) -> io::Result<VecDeque<u64>> {
+    let (mut numbers, mut digits, mut block) = (VecDeque::new(), Vec::new(), [0; 512]);
+    loop {
+        entry.read_exact(&mut block)?;
+        for byte in block {
+            match byte {
+                b'\n' => numbers.push_back(number(&std::mem::take(&mut digits))?),
+                _ if digits.len() < 20 => digits.push(byte),
+                _ => return Err(invalid()),
+            }
+            match numbers.front() {
+                Some(count) if *count > MOST_PIECES => return Err(invalid()),
+                Some(count) if numbers.len() as u64 > 2 * count => return Ok(numbers.split_off(1)),
+                _ => {}
+            }
+        }
+    }
+}
+
+struct Filled<R> {
+    sparse: Sparse,
+    stored: R,
+    offset: u64,
+}
+
+impl<R: Read> Read for Filled<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Sparse { size, pieces, .. } = &mut self.sparse;
+        let len = loop {
+            let start = pieces.front().map_or(*size, |start| *start.min(size));
+            let end = start.saturating_add(pieces.get(1).copied().unwrap_or_default()).min(*size);
+            if self.offset < start {
+                break io::repeat(0).take(start - self.offset).read(buffer)?;
+            } else if self.offset < end || pieces.len() < 2 {
+                break self.stored.by_ref().take(end.saturating_sub(self.offset)).read(buffer)?;
+            }
+            pieces.drain(..2);
+        };
+        self.offset += len as u64;
+        Ok(len)
+    }
+}

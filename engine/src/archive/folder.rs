@@ -1,0 +1,62 @@
+//! Lists a directory, or a prefix of an object store.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use super::{Error, Stored, Unpacking};
+
+/// What lies directly in a folder, each kind sorted by name.
+#[derive(Debug, Default)]
+pub(crate) struct Folder {
+    pub files: Vec<Stored>,
+    pub folders: Vec<PathBuf>,
+    /// Links, devices and the like.
+    pub others: Vec<PathBuf>,
+}
+
+impl Unpacking {
+    /// Lists `dir`. Its folders cost another request to an object store, so they are only listed there `with_folders`.
+    pub(crate) fn folder(&self, dir: &Path, with_folders: bool) -> Result<Folder, Error> {
+        let mut folder = match self.stores_for(dir)? {
+            Some(stores) => {
+                let folders = if with_folders { stores.folders(dir)? } else { Vec::new() };
+                Folder { files: stores.list(dir)?, folders, others: Vec::new() }
+            }
+            None => local(dir)?,
+        };
+        folder.files.sort_by(|one, other| one.path.cmp(&other.path));
+        folder.folders.sort();
+        folder.others.sort();
+        Ok(folder)
+    }
+
+    /// Describes a file or an object, or returns `None` if there is none at `path`.
+    pub(crate) fn stored(&self, path: &Path) -> Result<Option<Stored>, Error> {
+        Ok(self.stores_for(path)?.map_or_else(|| local_file(path), |stores| stores.find(path))?)
+    }
+}
+
+fn local(dir: &Path) -> io::Result<Folder> {
+    let mut folder = Folder::default();
+    for entry in fs::read_dir(if dir.as_os_str().is_empty() { Path::new(".") } else { dir })? {
+        let entry = entry?;
+        let path = dir.join(entry.file_name());
+        match entry.file_type()? {
+            kind if kind.is_file() => folder.files.extend(local_file(&path)?),
+            kind if kind.is_dir() => folder.folders.push(path),
+            _ => folder.others.push(path),
+        }
+    }
+    Ok(folder)
+}
+
+fn local_file(path: &Path) -> io::Result<Option<Stored>> {
+    let metadata = match path.metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        metadata => metadata?,
+    };
+    let (bytes, modified) = (metadata.len(), metadata.modified()?.into());
+    Ok(metadata.is_file().then(|| Stored { path: path.to_path_buf(), bytes, modified }))
+}
