@@ -185,3 +185,13 @@ fn change(fields: &mut Vec<(u64, Value)>, rng: &mut Rng) {
         (_, (_, Value::Bytes(inner))) => message(inner, rng),
     }
 }
+
+/// Changes bytes, and corrects the checksums of tar headers.
+pub fn tar(data: &mut Vec<u8>, rng: &mut Rng) {
+    bytes(data, rng);
+    for header in data.chunks_exact_mut(512).filter(|block| &block[257..262] == b"ustar") {
+        header[148..156].fill(b' ');
+        let sum: u32 = header.iter().copied().map(u32::from).sum();
+        header[148..155].copy_from_slice(format!("{sum:06o}\0").as_bytes());
+    }
+}

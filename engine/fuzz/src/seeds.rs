@@ -272,6 +272,31 @@ pub fn encrypted() -> Seeds {
     [packed(Some(1), Some(RECIPIENT)), packed(None, Some(RECIPIENT))].concat()
 }
 
+/// The corpus also has what the real tar, zip and compressors wrote.
+pub fn archives() -> Seeds {
+    let db = &small_dbs()[0];
+    let tar = |name: &str, content: &[u8]| {
+        let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_size(content.len() as u64);
+        tar.append_data(&mut header, name, content).unwrap();
+        tar.into_inner().unwrap()
+    };
+    let zstd = |bytes: &[u8]| zstd::encode_all(bytes, 1).unwrap();
+    let through_terminal = db.split(|byte| *byte == b'\n').collect::<Vec<_>>().join(&b"\r\n"[..]);
+    vec![
+        tar("member/snap/db", db),
+        tar("a/s.zst", &zstd(db)),
+        zstd(&tar("s.db", db)),
+        [b"text\r\n", &through_terminal[..]].concat(),
+    ]
+}
+
+pub fn deltas() -> Seeds {
+    let put = r#"{"etcdEvent":{"kv":{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7}}}"#;
+    let delete = r#"{"etcdEvent":{"type":1,"kv":{"key":"YQ==","mod_revision":3}},"time":"2026-11-28T04:44:20Z"}"#;
+    vec![format!("[{put}]").into(), format!("[{put},{delete}]").into()]
+}
+
 pub fn files() -> Seeds {
     [dbs(), containers(), vec![zstd::encode_all(small_dbs()[0].as_slice(), 1).unwrap()]].concat()
 }

@@ -5,7 +5,11 @@ use std::{fs, sync::Arc};
 use etcdsnap_engine::{
     archive::{Archive, Unpacking},
     container::Container,
+    jobs::{list, status::status},
+    member,
     progress::Silent,
+    replay::empty_db,
+    snapshot::Digest,
     source::Access,
 };
 
@@ -24,6 +28,33 @@ pub fn container(bytes: &[u8]) {
         records.len() < 100
     });
     listed.and_then(|_| container.pieces(&records, |_| Some(()))).expect("memory can be read");
+}
+
+pub fn archive(bytes: &[u8]) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("backup-1"), bytes).unwrap();
+    let mut options = list::Options::default();
+    options.reading.unpacking.most_bytes = Some(1 << 20);
+    let listed = list::shelf(dir.path(), &options, &Silent).unwrap();
+    assert_eq!(listed.backups.len() + listed.companions.len(), 1, "each file is accounted for");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no entry becomes a file");
+}
+
+/// The input is the JSON of a delta, which gets its digest and continues an empty db.
+pub fn delta(json: &[u8]) {
+    let dir = tempfile::tempdir().unwrap();
+    let events: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
+    let last = events
+        .as_array()
+        .and_then(|events| events.last()?["etcdEvent"]["kv"]["mod_revision"].as_i64());
+    let last = last.unwrap_or(2).max(2);
+    fs::write(dir.path().join("Full-0-1-1"), empty_db().unwrap()).unwrap();
+    fs::write(dir.path().join(format!("Incr-2-{last}-2")), [json, &Digest::of(json).0].concat())
+        .unwrap();
+    let Ok(read) = status(dir.path(), &member::Options::default(), &Silent) else { return };
+    let is_lost = read.state.remarks.iter().any(|remark| remark.code.as_str() == "delta-lost");
+    let revision = read.answer.status.expect("the pages are sound").revision;
+    assert_eq!(revision, if is_lost { 0 } else { last }, "a delta applies whole or not at all");
 }
 
 pub fn age(bytes: &[u8]) {

@@ -1,0 +1,3 @@
+#![no_main]
+
+etcdsnap_fuzz::target!(archives::archive, mutate::tar, seeds::archives);
