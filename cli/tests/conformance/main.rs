@@ -48,6 +48,7 @@ mod dataset;
 #[path = "../../../engine/tests/it/defaults.rs"]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod defaults;
+mod deltas;
 mod desk;
 mod disk_model;
 mod estate;
@@ -77,6 +78,7 @@ mod kube_text;
 #[path = "../../../engine/tests/it/kubectl.rs"]
 mod kubectl;
 mod kubernetes;
+mod layouts;
 mod ledger;
 mod lent;
 mod limited;
@@ -96,6 +98,7 @@ mod numbers;
 mod oracles;
 mod ours;
 mod outputs;
+mod packings;
 mod partial_logs;
 mod peers;
 mod places;
@@ -217,6 +220,9 @@ fn main() {
     wire::trials(&mut suite);
     kube_objects::trials(&mut suite);
     backups::trials(&mut suite);
+    packings::trials(&mut suite);
+    deltas::trials(&mut suite);
+    layouts::trials(&mut suite);
     in_place::trials(&mut suite);
     shelf::trials(&mut suite);
     live::trials(&mut suite);

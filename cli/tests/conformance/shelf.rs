@@ -11,12 +11,43 @@ use crate::peers::Needs;
 use crate::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
+    let with_age = Needs::default().and_tools(&["age-keygen", "tar"]).and_fixtures();
+    suite.add("shelf::file_times_prune_each_series_of_recognised_backups", with_age, by_file_time);
     suite.add(
         "shelf::pruning_keeps_sound_backups_of_each_cluster",
         Needs::default().and_fixtures(),
         pruning,
     );
     suite.add("shelf::a_few_nights_verify_everything", Needs::default(), nights);
+}
+
+fn by_file_time(dir: &Path) -> Result<()> {
+    let desk = crate::packings::with_snapshot(dir)?;
+    std::fs::rename(
+        Fixture::unpack("kube-36", dir)?.root.join("snapshot.db"),
+        dir.join("other.db"),
+    )?;
+    desk.ok("mkdir -p b/older; etcdsnap convert s.db s.age --encrypt $(age-keygen -y key); cp s.db b/older/plain-0.db
+        for day in 1 2 3 4; do
+          cp s.db b/plain-$day.db; cp s.age b/secret-$day.age; tar czf b/keys-$day.tar.gz notes; touch -d 2026-01-0$day b/*-$day.*
+        done; : > b/plain-4.db; mv other.db b/plain-5.db; touch -d 2025-01-01 b/plain-5.db")?;
+    desk.flip("b/plain-3.db", |len| len - 1)?;
+    let before = names(&dir.join("b"))?;
+    desk.expect("etcdsnap prune b --keep-last 1", 2, &["removed: 0 of 9"])?;
+    ensure!(names(&dir.join("b"))? == before, "files went without the flag");
+    desk.expect(
+        "etcdsnap prune b --keep-last 1 --by-file-time",
+        1,
+        &["secret-4.age could be verified", "kept: damaged"],
+    )?;
+    // plain-5.db is the only backup of another cluster.
+    let gone: Vec<_> =
+        before.into_iter().filter(|name| !dir.join("b").join(name).exists()).collect();
+    ensure!(gone == ["plain-1.db", "secret-1.age", "secret-2.age", "secret-3.age"], "{gone:?}");
+    ensure!(dir.join("b/older/plain-0.db").exists(), "a subfolder was pruned");
+    let told = desk.run("etcdsnap restore b --data-dir new")?.stderr_text();
+    ensure!(told.contains("4 clusters or series") && !told.contains("next:"), "{told}");
+    Ok(())
 }
 
 fn pruning(dir: &Path) -> Result<()> {

@@ -33,6 +33,7 @@ mod looks;
 mod mending;
 mod odd_dirs;
 mod outputs;
+mod packed;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
 mod placed;
