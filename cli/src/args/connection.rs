@@ -49,6 +49,7 @@ impl clap::Args for Connection {
             |id| flag(id).num_args(0..=1).require_equals(true).default_missing_value("true");
         let valued = VALUED.map(|id| match id {
             "--discovery-srv" => flag(id).short('d'),
+            "--password" => flag(id).allow_hyphen_values(true),
             _ => flag(id),
         });
         command.args(valued).args(SWITCHES.map(switch))

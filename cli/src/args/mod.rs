@@ -4,6 +4,7 @@
 //! that many of them share. A new command also needs a line in `overview`.
 
 mod bench;
+mod cobra;
 mod code;
 mod command;
 mod connection;

@@ -1,5 +1,7 @@
 //! Parses the command line, and improves clap's help and its answer to an unknown or missing command.
 
+use std::env;
+
 use clap::{
     CommandFactory as _, Error, Parser as _,
     error::{ContextKind, ContextValue, ErrorKind},
@@ -7,6 +9,7 @@ use clap::{
 
 use super::{
     Arguments,
+    cobra::respelled,
     overview::{Wrap, grouped},
 };
 
@@ -26,16 +29,25 @@ const MEANT: [(&[&str], &[&str]); 11] = [
     (&["k8s", "kubectl", "kubernetes"], &["kube"]),
 ];
 
-/// Parses the arguments of the process. A valid command line costs nothing but clap's own work.
+/// Parses the arguments of the process. A line that clap accepts costs nothing but clap's own work. Any other line is
+/// read again as etcdctl and etcdutl would read it.
 ///
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
-    Arguments::try_parse().map_err(|mut error| {
+    let mut words = Vec::from_iter(env::args_os());
+    let mut parsed = Arguments::try_parse_from(&words);
+    if parsed.as_ref().is_err_and(Error::use_stderr)
+        && let Some(new) = respelled(Arguments::command(), words.iter().cloned())
+    {
+        parsed = Arguments::try_parse_from(&new);
+        words = new;
+    }
+    parsed.map_err(|mut error| {
         match error.kind() {
             ErrorKind::DisplayHelp => {
                 return grouped(Arguments::command(), wrap)
-                    .try_get_matches()
+                    .try_get_matches_from(words)
                     .err()
                     .unwrap_or(error);
             }

@@ -2,7 +2,7 @@
 //!
 //! Source: etcd `client/v3/internal/endpoint/endpoint.go`.
 
-use std::io;
+use std::{cmp::Ordering, io, net::Ipv6Addr};
 
 use anyhow::{Result, bail, ensure};
 use tokio::{
@@ -37,7 +37,7 @@ impl Endpoint {
             }
             _ => {
                 let (scheme, rest) = given.split_once("://").unwrap_or(("", given));
-                (scheme, rest.split('/').next().unwrap_or(rest))
+                (scheme, unwrapped(rest.split('/').next().unwrap_or(rest)))
             }
         };
         let has_tls = match scheme.to_ascii_lowercase().as_str() {
@@ -50,8 +50,13 @@ impl Endpoint {
         let has_port =
             address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         ensure!(is_unix || has_port, "endpoint {given:?} has no port; etcd's usual one is 2379");
-        let host = if !is_unix && address.starts_with(':') { "localhost" } else { "" };
-        Ok(Self { given: given.to_owned(), address: format!("{host}{address}"), is_unix, has_tls })
+        let address = match address.rsplit_once(':').filter(|_| !is_unix) {
+            Some(("", port)) => format!("localhost:{port}"),
+            // Go allows brackets around any host. The system's resolver allows them only around an IPv6 address.
+            Some((host, port)) if !host.contains(':') => format!("{}:{port}", unwrapped(host)),
+            _ => address.to_owned(),
+        };
+        Ok(Self { given: given.to_owned(), address, is_unix, has_tls })
     }
 
     /// The name that the server's certificate must have. For a unix socket, it comes from the name of the file.
@@ -68,5 +73,51 @@ impl Endpoint {
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
+    }
+}
+
+/// Splits a list of endpoints. It may stand in brackets, as etcdctl's help prints it, and its items in quotes, as in CSV.
+pub fn split(list: &str) -> Vec<String> {
+    list.split(',').map(|one| unwrapped(one.trim()).trim().trim_matches('"').to_owned()).collect()
+}
+
+/// Removes the brackets around `text`, or the one that opens or closes a list. Those of an IPv6 address stay.
+fn unwrapped(text: &str) -> &str {
+    let inner = match text.matches('[').count().cmp(&text.matches(']').count()) {
+        Ordering::Greater => text.strip_prefix('['),
+        Ordering::Less => text.strip_suffix(']'),
+        Ordering::Equal => text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')),
+    };
+    inner.filter(|inner| inner.parse::<Ipv6Addr>().is_err()).unwrap_or(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addresses(list: &str) -> Result<String> {
+        let all = split(list).into_iter().map(|one| Ok(Endpoint::parse(&one, false)?.address));
+        Ok(all.collect::<Result<Vec<_>>>()?.join(" "))
+    }
+
+    #[test]
+    fn only_the_brackets_of_an_ipv6_address_stay() {
+        for (list, expected) in [
+            ("https://[127.0.0.1]:2379", "127.0.0.1:2379"),
+            ("[127.0.0.1:2379]", "127.0.0.1:2379"),
+            ("[https://[cp1]:2379/]", "cp1:2379"),
+            ("https://[127.0.0.1:2379]", "127.0.0.1:2379"),
+            ("[a:1, b:2]", "a:1 b:2"),
+            ("[a:1],[b:2]", "a:1 b:2"),
+            (r#"["http://a:1","http://b:2"]"#, "a:1 b:2"),
+            ("[::1]:2379", "[::1]:2379"),
+            ("[[::1]:1,http://[::2]:2]", "[::1]:1 [::2]:2"),
+            ("unix://run/[1]", "run/[1]"),
+        ] {
+            assert_eq!(addresses(list).unwrap(), expected);
+        }
+        for list in ["[::1]", "https://[::1]", "[127.0.0.1]", "[]"] {
+            assert!(addresses(list).unwrap_err().to_string().contains("no port"), "{list}");
+        }
     }
 }

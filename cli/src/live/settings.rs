@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, env, io::IsTerminal as _, path::PathBuf, time::
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::pb::rpcpb::AuthenticateRequest;
 
-use super::srv;
+use super::{endpoint, srv};
 use crate::args::Connection;
 
 /// Variables that etcdctl knows, but that have no effect on a snapshot.
@@ -128,7 +128,7 @@ impl Given<'_> {
         let service = self.text("--discovery-srv-name")?.unwrap_or_default();
         let is_insecure = self.switch("--insecure-discovery")?.unwrap_or(true);
         let Some(domain) = self.text("--discovery-srv")?.filter(|domain| !domain.is_empty()) else {
-            return Ok((named.split(',').map(|one| one.trim().to_owned()).collect(), None));
+            return Ok((endpoint::split(&named), None));
         };
         let mut found = srv::endpoints(&srv::name_servers(), &domain, &service, patience)?;
         found.retain(|endpoint| is_insecure || endpoint.starts_with("https:"));

@@ -17,7 +17,7 @@ use crate::server::{Member, Spec, free_url};
 use crate::suite::Suite;
 
 /// Creates the CAs `ca` and `rogue`, and certificates. Only `openssl ca` can set both dates.
-const CERTIFICATES: &str = r#"
+pub const CERTIFICATES: &str = r#"
     new='-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
     sans='-addext subjectAltName=IP:127.0.0.1,DNS:localhost'
     for ca in ca rogue; do openssl req -x509 $new $sans -days 2 -subj /CN=$ca -keyout $ca.key -out $ca.crt; done
@@ -43,14 +43,14 @@ pub fn trials(suite: &mut Suite) {
 }
 
 /// A member that has its name as a key. It listens with and without TLS, on ports and on unix sockets.
-struct Server {
-    member: Member,
+pub struct Server {
+    pub member: Member,
     /// `HOST:PORT` with TLS.
-    secure: String,
+    pub secure: String,
 }
 
 impl Server {
-    fn start(line: Line, desk: &Desk, name: &str, flags: &str) -> Result<Self> {
+    pub fn start(line: Line, desk: &Desk, name: &str, flags: &str) -> Result<Self> {
         let (plain, peer, secure) = (free_url()?, free_url()?, free_url()?.replace("http://", ""));
         let urls = format!(
             "{plain},https://{secure},unix://{},unixs://{}",
@@ -80,7 +80,7 @@ fn shows(certificate: &str) -> String {
     format!("--cert-file {certificate}.crt --key-file {certificate}.key")
 }
 
-fn demands() -> String {
+pub fn demands() -> String {
     shows("good") + " --client-cert-auth --trusted-ca-file ca.crt"
 }
 

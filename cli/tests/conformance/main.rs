@@ -51,6 +51,7 @@ mod defaults;
 mod deltas;
 mod desk;
 mod disk_model;
+mod documented;
 mod estate;
 mod facts;
 mod fault_tables;
@@ -227,6 +228,7 @@ fn main() {
     shelf::trials(&mut suite);
     live::trials(&mut suite);
     live_flags::trials(&mut suite);
+    documented::trials(&mut suite);
     stores::trials(&mut suite);
     if !arguments.list {
         eprintln!("conformance: ETCDSNAP_SEED={}", dataset::seed());

@@ -46,6 +46,7 @@ mod restored_logs;
 mod salvage;
 mod services;
 mod shell;
+mod spelling;
 mod strays;
 #[path = "../../../engine/tests/it/sweep.rs"]
 #[expect(dead_code, reason = "no test here tries every byte")]
