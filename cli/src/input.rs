@@ -46,49 +46,62 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     Ok(options)
 }
 
-/// Returns the revision that a command uses: `revision`, or the latest one at the time `at`, which it prints.
+/// Returns the revision that a command uses: `revision`, or the one that `at` selects, which it prints.
 pub fn revision(
     context: &Context,
     path: &Path,
     reading: &Reading,
     (revision, at): (i64, At),
 ) -> Result<i64> {
-    let Some(time) = at.at else { return Ok(revision) };
-    let found = jobs::at::at(path, &options(context, reading)?, time, &context.ui)?.answer;
-    Ok(chosen(context, &found, time))
+    let find = |time, is_before| {
+        let job = if is_before { jobs::at::before } else { jobs::at::at };
+        Ok(job(path, &options(context, reading)?, time, &context.ui)?.answer)
+    };
+    Ok(by_time(context, at, find)?.unwrap_or(revision))
 }
 
-/// Prints which revision stands for `time`, and returns it.
-pub fn chosen(context: &Context, found: &Found, time: Time) -> i64 {
-    describe(found, time).iter().for_each(|line| context.warn(line));
-    found.revision
+/// If `at` has a time, prints how it was understood and which revision stands for it, and returns that revision. `find`
+/// gets the time, and whether the revision must certainly be older.
+pub fn by_time(
+    context: &Context,
+    at: At,
+    find: impl FnOnce(Time, bool) -> Result<Found>,
+) -> Result<Option<i64>> {
+    let Some(moment) = at.at.or(at.before) else { return Ok(None) };
+    // This comes first, because a wrong zone explains why no revision is found.
+    moment.understood.iter().for_each(|line| context.warn(line));
+    let found = find(moment.time, at.before.is_some())?;
+    let word = if at.before.is_some() { "before" } else { "at" };
+    describe(&found, word, moment.time).iter().for_each(|line| context.warn(line));
+    Ok(Some(found.revision))
 }
 
-/// Describes the chosen revision and the next one with their times, and which later revisions may also have existed
-/// at `time`.
-fn describe(found: &Found, time: Time) -> Vec<String> {
-    let Found { revision, written, certain, next, .. } = found;
-    let mut lines = vec![format!("at {time}: revision {revision}, written {}", interval(written))];
+/// Describes the chosen revision and the next one with their times, and which revisions may be earlier or later than
+/// `time`.
+fn describe(found: &Found, word: &str, time: Time) -> Vec<String> {
+    let Found { revision, written, certain, possible, next, .. } = *found;
+    let mut lines =
+        vec![format!("{word} {time}: revision {revision}, written {}", interval(&written))];
     lines.push(match next {
-        Some((next, written)) => format!("next revision: {next}, written {}", interval(written)),
+        Some((next, written)) => format!("next revision: {next}, written {}", interval(&written)),
         None => "it is the latest revision".to_owned(),
     });
-    let uncertain = match certain {
-        Some(certain) if certain == revision => None,
-        Some(certain) => Some((certain + 1, format!("; revision {certain} was not"))),
-        None => {
-            lines.push(format!(
-                "uncertain: revision {revision} and all earlier ones may have been written later"
-            ));
-            None
-        }
+    let after = |certain: i64| match possible - certain {
+        1 => format!("revision {possible}"),
+        _ => format!("revisions {} to {possible}", certain + 1),
     };
-    if let Some((first, but)) = uncertain {
-        let which = match *revision - first {
-            0 => format!("revision {revision}"),
-            _ => format!("revisions {first} to {revision}"),
-        };
-        lines.push(format!("uncertain: {which} may have been written later{but}"));
-    }
+    lines.extend(match certain {
+        Some(certain) if certain == possible => None,
+        Some(certain) if certain == revision => {
+            Some(format!("left out: {} may have been written earlier too", after(certain)))
+        }
+        Some(certain) => Some(format!(
+            "uncertain: {} may have been written later; revision {certain} was not",
+            after(certain)
+        )),
+        None => Some(format!(
+            "uncertain: revision {revision} and all earlier ones may have been written later"
+        )),
+    });
     lines
 }

@@ -2,12 +2,21 @@
 
 use std::{
     fmt,
+    str::FromStr,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use jiff::{
+    SignedDuration,
+    civil::{self, DateTime},
+    tz::Offset,
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 const DAY: i64 = 86_400;
+/// The calendar repeats after 400 years, which have this many seconds.
+const CYCLE: i64 = 146_097 * DAY;
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 const NANOS: i64 = 1_000_000_000;
 
 /// A moment in UTC, with nanoseconds.
@@ -47,48 +56,47 @@ impl Time {
         self.seconds
     }
 
+    /// Returns the year, and a date and time that differ from this one only in the year. jiff ends with the year 9999,
+    /// but a damaged file can contain any number of seconds.
+    fn civil(self) -> (i64, DateTime) {
+        let civil = EPOCH.saturating_add(SignedDuration::from_secs(self.seconds.rem_euclid(CYCLE)));
+        (i64::from(civil.year()) + self.seconds.div_euclid(CYCLE) * 400, civil)
+    }
+
     /// Returns the number of the month, counted from January of the year 0.
     pub(crate) fn month(self) -> i64 {
-        let (year, month, _) = date(self.seconds.div_euclid(DAY));
-        year * 12 + month - 1
+        let (year, civil) = self.civil();
+        year * 12 + i64::from(civil.month()) - 1
     }
 
     /// Returns the same day and time some `months` earlier. As in Go, the 31st of a shorter month is in the next one.
     pub(crate) fn minus_months(self, months: u32) -> Self {
-        let (month, today) = (self.month() - i64::from(months), self.seconds.div_euclid(DAY));
-        let then = days(month.div_euclid(12), month.rem_euclid(12) + 1, date(today).2);
-        Self { seconds: self.seconds.saturating_sub((today - then.unwrap_or(today)) * DAY), ..self }
+        let (cycles, months) = (months / (400 * 12), months % (400 * 12));
+        let first = self.civil().1.first_of_month();
+        let then = first.saturating_sub(jiff::Span::new().months(months));
+        let back = first.duration_since(then).as_secs() + i64::from(cycles) * CYCLE;
+        Self { seconds: self.seconds.saturating_sub(back), ..self }
     }
 
-    /// Parses an RFC 3339 time. Returns `None` if it is invalid.
+    /// Parses an RFC 3339 time. Returns `None` if it is invalid, or if the calendar has no such day or time.
     pub fn parse(text: &str) -> Option<Self> {
         let (date, time) = text.split_once(['T', 't', ' '])?;
-        let mut parts = date.splitn(3, '-').map(str::parse::<i64>);
-        let (year, month, day) = (parts.next()?.ok()?, parts.next()?.ok()?, parts.next()?.ok()?);
-        let zone_at = time.find(['Z', 'z', '+', '-'])?;
-        let (clock, zone) = time.split_at(zone_at);
+        let (clock, zone) = time.split_at(time.find(['Z', 'z', '+', '-'])?);
         let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
-        let mut parts = clock.splitn(3, ':').map(str::parse::<i64>);
-        let (hour, minute, second) =
-            (parts.next()?.ok()?, parts.next()?.ok()?, parts.next()?.ok()?);
-        let offset = match zone.as_bytes().first()? {
-            b'Z' | b'z' => 0,
-            sign => {
-                let (hours, minutes) = zone.get(1..)?.split_once(':')?;
-                let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
-                let minutes = i64::from(hours) * 60 + i64::from(minutes);
-                if *sign == b'-' { -minutes } else { minutes }
+        let ((year, month, day), (hour, minute, second)) = (three(date, '-')?, three(clock, ':')?);
+        let civil = DateTime::new(year, month, day, hour, minute, second, 0).ok()?;
+        let offset = match zone.split_at_checked(1)? {
+            ("Z" | "z", "") => Offset::UTC,
+            (sign @ ("+" | "-"), digits) => {
+                let (hours, minutes) = digits.split_once(':')?;
+                let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
+                let minutes = i32::from(hours.parse::<u8>().ok()?) * 60 + i32::from(minutes);
+                Offset::from_seconds(minutes * if sign == "-" { -60 } else { 60 }).ok()?
             }
+            _ => return None,
         };
-        if !(1..=12).contains(&month) || !(1..=31).contains(&day) || fraction.len() > 9 {
-            return None;
-        }
-        let nanos = format!("{fraction:0<9}").parse().ok()?;
-        let seconds = days(year, month, day)?
-            .checked_mul(DAY)?
-            .checked_add(hour.checked_mul(3600)?)?
-            .checked_add(minute.checked_sub(offset)?.checked_mul(60)?)?
-            .checked_add(second)?;
+        let nanos = format!("{fraction:0<9}").parse().ok().filter(|_| fraction.len() <= 9)?;
+        let seconds = civil.duration_since(EPOCH).as_secs() - i64::from(offset.seconds());
         Some(Self { seconds, nanos })
     }
 
@@ -145,9 +153,9 @@ impl From<SystemTime> for Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, second) = (self.seconds.div_euclid(DAY), self.seconds.rem_euclid(DAY));
-        let (year, month, day) = date(days);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        let (year, civil) = self.civil();
+        let (month, day) = (civil.month(), civil.day());
+        let (hour, minute, second) = (civil.hour(), civil.minute(), civil.second());
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")?;
         let nanos = format!("{:09}", self.nanos);
         let digits = f
@@ -174,26 +182,10 @@ impl<'de> Deserialize<'de> for Time {
     }
 }
 
-/// Year, month and day for a number of days since 1970. Source: H. Hinnant, "chrono-compatible low-level date algorithms".
-fn date(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let shifted_month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    (year + era * 400 + i64::from(month <= 2), month, day)
-}
-
-/// The number of days since 1970 for a year, month and day.
-fn days(year: i64, month: i64, day: i64) -> Option<i64> {
-    let year = year.checked_sub(i64::from(month <= 2))?;
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let shifted_month = if month > 2 { month - 3 } else { month + 9 };
-    let of_year = (153 * shifted_month + 2) / 5 + day - 1;
-    let of_era = of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    era.checked_mul(146_097)?.checked_add(of_era)?.checked_sub(719_468)
+/// Parses the three numbers of a date or of a time of day.
+fn three<First: FromStr>(text: &str, separator: char) -> Option<(First, i8, i8)> {
+    let mut parts = text.splitn(3, separator);
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -221,6 +213,13 @@ mod tests {
             "",
             "2026",
             "2026-13-01T00:00:00Z",
+            "2026-11-31T04:44:20Z",
+            "2026-02-29T04:44:20Z",
+            "2026-11-28T25:61:00Z",
+            "2026-11-28T04:44:60Z",
+            "2026-11-28T04:44:20+09:60",
+            "2026-11-28T04:44:20+99:00",
+            "2026-11-28T04:44:20Z+09:00",
             "x-1-1T1:1:1Z",
             "2026-11-28T06:15:02+9223372036854775807:00",
             "9223372036854775807-11-28T06:15:02Z",
@@ -238,6 +237,23 @@ mod tests {
             let time = Time::parse(text).unwrap();
             assert_eq!((time.to_string().as_str(), time.nanos()), (text, None));
         }
+    }
+
+    /// The texts are those of GNU `date -u -d @SECONDS`.
+    #[test]
+    fn years_beyond_the_calendar_of_jiff_are_printed() {
+        let printed = |seconds| Time::from_seconds(seconds).to_string();
+        assert_eq!(printed(253_402_300_800), "10000-01-01T00:00:00Z");
+        assert_eq!(printed(1 << 40), "36812-02-20T00:36:16Z");
+    }
+
+    #[test]
+    fn months_are_subtracted_as_go_does() {
+        let time = Time::parse("2026-03-31T10:00:00.5Z").unwrap();
+        for (months, then) in [(1, "2026-03-03"), (25, "2024-03-02"), (4803, "1625-12-31")] {
+            assert_eq!(time.minus_months(months).to_string(), format!("{then}T10:00:00.5Z"));
+        }
+        assert!(time.minus_months(u32::MAX) < time);
     }
 
     #[test]

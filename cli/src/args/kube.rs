@@ -393,8 +393,8 @@ pub struct Scope {
 /// Parses a revision or a time.
 fn moment(text: &str) -> Result<(i64, At), String> {
     match text.parse() {
-        Ok(revision @ 1..) => Ok((revision, At { at: None })),
+        Ok(revision @ 1..) => Ok((revision, At::default())),
         Ok(_) => Err("revisions begin at 1".to_owned()),
-        Err(_) => Ok((0, At { at: Some(super::time::time(text)?) })),
+        Err(_) => Ok((0, At { at: Some(super::time::time(text)?), before: None })),
     }
 }

@@ -8,7 +8,7 @@ use etcdsnap_engine::staging::Owner;
 use super::{Evidence, Packing, Parts, owner::owner};
 
 /// The flags that only make sense for data dirs.
-const OF_DATA_DIRS: [&str; 17] = [
+const OF_DATA_DIRS: [&str; 18] = [
     "data_dir",
     "all_members",
     "manifest",
@@ -21,6 +21,7 @@ const OF_DATA_DIRS: [&str; 17] = [
     "owner",
     "rev",
     "at",
+    "before",
     "orphan_leases",
     "keep_prefix",
     "drop_prefix",

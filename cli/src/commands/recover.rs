@@ -57,9 +57,15 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         let text = doctor::render(context.global.format, &found.answer, args.evidence.verbose)?;
         return Ok(Answer::new(text, Exit::Damage));
     };
-    if let Some(time) = args.parts.at.at {
-        cluster.contents.revision =
-            Some(input::chosen(context, &found.at(time, &context.ui)?, time));
+    let find = |time, is_before| {
+        Ok(if is_before {
+            found.before(time, &context.ui)?
+        } else {
+            found.at(time, &context.ui)?
+        })
+    };
+    if let Some(revision) = input::by_time(context, args.parts.at, find)? {
+        cluster.contents.revision = Some(revision);
     }
     let warnings = found.warnings(args.evidence.verbose);
     let recovering = Recovering { context, args, found: &found, recovery, warnings };

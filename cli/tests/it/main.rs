@@ -52,5 +52,6 @@ mod strays;
 #[expect(dead_code, reason = "no test here tries every byte")]
 mod sweep;
 mod terminal;
+mod times;
 mod v2_data;
 mod wal;

@@ -16,12 +16,14 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct At {
-    /// The newest revision that may have been written by that time.
+    /// The chosen revision: `possible` for [`at`], and `certain` for [`before`].
     pub revision: i64,
     /// When this revision was written.
     pub written: Bounds,
-    /// The newest revision that was certainly written by that time. The revisions between it and `revision` may be later.
+    /// The newest revision that was certainly written by that time. The revisions between it and `possible` may be later.
     pub certain: Option<i64>,
+    /// The newest revision that may have been written by that time.
+    pub possible: i64,
     /// The next revision and when it was written, or `None` if `revision` is the newest.
     pub next: Option<(i64, Bounds)>,
 }
@@ -36,27 +38,64 @@ pub fn at(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    ask(path, &reading.needing(Unpack::Records), progress, |input| choose(input, time, progress))
+    let reading = reading.needing(Unpack::Records);
+    ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
 }
 
-pub(super) fn choose(input: &Input, time: Time, progress: &dyn Progress) -> Result<At, Error> {
+/// Finds the newest revision that was certainly written before `time`. It has no write of `time` or later, but may lack
+/// earlier ones.
+///
+/// # Errors
+/// As [`at`], and if no revision that is left is known to be that old.
+pub fn before(
+    path: &Path,
+    reading: &Options,
+    time: Time,
+    progress: &dyn Progress,
+) -> Result<Answered<At>, Error> {
+    let reading = reading.needing(Unpack::Records);
+    ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
+}
+
+/// Which end of the uncertain revisions to choose.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted {
+    Possible,
+    Certain,
+}
+
+pub(super) fn choose(
+    input: &Input,
+    time: Time,
+    wanted: Wanted,
+    progress: &dyn Progress,
+) -> Result<At, Error> {
+    let refused = |cause| Error::new(cause).at(&input.located().path);
     let space = input.key_space(progress)?;
     let clock = Clock::read(input, progress)?;
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
-    let revision = clock.newest_by(time).unwrap_or(newest).min(newest);
-    if revision < oldest {
-        return Err(Error::new(too_early(&space, &clock, time)).at(&input.located().path));
+    let possible = clock.newest_by(time).unwrap_or(newest).min(newest);
+    if possible < oldest {
+        return Err(refused(too_early(&space, &clock, time)));
     }
-    let certain = clock.known_by(time).map(|certain| certain.min(revision));
-    let written = clock.written(revision);
-    if written.not_before.is_none() && certain.is_none() {
+    let certain = clock.known_by(time).map(|certain| certain.min(possible));
+    if clock.written(possible).not_before.is_none() && certain.is_none() {
         let message =
             format!("the revision at {time} is unknown: the file contains no evidence of it");
-        return Err(Error::new(Cause::Option(message.into())).at(&input.located().path));
+        return Err(refused(Cause::Option(message.into())));
     }
+    let revision = match wanted {
+        Wanted::Possible => possible,
+        Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
+            let message = format!(
+                "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later; look at their changes, and choose one by its number"
+            );
+            refused(Cause::Option(message.into()))
+        })?,
+    };
     let next = (revision < newest).then(|| revision.saturating_add(1));
     let next = next.map(|next| (next, clock.written(next)));
-    Ok(At { revision, written, certain, next })
+    Ok(At { revision, written: clock.written(revision), certain, possible, next })
 }
 
 /// Explains why no revision of `time` is left.

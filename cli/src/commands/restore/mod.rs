@@ -32,7 +32,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading())?;
     options.plan = plan(args)?;
-    if args.parts.at.at.is_some() {
+    if args.parts.at.is_given() {
         let found = input::revision(context, &args.path, &args.reading(), (0, args.parts.at))?;
         options.plan.contents.revision = Some(found);
     }

@@ -168,7 +168,15 @@ impl Found {
     /// # Errors
     /// If there is no state to recover, and as [`at::at`].
     pub fn at(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
-        at::choose(self.state()?.0, time, progress)
+        at::choose(self.state()?.0, time, at::Wanted::Possible, progress)
+    }
+
+    /// Finds the newest revision of the state that was certainly written before `time`.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`at::before`].
+    pub fn before(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
+        at::choose(self.state()?.0, time, at::Wanted::Certain, progress)
     }
 
     /// Creates the data dirs of a new cluster.

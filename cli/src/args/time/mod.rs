@@ -1,0 +1,90 @@
+//! The flags that select a revision by time.
+//!
+//! Start reading at [`time`]. `written` finds the date and the time of day in what people paste, and `zone` decides which
+//! moment they mean.
+
+mod written;
+mod zone;
+
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use etcdsnap_engine::time::Time;
+
+use self::written::Written;
+
+const EXPECTED: &str = "expected a time such as 2026-11-23T21:25:02Z, '2026-11-23 21:25' or @1795469102, or how long ago, such as -90m or '10 minutes ago'";
+
+/// Selects a revision by time.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct At {
+    /// Use the latest revision that may have been written by this time: a date and time, local if it has no zone, or how long ago, such as -90m. Prints the revision and how certain it is.
+    #[arg(long, value_name = "TIME", conflicts_with = "rev", allow_hyphen_values = true, value_parser = time)]
+    pub at: Option<Moment>,
+    /// Use the latest revision that was certainly written before this time. Unlike --at, it never includes an accident at that time.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["rev", "at"], allow_hyphen_values = true, value_parser = time)]
+    pub before: Option<Moment>,
+}
+
+impl At {
+    /// Whether one of the flags is given.
+    pub fn is_given(&self) -> bool {
+        self.at.or(self.before).is_some()
+    }
+}
+
+/// A time from the command line.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// The moment that it means.
+    pub time: Time,
+    /// A line that says which offset from UTC was used, unless the text itself has one.
+    pub understood: Option<&'static str>,
+}
+
+/// Parses a date and time, seconds since 1970, or how long ago it was.
+pub(super) fn time(text: &str) -> Result<Moment, String> {
+    let text = text.trim().trim_matches(['"', '\'']);
+    if let Some(ago) = ago(text) {
+        let time = Time::from(SystemTime::now()).minus(ago).whole();
+        return Ok(Moment { time, understood: None });
+    }
+    if let Some(seconds) = text.strip_prefix('@') {
+        return Ok(Moment { time: since_1970(seconds)?, understood: None });
+    }
+    let written = Written::parse(text)?;
+    let (offset, source) = zone::offset(&written)?;
+    let time = offset.to_timestamp(written.civil).and_then(SystemTime::try_from);
+    let time = Time::from(time.map_err(|_| "the year is too far away".to_owned())?);
+    let understood = source.map(|source| {
+        let (date, clock) = (written.civil.date(), written.civil.time());
+        // The line is needed until the process ends.
+        &*format!("understood {date} {clock} as {source}, UTC{}: {time}", zone::digits(offset))
+            .leak()
+    });
+    Ok(Moment { time, understood })
+}
+
+/// Parses `-90m`, `10 minutes ago`, `an hour ago` and `now`.
+fn ago(text: &str) -> Option<Duration> {
+    if text == "now" {
+        return Some(Duration::ZERO);
+    }
+    let length = text.strip_prefix('-').or_else(|| text.strip_suffix("ago"))?;
+    let words = length.split([' ', ',']).filter(|word| *word != "and");
+    let words = words.map(|word| if matches!(word, "a" | "an") { "1" } else { word });
+    humantime::parse_duration(Vec::from_iter(words).join(" ").trim()).ok()
+}
+
+fn since_1970(seconds: &str) -> Result<Time, String> {
+    /// As seconds, this is in the year 5138. As milliseconds, it is in 1973.
+    const TOO_MANY: u64 = 100_000_000_000;
+    let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
+    match whole.parse().ok().zip(written::nanos(fraction)) {
+        Some((TOO_MANY.., _)) => Err(
+            "@ takes seconds since 1970, and this looks like a smaller unit: put a point after the tenth digit".to_owned(),
+        ),
+        Some((whole, nanos)) => Ok(Time::from_seconds(0).plus(Duration::new(whole, nanos))),
+        None => Err(EXPECTED.to_owned()),
+    }
+}
