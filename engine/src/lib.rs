@@ -104,6 +104,8 @@ pub mod crc32c;
 pub mod datadir;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod diagnose;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod edited;
 mod error;
 pub mod finding;
 pub mod ids;

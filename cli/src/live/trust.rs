@@ -13,14 +13,14 @@ use tokio_rustls::{
             verify_server_cert_signed_by_trust_anchor, verify_server_name,
         },
         crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
-        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+        pki_types::{CertificateDer, ServerName, UnixTime},
         server::ParsedCertificate,
         sign::CertifiedKey,
     },
 };
 
 use super::{explain, settings::Settings};
-use crate::tls::{certificates, provider};
+use crate::tls::{certificates, private_key, provider};
 
 /// The certificates of one connection.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
     let Some((certificate_file, key_file)) = &settings.client else { return Ok(None) };
     let chain = certificates(certificate_file)?;
     let unusable = || format!("{}: no usable private key", key_file.display());
-    let key = PrivateKeyDer::from_pem_file(key_file).with_context(unusable)?;
+    let key = private_key(key_file)?;
     let key = provider().key_provider.load_private_key(key).with_context(unusable)?;
     if let (Some(first), Some(public)) = (chain.first(), key.public_key())
         && !explain::contains(first, &public)

@@ -5,14 +5,10 @@ use std::{path::Path, sync::Arc};
 use anyhow::{Context as _, Result};
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{
-        RootCertStore, ServerConfig,
-        pki_types::{PrivateKeyDer, pem::PemObject as _},
-        server::WebPkiClientVerifier,
-    },
+    rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier},
 };
 
-use crate::tls::{certificates, provider};
+use crate::tls::{certificates, private_key, provider};
 
 /// The files of a server with TLS.
 #[derive(Clone, Copy, Debug)]
@@ -43,8 +39,7 @@ impl Tls<'_> {
                 config.with_client_cert_verifier(verifier.build()?)
             }
         };
-        let key = PrivateKeyDer::from_pem_file(self.key);
-        let key = key.with_context(|| format!("{}: no private key", self.key.display()))?;
+        let key = private_key(self.key)?;
         let config = config.with_single_cert(certificates(self.certificate)?, key);
         let mut config = config.with_context(|| self.certificate.display().to_string())?;
         config.alpn_protocols.push(b"h2".to_vec());

@@ -201,7 +201,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
     };
     let certificates = "mountPath: /etc/kubernetes/pki/etcd\n      name: etcd-certs";
     for (text_of, reason) in [
-        ("kind: Service\n".to_owned(), "kind is \"Service\", expected the manifest of a Pod"),
+        ("kind: Service\n".to_owned(), "the kind \"Service\", expected a manifest of etcd"),
         ("a: [\n".to_owned(), "line "),
         (
             plain.replace("    - etcd\n", "    - /bin/sh\n"),

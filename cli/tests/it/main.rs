@@ -9,6 +9,7 @@ mod crashed;
 mod dependencies;
 mod doctor;
 mod downgrade;
+mod edited;
 mod explain;
 mod facts;
 mod few_records;

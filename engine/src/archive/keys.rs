@@ -12,6 +12,12 @@ use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
 
 use super::{Error, stream::Cursor, unpacking::BadBlock};
 use crate::{container::ReadAt, progress::Silent};
+use super::{Error, open::BadBlock, stream::Cursor};
+use crate::{
+    container::ReadAt,
+    edited::{self, Wanted},
+    progress::Silent,
+};
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
 const LONGEST_KEYS: u64 = 1 << 20;
@@ -42,7 +48,7 @@ impl fmt::Debug for Identities {
 
 impl Identities {
     /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a private SSH key without
-    /// a passphrase.
+    /// a passphrase. Blank lines, blanks around a line, any line end and a byte order mark do no harm.
     ///
     /// # Errors
     /// If the file cannot be read or has no such key.
@@ -55,21 +61,26 @@ impl Identities {
         }
         self.files.push(path.to_path_buf());
         let invalid = |why: &dyn fmt::Display| Error::Key(format!("{}: {why}", path.display()));
-        let text = key_file(path).map_err(|error| invalid(&error))?;
+        let bytes = key_file(path).map_err(|error| invalid(&error))?;
+        let text = edited::lossy_text(&bytes);
         #[cfg(feature = "ssh")]
-        if let Ok(key @ age::ssh::Identity::Unencrypted(_)) =
-            age::ssh::Identity::from_buffer(text.as_bytes(), None)
         {
-            self.keys.push(Arc::new(key));
-            return Ok(());
+            let tidy = String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
+            if let Ok(key @ age::ssh::Identity::Unencrypted(_)) =
+                age::ssh::Identity::from_buffer(tidy.as_bytes(), None)
+            {
+                self.keys.push(Arc::new(key));
+                return Ok(());
+            }
         }
-        let file = IdentityFile::from_buffer(text.as_bytes()).ok();
-        let keys =
-            file.and_then(|file| file.into_identities().ok()).filter(|keys| !keys.is_empty());
-        let keys = keys.ok_or_else(|| {
-            invalid(&"not an identity: expected lines that begin with AGE-SECRET-KEY-")
+        let identities =
+            |line: &str| IdentityFile::from_buffer(line.as_bytes()).ok()?.into_identities().ok();
+        let keys = each_line(&text, identities).map_err(|problem| {
+            invalid(&Wanted::Identity.mistaken(&bytes).unwrap_or_else(|| {
+                format!("not an identity: {problem}; expected whole keys that begin with AGE-SECRET-KEY-, and comments that begin with #")
+            }))
         })?;
-        self.keys.extend(keys.into_iter().map(Arc::from));
+        self.keys.extend(keys.into_iter().flatten().map(Arc::from));
         Ok(())
     }
 
@@ -170,25 +181,25 @@ impl Recipients {
     /// # Errors
     /// If a word is neither. The error does not repeat it, because it may be a secret key.
     pub fn parse(words: &[String]) -> Result<Self, Error> {
-        let of_file = |text: String| {
-            let lines = text.lines().map(str::trim);
-            let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-            lines.map(recipient).collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
-        };
         let mut all = Vec::new();
         for (number, word) in (1..).zip(words) {
-            let keys = match recipient(word).ok_or_else(|| key_file(word.as_ref())) {
-                Ok(key) => Some(vec![key]),
-                // The name of an existing file is no secret.
-                Err(Err(error)) if Path::new(word).is_file() => {
-                    return Err(Error::Key(format!("{word}: {error}")));
-                }
-                Err(text) => text.ok().and_then(of_file),
-            };
-            all.extend(keys.ok_or_else(|| {
-                Error::Key(format!(
+            if let Some(key) = recipient(edited::trimmed(word)) {
+                all.push(key);
+                continue;
+            }
+            let keys = key_file(word.as_ref()).map_err(|error| error.to_string()).and_then(|bytes| {
+                each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
+                    Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
+                        format!("{problem}; expected whole public keys (age1…), and comments that begin with #")
+                    })
+                })
+            });
+            // The name of an existing file is no secret.
+            all.extend(keys.map_err(|problem| match Path::new(word).exists() {
+                true => Error::Key(format!("{word}: {problem}")),
+                false => Error::Key(format!(
                     "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
-                ))
+                )),
             })?);
         }
         Ok(Self(all))
@@ -228,6 +239,16 @@ fn recipient(word: &str) -> Option<Recipient> {
     Some(Arc::new(word.parse::<age::x25519::Recipient>().ok()?))
 }
 
-fn key_file(path: &Path) -> io::Result<String> {
-    io::read_to_string(File::open(path)?.take(LONGEST_KEYS))
+/// Parses a file with one key on each line. The error names a line by its number, because its text may be a secret.
+fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>, String> {
+    let keys = edited::lines(text)
+        .map(|(number, line)| parse(line).ok_or_else(|| format!("line {number} is no valid key")));
+    let keys: Vec<K> = keys.collect::<Result<_, _>>()?;
+    if keys.is_empty() { Err("it has no key".to_owned()) } else { Ok(keys) }
+}
+
+fn key_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(LONGEST_KEYS).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }

@@ -12,6 +12,7 @@ use super::{
     sink::full,
 };
 use crate::{
+    edited::{self, Wanted},
     error::{Cause, Error},
     kube::{self, Encrypted, ObjectKey, encryption::Configuration},
     mvcc::View,
@@ -135,24 +136,26 @@ pub(super) fn prefixes(view: &View<'_>, options: &Options) -> Vec<String> {
 /// # Errors
 /// If the file cannot be read, or an API server would reject it.
 pub(super) fn configuration(path: &Path) -> Result<Configuration, Error> {
-    let text = small_text(path, "an encryption configuration")?;
+    let text = small_text(path, Wanted::Encryption)?;
     let refused = |reason: String| Error::new(Cause::Option(reason.into())).at(path);
     Configuration::parse(&text).map_err(|error| refused(error.to_string()))
 }
 
-/// Reads a text file of at most 1 MiB. `what` describes the expected content in the error.
+/// Reads a text file of at most 1 MiB.
 ///
 /// # Errors
-/// If the file cannot be read or is too long.
-pub(super) fn small_text(path: &Path, what: &str) -> Result<String, Error> {
-    let mut text = String::new();
+/// If the file cannot be read, is too long, or is of another kind than `wanted`.
+pub(super) fn small_text(path: &Path, wanted: Wanted) -> Result<String, Error> {
+    let mut bytes = Vec::new();
     let file = File::open(path).map_err(IoError::at("open", path))?;
-    file.take(MAX_TEXT + 1).read_to_string(&mut text).map_err(IoError::at("read", path))?;
-    if text.len() as u64 > MAX_TEXT {
-        let message = format!("longer than 1 MiB: not {what}");
-        return Err(Error::new(Cause::Option(message.into())).at(path));
-    }
-    Ok(text)
+    file.take(MAX_TEXT + 1).read_to_end(&mut bytes).map_err(IoError::at("read", path))?;
+    let message = match (wanted.mistaken(&bytes), edited::text(&bytes)) {
+        (Some(message), _) => message,
+        _ if bytes.len() as u64 > MAX_TEXT => format!("longer than 1 MiB: not {}", wanted.name()),
+        (None, Some(text)) => return Ok(text),
+        (None, None) => "the text is not UTF-8: save it in that encoding".to_owned(),
+    };
+    Err(Error::new(Cause::Option(message.into())).at(path))
 }
 
 /// Rejects an input without Kubernetes objects.

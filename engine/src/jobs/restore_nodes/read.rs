@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{BESIDE, Given, NO_WAL_DIR, Node, refused, service, with_suffix};
 use crate::{
+    edited::{self, Wanted},
     error::Error,
     jobs::kube_read::small_text,
     manifest::{self, Change, Copied, Directory, Edited, Kind, Manifest, Service},
@@ -40,13 +41,23 @@ pub(super) struct Read {
 impl Read {
     pub(super) fn new(path: &Path, given: &Given) -> Result<Self, Error> {
         let of = |error: manifest::Error| refused(error.to_string()).at(path);
-        let text = small_text(path, "a manifest")?;
+        let text = small_text(path, Wanted::Manifest)?;
         let manifest = match Kind::of(&text) {
             Some(kind) => Starter::Service(
                 Box::new(service::read(kind, path, text).map_err(|error| error.at(path))?),
                 kind,
             ),
-            None => Starter::Pod(Box::new(Manifest::parse(text).map_err(of)?)),
+            None => {
+                let what = edited::describe(text.as_bytes());
+                let pod = Manifest::parse(text).map_err(|error| match (error, what) {
+                    (error @ manifest::Error::NoEtcd, Some(what)) => {
+                        refused(format!("{error}: this is {what}; give the manifest of etcd"))
+                            .at(path)
+                    }
+                    (error, _) => of(error),
+                });
+                Starter::Pod(Box::new(pod?))
+            }
         };
         let mut overruled = Vec::new();
         let mut choose = |flag, given: &Option<String>, default: &str| -> Result<String, Error> {

@@ -8,6 +8,7 @@ use std::{
 use super::{BESIDE, Given, NO_WAL_DIR, Node, refused, with_suffix};
 use crate::{
     diagnose::cluster::Distribution,
+    edited::Wanted,
     error::{Cause, Error},
     jobs::kube_read::small_text,
     manifest::{self, Kind, Service},
@@ -28,7 +29,7 @@ pub(super) fn read(kind: Kind, path: &Path, text: String) -> Result<Service, Err
         .flatten()
         .map(|entry| entry.path());
     let overrides = |path: &PathBuf| {
-        let text = small_text(path, "a unit").unwrap_or_default();
+        let text = small_text(path, Wanted::Named).unwrap_or_default();
         path.extension().is_some_and(|end| end == "conf")
             && ["ExecStart=", "EnvironmentFile=", "ETCD_"].iter().any(|word| text.contains(word))
     };
@@ -40,7 +41,7 @@ pub(super) fn read(kind: Kind, path: &Path, text: String) -> Result<Service, Err
     }
     let read = |path: &Path| {
         path.metadata()?;
-        small_text(path, "a file with settings").map_err(|error| match error.cause() {
+        small_text(path, Wanted::Named).map_err(|error| match error.cause() {
             Cause::Io(_) if path.is_dir() => io::ErrorKind::IsADirectory.into(),
             _ => io::Error::other(error.cause().to_string()),
         })

@@ -1,0 +1,50 @@
+//! Files that people edit and name: keys, certificates, configurations and manifests.
+//!
+//! This module undoes what editors add to a text, and says what a file is when it is not what was asked for. It does not
+//! read files or validate them. Start reading at [`describe`].
+
+mod kind;
+#[cfg(any(feature = "age", feature = "kube"))]
+mod wanted;
+
+#[cfg(any(feature = "age", feature = "kube"))]
+pub(crate) use wanted::Wanted;
+
+/// Says what the file that begins with `bytes` is, such as "a kubeconfig", or `None` if it is no kind that people mix up.
+/// The words contain no secret of the file.
+pub fn describe(bytes: &[u8]) -> Option<String> {
+    kind::Kind::of(bytes).map(|kind| kind.to_string())
+}
+
+/// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark.
+pub(crate) fn text(bytes: &[u8]) -> Option<String> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit))).ok()
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    }
+}
+
+/// Like [`text`], for a file in which a comment in another encoding does no harm.
+pub(crate) fn lossy_text(bytes: &[u8]) -> String {
+    text(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())
+}
+
+/// Removes what nobody sees at the ends of `line`: blanks, and the characters without width that come with pasted text.
+pub(crate) fn trimmed(line: &str) -> &str {
+    line.trim_matches(|letter: char| {
+        letter.is_whitespace()
+            || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+    })
+}
+
+/// Returns the trimmed lines that are neither empty nor comments, with their numbers from 1.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = (1..).zip(text.lines());
+    let lines =
+        lines.flat_map(|(number, line)| line.split('\r').map(move |part| (number, trimmed(part))));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
