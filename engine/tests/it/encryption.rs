@@ -71,7 +71,7 @@ fn each_configuration_reads_what_an_api_server_reads_with_it() {
             let found =
                 audit(Some(&known), stored.resource(), stored.key.as_bytes(), encrypted.as_ref());
             let expected = match expected.as_str() {
-                _ if found.provider == "kms" => State::Unknown,
+                "current" if found.provider == "kms" => State::Unknown,
                 "current" => State::Current,
                 "outdated" => State::Outdated,
                 _ => State::Closed,
@@ -196,6 +196,21 @@ fn errors_in_a_configuration_name_the_field_but_no_key() {
     let torn = Configuration::parse(&text.replacen("- name: one", "- name: [one", 1)).unwrap_err();
     assert!(!torn.to_string().contains(key), "{torn}");
     assert!(!format!("{:?}", configuration("old.yaml")).contains(key));
+}
+
+#[test]
+fn a_key_may_be_a_block_of_lines() {
+    let text = file("old.yaml");
+    let line = text.lines().find(|line| line.contains("secret: ")).unwrap();
+    let (indent, key) = line.split_once("secret: ").unwrap();
+    let (first, second) = key.split_at(20);
+    let block = format!("{indent}secret: |\n{indent}  {first}\n{indent}  {second}");
+    let known = Configuration::parse(&text.replacen(line, &block, 1)).unwrap();
+    let secret = written("old.yaml", "secrets");
+    let value = secret.value();
+    let plain =
+        known.decrypt(secret.resource(), secret.key.as_bytes(), &Encrypted::parse(&value).unwrap());
+    assert_eq!(plain.unwrap(), STANDARD.decode(&secret.plain).unwrap());
 }
 
 /// Returns what kubectl shows of an object, without `managedFields`.

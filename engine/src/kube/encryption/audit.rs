@@ -36,7 +36,7 @@ pub enum State {
     Outdated,
     /// The API server cannot read the value.
     Closed,
-    /// Only a KMS plugin can decrypt the value.
+    /// The API server would use the same KMS plugin today. Only the plugin knows whether it can decrypt the value.
     Unknown,
 }
 
@@ -80,10 +80,23 @@ fn encrypted_state(
     etcd_key: &[u8],
     value: &Encrypted<'_>,
 ) -> (State, Option<Refused>) {
+    let is_plugin = |provider: &&Provider| match provider {
+        Provider::Kms { name, version } => {
+            version == value.version && value.encrypted_with(name).is_some()
+        }
+        Provider::Identity | Provider::Keys(..) => false,
+    };
     match open(providers.iter().copied(), etcd_key, value) {
         Ok(opened) if opened.is_current => (State::Current, None),
         Ok(_) => (State::Outdated, None),
-        Err(refused @ Refused::Kms { .. }) => (State::Unknown, Some(refused)),
+        Err(refused @ Refused::Kms { .. }) => match providers.iter().position(is_plugin) {
+            Some(0) => (State::Unknown, Some(refused)),
+            Some(_) => (State::Outdated, Some(refused)),
+            None => {
+                let (version, plugin) = (value.version.to_owned(), value.key.to_owned());
+                (State::Closed, Some(Refused::NoPlugin { version, plugin }))
+            }
+        },
         Err(refused) => (State::Closed, Some(refused)),
     }
 }

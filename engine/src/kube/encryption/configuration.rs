@@ -2,10 +2,17 @@
 
 use std::fmt;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use base64::{
+    Engine as _, alphabet,
+    engine::general_purpose::{GeneralPurpose, PAD},
+};
 
 use super::{cipher::Cipher, fields::Field};
 use crate::yaml;
+
+/// Decodes base64 as Go does, which ignores the bits that the last character has too many.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 /// An API server's `EncryptionConfiguration`.
 #[derive(Clone, Debug)]
@@ -33,8 +40,8 @@ pub(super) enum Provider {
     Identity,
     /// Encrypts with the first of these keys, and decrypts with any of them.
     Keys(Cipher, Vec<Key>),
-    /// Uses a plugin to encrypt the keys.
-    Kms,
+    /// Uses the plugin with this name to encrypt the keys. `version` is `v1` or `v2`.
+    Kms { name: String, version: String },
 }
 
 #[derive(Clone)]
@@ -138,7 +145,10 @@ fn provider(provider: &Field<'_>) -> Result<Provider, ConfigurationError> {
     let ciphers: Vec<_> = ciphers.iter().filter(|(_, field)| field.is_present()).collect();
     match (identity.is_present(), kms.is_present(), ciphers.as_slice()) {
         (true, false, []) => Ok(Provider::Identity),
-        (false, true, []) => kms.get("name").text().map(|_plugin| Provider::Kms),
+        (false, true, []) => Ok(Provider::Kms {
+            name: kms.get("name").text()?.to_owned(),
+            version: kms.get("apiVersion").text().unwrap_or("v1").to_owned(),
+        }),
         (false, false, [(cipher, field)]) => {
             let keys = field.get("keys").entries()?;
             let keys = keys.iter().map(|field| key(*cipher, field)).collect::<Result<_, _>>()?;
@@ -151,7 +161,9 @@ fn provider(provider: &Field<'_>) -> Result<Provider, ConfigurationError> {
 fn key(cipher: Cipher, field: &Field<'_>) -> Result<Key, ConfigurationError> {
     let name = field.get("name").text()?.to_owned();
     let field = field.get("secret");
-    let secret = STANDARD.decode(field.text()?).map_err(|_| field.wrong("a key in base64"))?;
+    // Go skips line ends, such as the one after `secret: |`.
+    let text = field.text()?.replace(['\r', '\n'], "");
+    let secret = BASE64.decode(text).map_err(|_| field.wrong("a key in base64"))?;
     if !cipher.key_bytes().contains(&secret.len()) {
         return Err(field.wrong(match cipher {
             Cipher::Secretbox => "a key of 32 bytes",

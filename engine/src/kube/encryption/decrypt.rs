@@ -56,6 +56,16 @@ pub enum Refused {
         /// The name of the key.
         key: String,
     },
+    /// The configuration does not name the KMS plugin for the value's resource.
+    #[error(
+        "encrypted by KMS {version} plugin {plugin:?}, which the encryption configuration does not have for this resource"
+    )]
+    NoPlugin {
+        /// `v1` or `v2`.
+        version: String,
+        /// The name of the plugin in the value.
+        plugin: String,
+    },
 }
 
 impl Configuration {
@@ -120,7 +130,7 @@ pub(super) fn open<'p>(
 fn with_keys((place, provider): (usize, &Provider)) -> Option<(usize, Cipher, &[Key])> {
     match provider {
         Provider::Keys(cipher, keys) => Some((place, *cipher, keys)),
-        Provider::Identity | Provider::Kms => None,
+        Provider::Identity | Provider::Kms { .. } => None,
     }
 }
 
