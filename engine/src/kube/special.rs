@@ -47,8 +47,9 @@ fn time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Er
     let time = Time::from_seconds(seconds);
     Ok(match kind {
         _ if seconds == ZERO_TIME && nanos == 0 => Some(Node::Null),
-        Kind::MicroTime if nanos % 1000 == 0 => {
-            Some(format!("{:.6}", time.plus(Duration::from_nanos(nanos))).into())
+        // Older API servers stored nanoseconds. All of them cut these off when they show the time.
+        Kind::MicroTime if nanos < 1_000_000_000 => {
+            Some(format!("{:.6}", time.plus(Duration::from_micros(nanos / 1000))).into())
         }
         // Kubernetes stores whole seconds.
         Kind::Time if nanos == 0 => Some(time.to_string().into()),
