@@ -68,7 +68,8 @@ impl Version {
             let is_set = shown.is_some() && (field.empty == Empty::Omitted || !value.is_null());
             match field.count {
                 Count::Optional if !is_set => {}
-                Count::One if value.is_null() && field.kind == Kind::Bytes => {}
+                Count::One
+                    if value.is_null() && matches!(field.kind, Kind::Bytes | Kind::Wrapped(_)) => {}
                 Count::One | Count::Optional => self.value(field, field.number, value, out)?,
                 Count::List => {
                     for item in value.as_array().into_iter().flatten() {
@@ -109,10 +110,9 @@ impl Version {
                 let none = Map::new();
                 self.message(self.0.message(at), value.as_object().unwrap_or(&none), &mut inner)?;
             }
-            Kind::Texts => {
-                for text in value.as_array()? {
-                    bytes(1, text.as_str()?.as_bytes(), &mut inner);
-                }
+            Kind::Wrapped(at) => {
+                let items = Map::from_iter([("items".to_owned(), value.clone())]);
+                self.message(self.0.message(at), &items, &mut inner)?;
             }
             Kind::Time | Kind::MicroTime if value.is_null() => {}
             Kind::Time | Kind::MicroTime => {

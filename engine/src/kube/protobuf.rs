@@ -332,8 +332,35 @@ impl<'t> Decoder<'t> {
                 self.depth -= 1;
                 Some(fields.into_node())
             }
+            Kind::Wrapped(at) => self.wrapped(self.types.message(at), inner, part, place)?,
             _ => special::show(kind, inner)?,
         })
+    }
+
+    /// Decodes the list or map that is the only field of `message`. Returns `None` if the bytes are something else.
+    fn wrapped<'a>(
+        &mut self,
+        message: &Message,
+        mut reader: Reader<'a>,
+        part: Part<'_>,
+        place: Place<'_>,
+    ) -> Result<Option<Node<'a>>, Error> {
+        let [field @ Field { name: Some(name), .. }] = message.fields.as_slice() else {
+            return Ok(None);
+        };
+        let mut fields = Fields::default();
+        while let Some(item) = reader.next()? {
+            if item.number != field.number
+                || !self.field(field, *name, item.stored, part, place, &mut fields)?
+            {
+                return Ok(None);
+            }
+        }
+        Ok(Some(match fields.get_mut(*name) {
+            Some(items) => std::mem::replace(items, Node::Null),
+            None if field.count == Count::Map => Node::Map(BTreeMap::new()),
+            None => Node::List(Vec::new()),
+        }))
     }
 
     /// Adds a field that is not stored but that JSON always has.
@@ -389,7 +416,9 @@ impl<'t> Decoder<'t> {
                 )?;
                 fields.into_node()
             }
-            Kind::Bytes | Kind::Texts | Kind::Time | Kind::MicroTime | Kind::Json => Node::Null,
+            Kind::Bytes | Kind::Wrapped(_) | Kind::Time | Kind::MicroTime | Kind::Json => {
+                Node::Null
+            }
         })
     }
 

@@ -21,7 +21,6 @@ pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, 
     match kind {
         Kind::Time | Kind::MicroTime => time(kind, message),
         Kind::IntOrString => int_or_string(message),
-        Kind::Texts => texts(message),
         Kind::Quantity => Ok(only(message)?.and_then(|amount| match amount {
             Some(amount) => std::str::from_utf8(amount).ok().map(Node::from),
             None => Some("0".into()),
@@ -73,18 +72,6 @@ fn int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
         1 if number == 0 => Some(text.into()),
         _ => None,
     })
-}
-
-/// Decodes the texts in field 1, which JSON has as a list.
-fn texts(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
-    let mut texts = Vec::new();
-    while let Some(field) = message.next()? {
-        match (field.number, field.stored) {
-            (1, Stored::Bytes(text)) => texts.push(String::from_utf8_lossy(text.bytes()).into()),
-            _ => return Ok(None),
-        }
-    }
-    Ok(Some(Node::List(texts)))
 }
 
 /// Returns the bytes of field 1. The inner `None` means that the field is absent, the outer one that there are other

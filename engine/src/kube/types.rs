@@ -1,6 +1,6 @@
 //! The types that API servers store in protobuf: the number, JSON name and format of each field.
 //!
-//! `testdata/kube/types` generates `types.txt` from the tags of Kubernetes' Go types. A protobuf descriptor is not
+//! `testdata/kube/types` generates `types.txt` from the tags of the Go types of Kubernetes and OpenShift. A protobuf descriptor is not
 //! sufficient, because it does not say which empty fields Go omits, and which structures are embedded in their
 //! parent.
 
@@ -81,8 +81,8 @@ pub(super) enum Kind {
     Bytes,
     /// A message, by its index in `messages`.
     Message(usize),
-    /// A message that contains only a list of texts. JSON has just the list.
-    Texts,
+    /// A message that contains only a list or a map, by its index in `messages`. JSON has just the content.
+    Wrapped(usize),
     Time,
     MicroTime,
     Quantity,
@@ -247,23 +247,25 @@ impl Field {
             _ => Count::One,
         };
         let form = form.trim_start_matches(['*', '[', ']', '{', '}']);
+        let message = |name: &str| {
+            // A name that begins with a dot is in the same package as its owner.
+            let package = owner.split('.').next().filter(|_| name.starts_with('.'));
+            names.get(format!("{}{name}", package.unwrap_or_default()).as_str()).copied()
+        };
         let kind = match form {
             "bool" => Kind::Bool,
-            "int32" | "int64" => Kind::Integer,
+            "int32" | "uint32" | "int64" => Kind::Integer,
             "string" => Kind::Text,
             "bytes" => Kind::Bytes,
-            "wrapped[]string" => Kind::Texts,
             "Time" => Kind::Time,
             "MicroTime" => Kind::MicroTime,
             "Quantity" => Kind::Quantity,
             "IntOrString" => Kind::IntOrString,
             "RawExtension" | "FieldsV1" => Kind::Json,
-            // A message in the same package as its owner.
-            own if own.starts_with('.') => {
-                let package = owner.split('.').next().unwrap_or_default();
-                Kind::Message(*names.get(format!("{package}{own}").as_str())?)
-            }
-            other => Kind::Message(*names.get(other)?),
+            other => match other.strip_prefix('~') {
+                Some(wrapped) => Kind::Wrapped(message(wrapped)?),
+                None => Kind::Message(message(other)?),
+            },
         };
         let always = match (empty, count) {
             (Empty::Shown, _) => true,
@@ -280,7 +282,7 @@ impl Field {
 impl Kind {
     /// Returns whether this is a structure in Go.
     fn is_structure(self) -> bool {
-        !matches!(self, Kind::Bool | Kind::Integer | Kind::Text | Kind::Bytes | Kind::Texts)
+        !matches!(self, Kind::Bool | Kind::Integer | Kind::Text | Kind::Bytes | Kind::Wrapped(_))
     }
 }
 

@@ -145,6 +145,7 @@ fn objects_of_every_version_are_decoded_and_encoded_like_there() {
         kinds.insert(format!("{} {}", object.api_version(), object.kind()));
     }
     assert!(kinds.len() > 150, "{}", kinds.len());
+    assert_eq!(kinds.iter().filter(|kind| kind.contains(".openshift.io/")).count(), 24);
 }
 
 /// Checks that `object` has every value of `old` that is not empty.
@@ -191,7 +192,7 @@ fn stored(api_version: &str, kind: &str, object: &[u8]) -> Vec<u8> {
 fn unknown_kinds_and_fields_are_shown_and_listed() {
     let metadata = field(1, &field(1, b"web"));
     let spec = field(2, &[field(1, b"shop.example.com"), vec![3 << 3, 7]].concat());
-    let route = stored("route.openshift.io/v1", "Route", &[metadata.clone(), spec].concat());
+    let route = stored("example.com/v1", "Route", &[metadata.clone(), spec].concat());
     let route = Object::decode(&route).unwrap();
     assert_eq!((route.name(), route.unknown()), ("web", &["protobufField2".to_owned()][..]));
     let fields = json!({ "protobufField1": "shop.example.com", "protobufField3": 7 });

@@ -4,7 +4,7 @@
 //
 // Bare objects are encoded here: nothing is set in them, or everything is set to its zero, which is where the two encodings
 // differ. Full ones are those that each release of k8s.io/api publishes, written by its own encoders: of each kind the oldest and
-// the newest. Custom resources and their definitions are encoded here, too.
+// the newest. OpenShift publishes none, so its full objects are encoded here, and so are custom resources and their definitions.
 package main
 
 import (
@@ -19,6 +19,18 @@ import (
 	"slices"
 	"strings"
 
+	apps "github.com/openshift/api/apps/v1"
+	authorization "github.com/openshift/api/authorization/v1"
+	build "github.com/openshift/api/build/v1"
+	image "github.com/openshift/api/image/v1"
+	network "github.com/openshift/api/network/v1"
+	oauth "github.com/openshift/api/oauth/v1"
+	quota "github.com/openshift/api/quota/v1"
+	route "github.com/openshift/api/route/v1"
+	security "github.com/openshift/api/security/v1"
+	template "github.com/openshift/api/template/v1"
+	user "github.com/openshift/api/user/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
@@ -44,6 +56,9 @@ type sample struct {
 }
 
 func main() {
+	openShift := runtime.NewSchemeBuilder(apps.Install, authorization.Install, build.Install, image.Install, network.Install,
+		oauth.Install, quota.Install, route.Install, security.Install, template.Install, user.Install)
+	check(openShift.AddToScheme(scheme.Scheme))
 	kinds := stored(os.Args[1])
 	newest := minorOf(versions[len(versions)-1])
 	out := json.NewEncoder(os.Stdout)
@@ -52,6 +67,12 @@ func main() {
 			if bare := bare(kind.GroupVersionKind, set); bare != nil {
 				check(out.Encode(sample{newest, encode(bare), marshal(bare)}))
 			}
+		}
+		if strings.HasSuffix(kind.Group, ".openshift.io") {
+			full := bare(kind.GroupVersionKind, true)
+			number(reflect.ValueOf(full), new(int64))
+			full.GetObjectKind().SetGroupVersionKind(kind.GroupVersionKind)
+			check(out.Encode(sample{newest, encode(full), marshal(full)}))
 		}
 	}
 	for _, custom := range append(customDefinitions(newest), customResource(newest)) {
@@ -123,6 +144,9 @@ func fill(value reflect.Value, inside []reflect.Type) {
 		if value.Type().Elem().Kind() != reflect.Uint8 {
 			value.Set(reflect.MakeSlice(value.Type(), 1, 1))
 			fill(value.Index(0), inside)
+			if items, ok := value.Interface().([][]byte); ok {
+				items[0] = []byte{} // a list cannot store nil
+			}
 		}
 	case reflect.Map:
 		item := reflect.New(value.Type().Elem()).Elem()
@@ -138,6 +162,43 @@ func fill(value reflect.Value, inside []reflect.Type) {
 				fill(value.Field(i), append(inside, value.Type()))
 			}
 		}
+	}
+}
+
+// number gives each text and number in a filled value a content of its own, so that no two fields can be mistaken for each other.
+func number(value reflect.Value, last *int64) {
+	*last++
+	switch value.Kind() {
+	case reflect.Pointer:
+		if !value.IsNil() {
+			number(value.Elem(), last)
+		}
+	case reflect.Slice:
+		for i := range value.Len() {
+			number(value.Index(i), last)
+		}
+	case reflect.Struct:
+		switch own := value.Addr().Interface().(type) {
+		case *runtime.RawExtension:
+			own.Raw = fmt.Appendf(nil, `{"number":%d}`, *last)
+		case *meta.Time:
+			*own = meta.Unix(*last, 0)
+		case *meta.TypeMeta, json.Marshaler: // protobuf does not store the former
+		default:
+			for i := range value.NumField() {
+				if value.Type().Field(i).IsExported() {
+					number(value.Field(i), last)
+				}
+			}
+		}
+	case reflect.String:
+		value.SetString(fmt.Sprint("text", *last))
+	case reflect.Bool:
+		value.SetBool(true)
+	case reflect.Int32, reflect.Int64:
+		value.SetInt(*last)
+	case reflect.Uint32:
+		value.SetUint(uint64(*last))
 	}
 }
 

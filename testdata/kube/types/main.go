@@ -1,6 +1,6 @@
 // Writes the table of Kubernetes' stored types: for each field its name in JSON, its number in protobuf, and what both
 // encodings do with an empty one. It reads them from the tags in the published sources of k8s.io/api, from the newest version
-// to the oldest, so that a kind or field that a version dropped stays in the table.
+// to the oldest, so that a kind or field that a version dropped stays in the table. OpenShift's types come from github.com/openshift/api.
 //
 //	go run . > types.txt && mv types.txt ../../../engine/src/kube/
 package main
@@ -49,6 +49,9 @@ func main() {
 		t.seen = map[string]bool{}
 		t.add(line{"kinds", ""}, 0)
 		t.read()
+		if version == versions[0] {
+			t.readOpenShift()
+		}
 	}
 	t.write()
 }
@@ -88,17 +91,22 @@ func (t *table) add(l line, number int) {
 	t.numbers[l] = number
 }
 
-// message adds the fields of a struct and returns its name in the table.
+// message adds the fields of a struct, or the only field of a wrapped list or map, and returns its name in the table.
 func (t *table) message(p *goPackage, name string) string {
 	short := strings.TrimPrefix(strings.TrimPrefix(p.path, "k8s.io/api/"), "k8s.io/apimachinery/pkg/")
-	full := strings.TrimPrefix(short, "apis/") + "." + name
+	full := strings.Replace(strings.TrimPrefix(short, "apis/"), openShiftModule, "openshift", 1) + "." + name
 	if t.seen[full] {
 		return full
 	}
 	t.seen[full] = true
 	t.add(line{full, ""}, 0)
 	d := p.types[name]
-	for _, field := range d.spec.Type.(*ast.StructType).Fields.List {
+	structure, ok := d.spec.Type.(*ast.StructType)
+	if !ok {
+		t.add(line{full, "items 1 " + t.shape(p, d, d.spec.Type)}, 1)
+		return full
+	}
+	for _, field := range structure.Fields.List {
 		t.field(p, d, full, field)
 	}
 	return full
@@ -141,6 +149,9 @@ func (t *table) shape(p *goPackage, d declared, expression ast.Expr) string {
 		return "{}" + t.shape(p, d, e.Value)
 	case *ast.SelectorExpr:
 		imported := d.imports[e.X.(*ast.Ident).Name]
+		if imported == "time" && e.Sel.Name == "Duration" {
+			return "int64"
+		}
 		return t.named(t.release.load(imported), e.Sel.Name)
 	case *ast.Ident:
 		if _, ok := p.types[e.Name]; ok {
@@ -163,15 +174,15 @@ func (t *table) named(p *goPackage, name string) string {
 		return t.message(p, name)
 	}
 	shape := t.shape(p, d, d.spec.Type)
-	if strings.HasPrefix(shape, "[]") && p.methods[name+".Unmarshal"] {
-		return "wrapped" + shape // a message whose field 1 has the items
+	if strings.ContainsAny(shape[:1], "[{") && p.methods[name+".Unmarshal"] {
+		return "~" + t.message(p, name) // a list or map, which protobuf wraps in a message
 	}
 	return shape
 }
 
 func scalar(name string) string {
 	switch name {
-	case "bool", "string", "int32", "int64", "float64":
+	case "bool", "string", "int32", "uint32", "int64", "float64":
 		return name
 	}
 	panic("a field of type " + name)
@@ -201,6 +212,9 @@ func (t *table) write() {
 
 // during says which minor versions have a line, where those are not the same as its owner's: " 19-24", " 24-", " -24".
 func (t *table) during(l line, owners []int) string {
+	if l.isOpenShift() {
+		return ""
+	}
 	minors := t.lines[l]
 	last, first := minors[0], minors[len(minors)-1]
 	span := []string{"", ""}

@@ -34,20 +34,27 @@ type declared struct {
 func open(version string) (*release, error) {
 	r := &release{roots: map[string]string{}, packages: map[string]*goPackage{}}
 	for _, module := range []string{"k8s.io/api", "k8s.io/apimachinery"} {
-		out, err := exec.Command("go", "mod", "download", "-json", module+"@v"+version).Output()
-		if err != nil {
-			return nil, fmt.Errorf("%s@v%s: %w: %s", module, version, err, out)
-		}
-		var downloaded struct{ Dir string }
-		if err := json.Unmarshal(out, &downloaded); err != nil {
+		if err := r.download(module, "v"+version); err != nil {
 			return nil, err
 		}
-		r.roots[module] = downloaded.Dir
 	}
 	return r, nil
 }
 
-// directory returns where a package of the two modules lies, or "" for any other.
+func (r *release) download(module, version string) error {
+	out, err := exec.Command("go", "mod", "download", "-json", module+"@"+version).Output()
+	if err != nil {
+		return fmt.Errorf("%s@%s: %w: %s", module, version, err, out)
+	}
+	var downloaded struct{ Dir string }
+	if err := json.Unmarshal(out, &downloaded); err != nil {
+		return err
+	}
+	r.roots[module] = downloaded.Dir
+	return nil
+}
+
+// directory returns where a package of the downloaded modules lies, or "" for any other.
 func (r *release) directory(importPath string) string {
 	for module, root := range r.roots {
 		if rest, ok := strings.CutPrefix(importPath, module+"/"); ok {
