@@ -11,12 +11,12 @@ use super::{At, Format, Reading, ReadingWhole};
 pub enum Kube {
     /// Show objects like `kubectl get`.
     #[command(
-        after_help = "TYPE is a resource as kubectl accepts it: pods, po, deployments.apps, or a custom resource. Without TYPE, or with `all`, the command shows every resource. The exit code is 1 if an object is missing, cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234"
+        after_help = "TYPE is a resource as kubectl accepts it: pods, po, deployments.apps, or a custom resource. Without TYPE, or with `all`, the command shows every resource. Together with --clean, it then prints what brings the namespace back: first the Namespace, and neither Events nor objects that the cluster creates again. The exit code is 1 if an object is missing, cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
     )]
     Get(Box<Get>),
     /// List deleted objects, and print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too. TYPE `all` includes everything. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too. TYPE `all` includes Events. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
     /// Show which resources, namespaces and objects use the space.
@@ -26,7 +26,7 @@ pub enum Kube {
     Top(Top),
     /// Write every object to its own YAML file.
     #[command(
-        after_help = "Cluster-scoped objects go to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. DIR only appears when all objects are written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db cluster-as-yaml --clean --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "Cluster-scoped objects go to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and objects that the cluster creates again are left out. DIR only appears when all objects are written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db cluster-as-yaml --clean --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube export backup.db shop -n shop --clean"
     )]
     Export(Export),
     /// Show how objects changed: when, by which client, and the old and new values of each field.
@@ -61,7 +61,7 @@ pub enum Kube {
     CanI(CanI),
     /// Show which objects are encrypted, with which provider and key, and which are plain.
     #[command(
-        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server would store an object differently today: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or would store it differently today: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Encryption(Input),
     /// Start a kube-apiserver that shows the objects in a file to kubectl, without changing it.
@@ -115,6 +115,9 @@ pub struct Objects {
     /// The API server's encryption configuration, to decrypt objects.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
+    /// Read only the objects below this prefix of keys, the API server's --etcd-prefix. [default: every prefix with objects]
+    #[arg(long, value_name = "PREFIX")]
+    pub etcd_prefix: Option<String>,
 }
 
 /// Arguments of `kube get`, with kubectl's names.
@@ -256,6 +259,9 @@ pub struct Diff {
     /// The API server's encryption configuration, to decrypt objects.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
+    /// Read only the objects below this prefix of keys, the API server's --etcd-prefix. [default: every prefix with objects]
+    #[arg(long, value_name = "PREFIX")]
+    pub etcd_prefix: Option<String>,
     /// Only objects in this namespace. [default: all objects]
     #[arg(short, long, value_name = "NS")]
     pub namespace: Option<String>,
@@ -308,6 +314,9 @@ pub struct Export {
     pub input: Input,
     /// A new directory.
     pub dir: PathBuf,
+    /// Only this namespace and the objects in it. [default: all objects]
+    #[arg(short, long, value_name = "NS")]
+    pub namespace: Option<String>,
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,

@@ -56,12 +56,17 @@ pub struct StateRead {
     pub archive_damage: Vec<Finding>,
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
     pub remarks: Vec<Finding>,
+    /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
+    #[cfg(feature = "kube")]
+    pub kube: super::kube::Coverage,
 }
 
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
         Self {
+            #[cfg(feature = "kube")]
+            kube: super::kube::Coverage::default(),
             path: input.located().path.clone(),
             running: input.is_running(),
             report: input.report().cloned(),
@@ -85,6 +90,8 @@ impl StateRead {
     fn unread(path: &Path) -> Self {
         let path = path.to_path_buf();
         Self {
+            #[cfg(feature = "kube")]
+            kube: super::kube::Coverage::default(),
             path,
             running: false,
             report: None,

@@ -2,6 +2,8 @@
 
 mod export;
 mod get;
+mod namespace;
+mod served;
 
 use std::path::{Path, PathBuf};
 
@@ -18,10 +20,16 @@ use crate::{
 };
 
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub use export::{Exported, Unreadable, export};
+pub use export::{Exported, Unreadable, export, export_namespace};
 pub(super) use get::known_resources;
 pub use get::{GetOptions, Got, get};
 pub(super) use get::{Places, refused, resources};
+pub(super) use namespace::add_policies;
+pub use namespace::{Claim, Restoring};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use served::clusters;
+
+pub use super::kube_store::Coverage;
 
 /// Selects the objects to read, and the fields to decode.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +39,7 @@ pub struct Options {
     pub reading: member::Options,
     /// Revision at which the objects are read; 0 for the latest.
     pub revision: i64,
-    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to detect it.
+    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has objects.
     pub prefix: Option<String>,
     /// Fields to decode; `None` for all.
     pub fields: Option<Fields>,

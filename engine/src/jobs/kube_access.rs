@@ -137,7 +137,9 @@ fn asked<T>(
     question: impl Fn(&Cluster) -> T,
 ) -> Result<Answered<Allowed<T>>, Error> {
     let gathered = each(path, options, progress, is_wanted, open, |_| Cluster::default())?;
-    finish(gathered, |cluster| {
+    finish(gathered, |mut cluster| {
+        let custom = std::mem::take(&mut cluster.custom);
+        cluster.resources = Resources::of_cluster(custom, std::iter::empty());
         let outdated = cluster.policy.outdated_roles().into_iter();
         Allowed {
             answer: question(&cluster),
@@ -165,6 +167,8 @@ fn open(stored: &Stored<'_>, configuration: Option<&Configuration>) -> Option<Pi
 #[derive(Default)]
 struct Cluster {
     policy: Policy,
+    /// The custom resources, until all are known.
+    custom: Vec<Resource>,
     resources: Resources,
     closed: ClosedObjects,
 }
@@ -175,9 +179,7 @@ impl Sink<Piece> for Cluster {
             Ok(object) => {
                 self.policy.add(&object);
                 if object.kind() == "CustomResourceDefinition" {
-                    Resource::custom(object.json())
-                        .into_iter()
-                        .for_each(|resource| self.resources.add(resource));
+                    self.custom.extend(Resource::custom(object.json()));
                 }
             }
             Err((resource, reason)) => self.closed.count(resource, &reason),

@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    Answered, Input, Long, Sink, ask, kube as objects,
+    Answered, Long, Sink, kube as objects,
     kube_changes::{Change, Verb, walk},
-    kube_read::{configuration, not_none, prefixes},
-    not_negative,
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
     sink::full,
 };
 use crate::{
@@ -30,7 +30,6 @@ use crate::{
         encryption::Configuration,
     },
     member::Committed,
-    mvcc::View,
     progress::Progress,
     time::Time,
 };
@@ -135,11 +134,13 @@ pub fn audit<T: Send, S: Sink<T>>(
     render: impl Fn(Event) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Audit<S>>, Error> {
-    not_negative(options.objects.revision)?;
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    ask(path, &options.objects.reading, progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.objects.revision), progress)?;
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        // A prefix that the caller chose may have only deleted objects.
+        if options.objects.prefix.is_none() {
+            store.require_objects()?;
+        }
         let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
@@ -147,14 +148,12 @@ pub fn audit<T: Send, S: Sink<T>>(
             by: by.as_ref(),
             secrets: options.secrets,
         };
-        let prefixes = prefixes(&view, &options.objects);
-        not_none(&prefixes, &input.located().path)?;
         let mut sink = begin(&head);
         let (expired, timeless) = (AtomicU64::new(0), AtomicU64::new(0));
         let mut unreadable = BTreeMap::new();
         walk(
-            (&space, &view),
-            &prefixes,
+            (space, view),
+            &layout.prefixes,
             progress,
             |key| !key.is_internal(),
             |change| {

@@ -10,7 +10,7 @@ use super::kube_read::Stored;
 use crate::{
     clock::Clock,
     error::Error,
-    kube::{self, Object, ObjectKey, encryption::Configuration},
+    kube::{self, Object, ObjectKey, Prefixes, encryption::Configuration},
     mvcc::{
         KeySpace, Record, View,
         log::{Span, changes},
@@ -111,14 +111,14 @@ impl<'a> Change<'a> {
 /// If a page or record is damaged, or `take` returns an error.
 pub(super) fn walk<'a, T: Send>(
     (space, view): (&KeySpace<'a>, &View<'a>),
-    prefixes: &[String],
+    prefixes: &Prefixes,
     progress: &dyn Progress,
     wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
     render: impl Fn(&Change<'a>) -> Option<T> + Sync,
     mut take: impl FnMut(T) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let object = |key: &'a [u8]| {
-        let key = prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key))?;
+        let key = prefixes.parse(key)?;
         wanted(&key).then_some(key)
     };
     let mut last_of: HashMap<&'a [u8], Record<'a>> = HashMap::new();

@@ -9,15 +9,15 @@ use super::{
     Long, Sink, StateRead,
     diff::{self, One, Side, ask_both},
     kube_history::ObjectName,
-    kube_read::{Stored, configuration, not_none},
+    kube_read::{Stored, configuration},
+    kube_store::{Coverage, Layout},
     sink::full,
 };
 use crate::{
     error::Error,
     kube::{
-        self, Object, ObjectKey,
+        self, Held, Object, ObjectKey, Prefixes,
         changes::{Author, Changes, FieldChange, Shown, authors, compare},
-        default_prefix,
         encryption::Configuration,
     },
     mvcc,
@@ -33,7 +33,7 @@ const BATCH: usize = 1024;
 pub struct Options {
     /// How the inputs are read, and their revisions.
     pub inputs: diff::Options,
-    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to detect it.
+    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has objects.
     pub prefix: Option<String>,
     /// Include only objects in this namespace; `None` for all objects.
     pub namespace: Option<String>,
@@ -153,32 +153,36 @@ pub fn diff<T: Send, S: Sink<T>>(
         let head = Head { before, after };
         let (mut sink, mut counts) = (begin(&head), Counts::default());
         let comparer = Comparer { sides, by: by.as_ref(), options, compared: &compared };
-        let prefixes = comparer.prefixes()?;
-        not_none(&prefixes, &head.before.path)?;
-        for prefix in &prefixes {
-            for (_, run) in runs(&compared, prefix) {
-                for batch in compared.keys().get(run).unwrap_or_default().chunks(BATCH) {
-                    let read = |(key, change): &(&_, _)| comparer.read(prefix, key, *change);
-                    let found: Vec<Found> =
-                        batch.par_iter().map(read).collect::<Result<_, Error>>()?;
-                    let shown = found.into_iter().filter_map(|found| counts.add(found));
-                    let shown: Vec<T> =
-                        shown.collect::<Vec<_>>().into_par_iter().map(&render).collect();
-                    shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(full)?;
-                }
+        let (prefixes, coverage) = comparer.survey(&head.before.path)?;
+        for (_, run) in runs(&compared, &prefixes) {
+            for batch in compared.keys().get(run).unwrap_or_default().chunks(BATCH) {
+                let read = |(key, change): &(&_, _)| comparer.read(&prefixes, key, *change);
+                let found: Vec<Found> = batch.par_iter().map(read).collect::<Result<_, Error>>()?;
+                let shown = found.into_iter().filter_map(|found| counts.add(found));
+                let shown: Vec<T> =
+                    shown.collect::<Vec<_>>().into_par_iter().map(&render).collect();
+                shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(full)?;
             }
         }
-        Ok((Long { head, sink }, counts))
+        Ok((Long { head, sink }, counts, coverage))
     };
-    let ((objects, counts), states) = ask_both(before, after, &options.inputs, progress, question)?;
+    let ((objects, counts, coverage), mut states) =
+        ask_both(before, after, &options.inputs, progress, question)?;
+    // The state of the second side comes first.
+    for (state, coverage) in states.iter_mut().zip(coverage.into_iter().rev()) {
+        state.kube = coverage;
+    }
     Ok(Diff { objects, counts, states })
 }
 
-/// Splits the differing keys below a prefix into runs of one resource each, and sorts these by resource.
-fn runs<'a>(compared: &mvcc::Diff<'a>, prefix: &str) -> Vec<((&'a str, &'a str), Range<usize>)> {
+/// Splits the differing keys of objects into runs of one resource each, and sorts these by resource.
+fn runs<'a>(
+    compared: &mvcc::Diff<'a>,
+    prefixes: &Prefixes,
+) -> Vec<((&'a str, &'a str), Range<usize>)> {
     let mut runs: Vec<((&str, &str), Range<usize>)> = Vec::new();
     for (place, (key, _)) in compared.keys().iter().enumerate() {
-        let Some(key) = ObjectKey::parse(prefix, key) else { continue };
+        let Some(key) = prefixes.parse(key) else { continue };
         let resource = (key.resource, key.group);
         match runs.last_mut() {
             Some((last, run)) if *last == resource && run.end == place => run.end = place + 1,
@@ -229,30 +233,38 @@ struct Comparer<'c, 'a> {
 }
 
 impl<'a> Comparer<'_, 'a> {
-    /// Returns the key prefixes of Kubernetes objects in both inputs.
-    fn prefixes(&self) -> Result<Vec<String>, Error> {
-        if let Some(prefix) = &self.options.prefix {
-            return Ok(vec![prefix.trim_end_matches('/').to_owned()]);
-        }
-        let mut prefixes = Vec::new();
-        for keys in self.compared.all_keys().map_err(|error| self.about(error))? {
-            let found = ObjectKey::prefixes(keys.iter().copied());
-            if found.is_empty() {
-                prefixes.extend(keys.into_iter().find_map(default_prefix));
-            }
-            prefixes.extend(found.into_iter().map(str::to_owned));
-        }
-        prefixes.sort_unstable();
-        prefixes.dedup();
-        Ok(prefixes)
+    /// Returns the key prefixes of the objects on both sides, and which objects of each side are not read.
+    fn survey(&self, path: &Path) -> Result<(Prefixes, [Coverage; 2]), Error> {
+        let [before, after] = self.compared.all_keys().map_err(|error| self.about(error))?;
+        let before = self.layout(&before, mvcc::Change::Removed)?;
+        let mut after = self.layout(&after, mvcc::Change::Added)?;
+        before.require_objects(path).or_else(|_| after.require_objects(path))?;
+        after.prefixes.join(&before.prefixes);
+        Ok((after.prefixes, [before.coverage, after.coverage]))
+    }
+
+    /// Surveys the keys of one side: of the first for `Removed`, and of the second for `Added`.
+    fn layout<'k>(&self, keys: &'k [&'a [u8]], side: mvcc::Change) -> Result<Layout<'k>, Error> {
+        let held = |key: &&'k [u8]| {
+            let of = self.compared.difference(key, side).map_err(|error| self.about(error))?;
+            Ok(of.before.or(of.after).map_or(Held::Other, |record| Held::of(key, record.kv.value)))
+        };
+        Layout::survey(keys, self.options.prefix.as_deref(), |keys| {
+            keys.par_iter().map(held).collect()
+        })
     }
 
     fn about(&self, error: mvcc::Error) -> Error {
         diff::about(error, self.sides[0], self.sides[1])
     }
 
-    fn read(&self, prefix: &str, etcd_key: &'a [u8], change: mvcc::Change) -> Result<Found, Error> {
-        let Some(key) = ObjectKey::parse(prefix, etcd_key) else { return Ok(Found::Other) };
+    fn read(
+        &self,
+        prefixes: &Prefixes,
+        etcd_key: &'a [u8],
+        change: mvcc::Change,
+    ) -> Result<Found, Error> {
+        let Some(key) = prefixes.parse(etcd_key) else { return Ok(Found::Other) };
         let namespace = self.options.namespace.as_deref();
         if key.is_internal() || namespace.is_some_and(|one| one != key.namespace) {
             return Ok(Found::Other);

@@ -9,11 +9,11 @@ use std::{
 use serde::Serialize;
 
 use super::{
-    Answered, Input, Long, Sink, ask,
+    Answered, Long, Sink,
     kube::{self as objects, known_resources},
     kube_changes::{Change, walk},
-    kube_read::{configuration, not_none, prefixes},
-    not_negative,
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
     sink::full,
 };
 use crate::{
@@ -26,7 +26,6 @@ use crate::{
         view::{Asked, Resource, Resources},
     },
     member::Committed,
-    mvcc::View,
     progress::Progress,
 };
 
@@ -158,14 +157,14 @@ pub fn history<T: Send, S: Sink<T>>(
     render: impl Fn(Version) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<History<S>>, Error> {
-    not_negative(options.objects.revision)?;
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    ask(path, &options.objects.reading, progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.objects.revision), progress)?;
-        let prefixes = prefixes(&view, &options.objects);
-        not_none(&prefixes, &input.located().path)?;
-        let chosen = Chosen::new(&view, options, by.as_ref())?;
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        // A prefix that the caller chose may have only deleted objects.
+        if options.objects.prefix.is_none() {
+            store.require_objects()?;
+        }
+        let chosen = Chosen::new(store, options, by.as_ref())?;
         let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
@@ -177,8 +176,8 @@ pub fn history<T: Send, S: Sink<T>>(
         let mut sink = begin(&head);
         let (mut found, mut left_out, mut unreadable) = (0, 0, BTreeMap::new());
         walk(
-            (&space, &view),
-            &prefixes,
+            (space, view),
+            &layout.prefixes,
             progress,
             |key| chosen.has(key),
             |change| {
@@ -275,14 +274,14 @@ struct Chosen<'o> {
 
 impl<'o> Chosen<'o> {
     fn new(
-        view: &View<'_>,
+        store: &Store<'_>,
         options: &'o Options,
         by: Option<&Configuration>,
     ) -> Result<Self, Error> {
         if options.arguments.is_empty() {
             return Ok(Self { asked: Vec::new(), options });
         }
-        let mut resources = known_resources(view, &options.objects, by)?;
+        let mut resources = known_resources(store, by)?;
         // An argument after a type is a name, which can also contain dots.
         let types = options.arguments.iter().enumerate();
         let types = types.filter(|(place, argument)| *place == 0 || argument.contains('/'));

@@ -6,9 +6,9 @@ use rayon::prelude::*;
 use serde::Serialize;
 
 use super::{
-    Answered, Input, Long, Sink, ask,
+    Answered, Long, Sink,
     kube::{Head, Options},
-    not_negative,
+    kube_store::{ask_store, none},
     sink::full,
 };
 use crate::{
@@ -17,7 +17,6 @@ use crate::{
     kube::{self, Encrypted, ObjectKey, encryption::Configuration},
     mvcc::View,
     progress::Progress,
-    source::prefetch,
     staging::IoError,
 };
 
@@ -68,30 +67,37 @@ pub(super) fn each<T: Send, S: Sink<T>>(
     render: impl Fn(&Stored<'_>, Option<&Configuration>) -> Option<T> + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
-    not_negative(options.revision)?;
     let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
-    ask(path, &options.reading, progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.revision), progress)?;
-        let head = Head { revision: view.revision(), prefixes: prefixes(&view, options) };
-        let mut sink = begin(&head);
-        for prefix in &head.prefixes {
-            let keys = view.keys(prefix.as_bytes()).iter();
-            let keys = keys.filter_map(|key| Some((*key, ObjectKey::parse(prefix, key)?)));
-            let keys: Vec<_> = keys.filter(|(_, object)| wanted(object)).collect();
-            for batch in keys.chunks(BATCH) {
-                let read = |(etcd_key, key): &(&[u8], ObjectKey<'_>)| {
-                    let stored = stored(&view, etcd_key, *key)?;
-                    Ok(stored.and_then(|stored| render(&stored, configuration.as_ref())))
-                };
-                let pieces: Vec<Option<T>> =
-                    batch.par_iter().map(read).collect::<Result<_, Error>>()?;
-                let mut pieces = pieces.into_iter().flatten();
-                pieces.try_for_each(|piece| sink.push(piece)).map_err(full)?;
-            }
+    ask_store(path, (options, &options.reading), progress, |store| {
+        if options.prefix.is_some() {
+            store.require_objects()?;
         }
+        let head = Head { revision: store.view.revision(), prefixes: store.layout.in_use() };
+        let mut sink = begin(&head);
+        let keys: Vec<_> = store.layout.objects().filter(|(_, key)| wanted(key)).collect();
+        pass(store.view, &keys, |stored| render(stored, configuration.as_ref()), &mut sink)?;
         Ok(Long { head, sink })
     })
+}
+
+/// Passes the objects at `keys` to `render`, and the results to `sink`, in order.
+///
+/// # Errors
+/// If a page or record is damaged, or the sink fails.
+pub(super) fn pass<T: Send>(
+    view: &View<'_>,
+    keys: &[(&[u8], ObjectKey<'_>)],
+    render: impl Fn(&Stored<'_>) -> Option<T> + Sync,
+    sink: &mut impl Sink<T>,
+) -> Result<(), Error> {
+    for batch in keys.chunks(BATCH) {
+        let read = |(etcd_key, key): &(&[u8], ObjectKey<'_>)| {
+            Ok(stored(view, etcd_key, *key)?.and_then(|stored| render(&stored)))
+        };
+        let pieces: Vec<Option<T>> = batch.par_iter().map(read).collect::<Result<_, Error>>()?;
+        pieces.into_iter().flatten().try_for_each(|piece| sink.push(piece)).map_err(full)?;
+    }
+    Ok(())
 }
 
 /// Reads the value of an object's key; `None` if the key does not exist.
@@ -108,27 +114,6 @@ pub(super) fn stored<'r>(
         let (value, revision) = (record.kv.value, record.kv.mod_revision);
         Stored { key, etcd_key, value, revision }
     }))
-}
-
-/// Returns the key prefixes of Kubernetes objects.
-pub(super) fn prefixes(view: &View<'_>, options: &Options) -> Vec<String> {
-    match &options.prefix {
-        Some(prefix) => vec![prefix.trim_end_matches('/').to_owned()],
-        None => {
-            // Look at all keys in parallel, because they are spread over the whole file.
-            let all = view.keys(b"");
-            let keys = all.par_iter().enumerate().filter_map(|(at, key)| {
-                all.get(at + 16).inspect(|soon| prefetch(soon));
-                key.ends_with(b"/namespaces/default").then_some(*key)
-            });
-            let keys: Vec<&[u8]> = keys.collect();
-            let found = ObjectKey::prefixes(keys);
-            if found.is_empty() {
-                return Vec::from_iter(all.iter().copied().find_map(kube::default_prefix));
-            }
-            found.into_iter().map(str::to_owned).collect()
-        }
-    }
 }
 
 /// Reads an encryption configuration from a file.
@@ -158,18 +143,6 @@ pub(super) fn small_text(path: &Path, wanted: Wanted) -> Result<String, Error> {
     Err(Error::new(Cause::Option(message.into())).at(path))
 }
 
-/// Rejects an input without Kubernetes objects.
-///
-/// # Errors
-/// If there are no prefixes.
-pub(super) fn not_none(prefixes: &[String], path: &Path) -> Result<(), Error> {
-    if prefixes.is_empty() {
-        let none = "no Kubernetes objects: no key ends in /namespaces/default";
-        return Err(Error::new(Cause::Option(none.into())).at(path));
-    }
-    Ok(())
-}
-
 /// Converts the content of the sink to the answer.
 ///
 /// # Errors
@@ -179,7 +152,9 @@ pub(super) fn finish<S, A>(
     make: impl FnOnce(S) -> A,
 ) -> Result<Answered<A>, Error> {
     let Answered { answer: Long { head, sink }, committed, state } = answered;
-    not_none(&head.prefixes, &state.path)?;
+    if head.prefixes.is_empty() {
+        return Err(none(None, &[]).at(&state.path));
+    }
     Ok(Answered { answer: make(sink), committed, state })
 }
 

@@ -1,19 +1,26 @@
 //! Computes how much space Kubernetes resources, namespaces and objects use.
 
-use std::{cmp::Reverse, collections::BTreeMap, path::Path};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use serde::Serialize;
 
 use super::{
     Answered, KeyName, ask,
-    kube::{Head, Options as Objects},
-    kube_read::{Stored, configuration, finish},
+    kube::Options as Objects,
+    kube_read::{Stored, configuration},
+    kube_store::none,
     not_negative,
     top::{Prediction, Records, Sums, measure},
 };
 use crate::{
     error::Error,
-    kube::{ObjectKey, default_prefix, encryption::Configuration, managed_bytes, with_group},
+    kube::{
+        ObjectKey, Prefixes, default_prefix, encryption::Configuration, managed_bytes, with_group,
+    },
     mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage},
     progress::Progress,
 };
@@ -152,45 +159,42 @@ pub fn top(
         compaction: None,
         most: options.limit,
     };
-    let answered = ask(path, &options.objects.reading, progress, |input| {
-        let ((head, top), bytes, _) = measure(input, &wanted, progress, |usage| {
-            let prefixes = match &options.objects.prefix {
-                Some(prefix) => vec![prefix.trim_end_matches('/').to_owned()],
-                None => prefixes(usage),
-            };
-            let counted = Counted { usage, prefixes: &prefixes, limit: options.limit };
-            let top = counted.top(configuration.as_ref());
-            (Head { revision: usage.revision, prefixes }, top)
+    ask(path, &options.objects.reading, progress, |input| {
+        let (top, bytes, _) = measure(input, &wanted, progress, |usage| {
+            let mut prefixes = Prefixes::new(options.objects.prefix.as_deref());
+            add_prefixes(usage, &mut prefixes);
+            let keys = usage.prefixes.iter().map(|group| [group.prefix, b"name"].concat());
+            let found = keys.filter_map(|key| Some(prefixes.find(&key)?.0.to_owned()));
+            let (read, others): (Vec<_>, Vec<_>) =
+                found.collect::<BTreeSet<_>>().into_iter().partition(|one| prefixes.reads(one));
+            if read.is_empty() {
+                let others: Vec<_> = others.iter().map(String::as_str).collect();
+                return Err(none(options.objects.prefix.as_deref(), &others).at(path));
+            }
+            let counted = Counted { usage, prefixes: &prefixes, read: &read, limit: options.limit };
+            Ok(counted.top(configuration.as_ref()))
         })?;
-        Ok(super::Long { head, sink: Top { bytes, ..top } })
-    })?;
-    finish(answered, |top| top)
+        Ok(Top { bytes, ..top? })
+    })
 }
 
-/// Returns the key prefixes of Kubernetes objects.
-fn prefixes(usage: &Usage<'_>) -> Vec<String> {
-    let mut found: Vec<String> = Vec::new();
-    for group in usage.prefixes.iter().filter(|group| group.tally.live.records > 0) {
-        let prefix = group.prefix.strip_suffix(NAMESPACES).map(std::str::from_utf8);
-        let Some(Ok(prefix)) = prefix else { continue };
-        // A custom resource can also be named `namespaces`.
-        let is_within = |outer: &String| {
-            prefix.strip_prefix(outer.as_str()).is_some_and(|rest| rest.starts_with('/'))
-        };
-        if !found.iter().any(is_within) {
-            found.push(prefix.to_owned());
-        }
+/// Adds the prefixes that have namespaces. Keys below any others count as other keys, because no value is read.
+fn add_prefixes(usage: &Usage<'_>, prefixes: &mut Prefixes) {
+    let live = usage.prefixes.iter().filter(|group| group.tally.live.records > 0);
+    let namespaces = live.filter(|group| group.prefix.ends_with(NAMESPACES));
+    let keys: Vec<_> = namespaces.map(|group| [group.prefix, b"default"].concat()).collect();
+    if prefixes.add_clusters(keys.iter().map(Vec::as_slice)).is_empty() {
+        let default = usage.prefixes.iter().find_map(|group| default_prefix(group.prefix));
+        default.inspect(|prefix| prefixes.add(prefix));
     }
-    if found.is_empty() {
-        found.extend(usage.prefixes.iter().find_map(|group| default_prefix(group.prefix)));
-    }
-    found
 }
 
 /// The use of the key space, and the prefixes that distinguish objects from other keys.
 struct Counted<'u, 'a> {
     usage: &'u Usage<'a>,
-    prefixes: &'u [String],
+    prefixes: &'u Prefixes,
+    /// The prefixes that are read and have keys.
+    read: &'u [String],
     limit: usize,
 }
 
@@ -227,7 +231,7 @@ impl Counted<'_, '_> {
             other_resources,
             namespaces: namespaces.into_iter().map(namespace).collect(),
             other_namespaces,
-            lacks_namespaces: self.prefixes.iter().any(|prefix| self.usage.depth < depth(prefix)),
+            lacks_namespaces: self.read.iter().any(|prefix| self.usage.depth < depth(prefix)),
             other_keys: (&other_keys).into(),
             objects: self.usage.heaviest.iter().map(|key| self.show(key, configuration)).collect(),
             prediction: (&self.usage.prediction).into(),
@@ -235,7 +239,7 @@ impl Counted<'_, '_> {
     }
 
     fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
-        self.prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key))
+        self.prefixes.parse(key)
     }
 
     fn show(&self, of: &KeyUse<'_>, configuration: Option<&Configuration>) -> Object {

@@ -73,6 +73,8 @@ pub mod kube_history;
 #[cfg(feature = "kube")]
 mod kube_read;
 #[cfg(feature = "kube")]
+mod kube_store;
+#[cfg(feature = "kube")]
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod kube_top;
 pub mod leases;

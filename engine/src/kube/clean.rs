@@ -33,15 +33,18 @@ const BOUND: [&str; 3] = [
 const TOKEN: (&str, &str) =
     ("kubernetes.io/service-account-token", "kubernetes.io/service-account.uid");
 /// Labels and annotations that only objects of the control plane have.
-const REMADE: [&str; 5] = [
+const REMADE: [&str; 8] = [
     "apiserver.kubernetes.io/identity",
     "endpoints.kubernetes.io/last-change-trigger-time",
     "endpoints.kubernetes.io/managed-by",
     "ipaddress.kubernetes.io/managed-by",
     "kube-aggregator.kubernetes.io/automanaged",
+    "openshift.io/internal-registry-auth-token.service-account",
+    "openshift.io/token-secret.name",
+    "service.beta.openshift.io/originating-service-name",
 ];
-/// A ConfigMap that every namespace has.
-const ROOT_CA: &str = "kube-root-ca.crt";
+/// ConfigMaps that the control plane puts into every namespace.
+const ROOT_CAS: [&str; 2] = ["kube-root-ca.crt", "openshift-service-ca.crt"];
 /// Labels with the uid of a Job. The API server adds them to the Job's pods, and rejects them in new objects.
 const JOB_UIDS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
 
@@ -59,6 +62,10 @@ impl Object {
         }
         match kind.as_str() {
             "Job" => clean_job(object),
+            // kubectl takes null for a missing field, and refuses the whole list of objects.
+            "EndpointSlice" if object.get("endpoints").is_some_and(Value::is_null) => {
+                object.insert("endpoints".to_owned(), Value::Array(Vec::new()));
+            }
             "Service" if is_core => clean_service(object),
             "Secret" if is_core => clean_token(object),
             "Pod" if is_core => {
@@ -90,8 +97,19 @@ impl Object {
         };
         owners.any(|owner| owner.get("controller") == Some(&Value::Bool(true)))
             || REMADE.iter().any(|name| has(name))
-            || (self.kind(), self.name()) == ("ConfigMap", ROOT_CA)
+            || (self.kind() == "ConfigMap" && ROOT_CAS.contains(&self.name()))
+            // Before 1.33, no label marks the Endpoints of a Service with a selector.
+            || (self.kind() == "Endpoints" && is_managed_by(metadata, "kube-controller-manager"))
     }
+}
+
+/// Returns whether a client with this name has set fields of an object.
+fn is_managed_by(metadata: &Map<String, Value>, manager: &str) -> bool {
+    let entries = metadata.get("managedFields").and_then(Value::as_array);
+    entries
+        .into_iter()
+        .flatten()
+        .any(|entry| entry.get("manager").is_some_and(|one| one == manager))
 }
 
 /// Removes the finalizers of a deletion.

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use super::types::Types;
+use super::{openshift, types::Types};
 
 /// The default of the API server's `--etcd-prefix`.
 pub(crate) const PREFIX: &str = "/registry";
@@ -23,7 +23,7 @@ const INTERNAL: [&str; 3] = ["masterleases", "peerserverleases", "ranges"];
 /// The groups of the built-in resources, which are not part of their keys.
 static GROUPS: LazyLock<HashMap<String, &'static str>> = LazyLock::new(|| {
     let mut groups: HashMap<String, &'static str> = HashMap::new();
-    for (group, kind) in Types::newest().kinds() {
+    for (group, kind) in Types::newest().kinds().filter(|(group, _)| !openshift::is_own(group)) {
         let known = groups.entry(plural(kind)).or_insert(group);
         // Some resources moved from `extensions` to their own group, so the latter wins.
         if group.is_empty() || *known == "extensions" {
@@ -51,22 +51,15 @@ pub struct ObjectKey<'k> {
 impl<'k> ObjectKey<'k> {
     /// Parses a key below the API server's prefix, which is `/registry` by default.
     pub fn parse(prefix: &str, key: &'k [u8]) -> Option<Self> {
-        let path = std::str::from_utf8(key.strip_prefix(prefix.as_bytes())?).ok()?;
-        let path = path.strip_prefix('/')?;
-        let (place, rest) = path.split_once('/')?;
-        let renamed = RENAMED.iter().find_map(|(place, resource)| {
-            Some((*resource, path.strip_prefix(place)?.strip_prefix('/')?))
-        });
-        let (group, resource, rest) = match renamed {
-            Some((resource, rest)) => {
-                (GROUPS.get(resource).copied().unwrap_or_default(), resource, rest)
-            }
+        let path = path(prefix, key)?;
+        let (group, resource, rest) = match (built_in(prefix, path), path.split_once('/')?) {
+            (Some(found), _) => found,
             // The group of a custom resource contains a dot, but the name of a built-in resource does not.
-            None if place.contains('.') => {
+            (None, (group, rest)) if group.contains('.') => {
                 let (resource, rest) = rest.split_once('/')?;
-                (place, resource, rest)
+                (group, resource, rest)
             }
-            None => (GROUPS.get(place).copied().unwrap_or_default(), place, rest),
+            (None, (resource, rest)) => ("", resource, rest),
         };
         let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
         let is_whole = !name.is_empty() && !name.contains('/');
@@ -108,7 +101,8 @@ impl<'k> ObjectKey<'k> {
     fn place(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let namespace = if self.namespace.is_empty() { 0 } else { self.namespace.len() + 1 };
         let place = key.get(..key.len().checked_sub(namespace + self.name.len())?)?;
-        let is_shared = place.ends_with(b"/services/") && self.resource == "services";
+        let is_shared = ["services", "oauth", "registry"].contains(&self.resource)
+            && place.strip_suffix(b"/")?.ends_with(self.resource.as_bytes());
         (place.ends_with(b"/") && !is_shared).then_some(place)
     }
 
@@ -117,9 +111,26 @@ impl<'k> ObjectKey<'k> {
         self.group.is_empty() && INTERNAL.contains(&self.resource)
     }
 
-    /// Returns whether this is a Secret, or a custom resource of the same name, which may be as confidential.
+    /// Returns whether this is a Secret, or a custom resource of the same name, which may be as confidential. In
+    /// OpenShift, Routes have private keys, and OAuth objects have tokens.
     pub fn is_secret(&self) -> bool {
         self.resource == "secrets"
+            || matches!(self.group, "route.openshift.io" | "oauth.openshift.io")
+    }
+
+    /// Returns whether this is a Namespace.
+    pub(crate) fn is_namespace(&self) -> bool {
+        (self.group, self.resource, self.namespace) == ("", "namespaces", "")
+    }
+
+    /// Returns whether this is the definition of a custom resource.
+    pub(crate) fn is_definition(&self) -> bool {
+        (self.group, self.resource) == ("apiextensions.k8s.io", "customresourcedefinitions")
+    }
+
+    /// Returns whether this is `namespace` or an object in it.
+    pub(crate) fn belongs_to(&self, namespace: &str) -> bool {
+        namespace == if self.is_namespace() { self.name } else { self.namespace }
     }
 
     /// Returns whether this is an Event, which API servers delete after an hour by default.
@@ -139,11 +150,31 @@ impl<'k> ObjectKey<'k> {
 /// Returns the API server's default prefix if `key` is below the place of a built-in resource there. This helps if
 /// [`ObjectKey::prefixes`] finds nothing: a salvaged or filtered store can lack the namespace `default`.
 pub(crate) fn default_prefix(key: &[u8]) -> Option<String> {
-    let path = std::str::from_utf8(key).ok()?.strip_prefix(PREFIX)?.strip_prefix('/')?;
-    let (place, _) = path.split_once('/')?;
-    let is_known =
-        GROUPS.contains_key(place) || RENAMED.iter().any(|(renamed, _)| *renamed == place);
-    is_known.then(|| PREFIX.to_owned())
+    is_built_in(PREFIX, key).then(|| PREFIX.to_owned())
+}
+
+/// Returns whether `key` is below the place of a built-in resource of the API server with this prefix.
+pub(super) fn is_built_in(prefix: &str, key: &[u8]) -> bool {
+    path(prefix, key).is_some_and(|path| built_in(prefix, path).is_some())
+}
+
+/// Returns the rest of `key` after the prefix and a slash.
+fn path<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k str> {
+    std::str::from_utf8(key.strip_prefix(prefix.as_bytes())?).ok()?.strip_prefix('/')
+}
+
+/// Returns group and name of the built-in resource with whose place `path` begins, and the rest of `path`.
+fn built_in<'k>(prefix: &str, path: &'k str) -> Option<(&'static str, &'k str, &'k str)> {
+    if prefix.ends_with(openshift::PREFIX)
+        && let Some(found) = openshift::place(path)
+    {
+        return Some(found);
+    }
+    let renamed = RENAMED.iter().find_map(|(place, resource)| {
+        Some((*resource, path.strip_prefix(place)?.strip_prefix('/')?))
+    });
+    let (resource, rest) = renamed.or_else(|| path.split_once('/'))?;
+    Some((GROUPS.get(resource)?, resource, rest))
 }
 
 /// Formats a resource or kind with its group, such as `deployments.apps`. Omits the core group.
@@ -152,7 +183,7 @@ pub(crate) fn with_group(name: &str, group: &str) -> String {
 }
 
 /// Derives the resource from a kind, with the rule that Kubernetes' own names follow.
-fn plural(kind: &str) -> String {
+pub(super) fn plural(kind: &str) -> String {
     let kind = kind.to_lowercase();
     match kind.as_bytes().last() {
         _ if kind == "endpoints" => kind,
@@ -225,6 +256,20 @@ mod tests {
             ["/registry/health", "compact_rev_key", "/registry/pods/a/b/c", "/registry/pods/"]
         {
             assert_eq!(parsed(key), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn the_resources_of_openshift_are_only_below_its_prefix() {
+        for (prefix, path, object) in [
+            ("/openshift.io", "routes/shop/web", ["route.openshift.io", "routes", "shop", "web"]),
+            ("/openshift.io", "oauth/clients/c", ["oauth.openshift.io", "oauthclients", "", "c"]),
+            ("/openshift.io", "useridentities/a:b", ["user.openshift.io", "identities", "", "a:b"]),
+            ("/other", "users/ann", ["", "users", "", "ann"]),
+        ] {
+            let key = format!("{prefix}/{path}");
+            let key = ObjectKey::parse(prefix, key.as_bytes()).unwrap();
+            assert_eq!([key.group, key.resource, key.namespace, key.name], object);
         }
     }
 

@@ -26,7 +26,10 @@ mod key;
 mod managed;
 mod node;
 mod object;
+mod openshift;
+mod order;
 mod part;
+mod prefix;
 mod protobuf;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod rbac;
@@ -46,3 +49,4 @@ pub(crate) use key::{PREFIX, default_prefix, with_group};
 pub(crate) use managed::managed_bytes;
 pub use object::Object;
 pub use part::Fields;
+pub(crate) use prefix::{Held, Prefixes};

@@ -20,7 +20,8 @@ use crate::{
 pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
     let access = access(context, &args.verb, &args.resource, &args.scope);
-    let answered = context.told(ask_who(&args.input.path, &options, &access, &context.ui)?);
+    let answered =
+        objects::told(context, ask_who(&args.input.path, &options, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
     Ok(Answer::sound(match context.global.format {
@@ -45,7 +46,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let (path, user) = (&args.input.path, (args.subject.as_str(), args.groups.as_slice()));
     let (Some(verb), Some(resource)) = (&args.verb, &args.resource) else {
         let answered = rules(path, &options, user, &args.scope.namespace, &context.ui)?;
-        let answered = context.told(answered);
+        let answered = objects::told(context, answered);
         say_doubts(context, &args.input, &answered.answer);
         return Ok(Answer::sound(match context.global.format {
             Format::Json => output::json(&answered)?,
@@ -53,7 +54,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
         }));
     };
     let access = access(context, verb, resource, &args.scope);
-    let answered = context.told(ask(path, &options, user, &access, &context.ui)?);
+    let answered = objects::told(context, ask(path, &options, user, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
     Ok(Answer::sound(match context.global.format {

@@ -20,7 +20,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     options.secrets = args.show_secrets;
     let render = |event: Event| Piece::json(&event);
     let found = audit(&args.input.path, &options, &context.ui, render, |_| LongText::lines())?;
-    let found = context.told(found).answer;
+    let found = objects::told(context, found).answer;
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = for_terminal(reason.as_bytes());

@@ -22,7 +22,7 @@ const SHOWN: usize = 10;
 pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
     let moment = (SystemTime::now(), args.warn_before);
-    let answered = context.told(certs(&args.input.path, &options, moment, &context.ui)?);
+    let answered = objects::told(context, certs(&args.input.path, &options, moment, &context.ui)?);
     let found = &answered.answer;
     objects::say_closed(context, &args.input, &found.closed);
     for place in &found.unreadable {

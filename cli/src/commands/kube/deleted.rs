@@ -15,7 +15,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, objects};
+use super::{Context, objects, restoring};
 use crate::{
     args::{
         Format,
@@ -51,7 +51,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
         Form::Json => Text::Long(LongText::list(&List::default(), "items")),
     };
     let answered = deleted(&args.input.path, &options, &context.ui, render, begin)?;
-    let answered = context.told(answered);
+    let answered = objects::told(context, answered);
     let (summary, text) = (answered.answer.head, answered.answer.sink);
     let exit = say(context, args, &summary);
     let tail = End { summary, committed: answered.committed };
@@ -161,12 +161,6 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         let objects = counted(summary.existing_left_out, "object is", "objects are");
         notes.push(format!("{objects} left out because a new one exists; TYPE/NAME includes it"));
     }
-    if summary.remade_left_out > 0 {
-        let objects = counted(summary.remade_left_out, "object is", "objects are");
-        notes.push(format!(
-            "{objects} left out because the cluster creates them again; TYPE `all` includes them"
-        ));
-    }
     if summary.has_definitions {
         notes.push(
             "run `kubectl apply` twice: it refuses custom resources until their definition exists"
@@ -182,6 +176,8 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         ));
     }
     notes.iter().for_each(|note| context.warn(&format!("note: {note}")));
+    restoring::say_remade(context, summary.remade_left_out);
+    restoring::say_claims(context, &summary.claims);
     let is_whole = summary.missing.is_empty() && summary.unreadable.is_empty();
     if is_whole { Exit::Sound } else { Exit::Damage }
 }

@@ -32,6 +32,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     options.inputs.from = args.from.map(|from| revision(&args.before, from)).transpose()?;
     let after = args.after.as_ref().unwrap_or(&args.before);
     options.inputs.to = args.to.map(|to| revision(after, to)).transpose()?;
+    options.prefix.clone_from(&args.etcd_prefix);
     options.namespace.clone_from(&args.namespace);
     options.encryption_config.clone_from(&args.encryption_config);
     options.shown = fields::shown(args.shown);
@@ -48,7 +49,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         _ => LongText::lines(),
     };
     let found = diff(&args.before, args.after.as_deref(), &options, &context.ui, render, begin)?;
-    found.states.iter().for_each(|state| context.say_state(state));
+    found.states.iter().for_each(|state| objects::say_state(context, state));
     let counts = &found.counts;
     say_left_out(context, args, counts);
     let tail = match format {

@@ -19,7 +19,7 @@ const SHOWN: usize = 5;
 /// Lists how the objects of each resource are stored.
 pub fn run(context: &Context, args: &kube::Input) -> Result<Answer> {
     let options = objects::options(context, args)?;
-    let answered = context.told(encryption(&args.path, &options, &context.ui)?);
+    let answered = objects::told(context, encryption(&args.path, &options, &context.ui)?);
     let storage = &answered.answer.storage;
     let text = match context.global.format {
         Format::Simple => storage.iter().map(line).collect(),

@@ -1,9 +1,12 @@
 //! `kube export`: every object as a YAML file.
 
 use anyhow::Result;
-use etcdsnap_engine::{finding::counted, jobs::kube::export};
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::kube::{export, export_namespace},
+};
 
-use super::{Context, objects};
+use super::{Context, objects, restoring};
 use crate::{
     args::{Format, kube::Export},
     commands::written::DRY_RUN,
@@ -16,10 +19,17 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let mut options = objects::options(context, &args.input)?;
     options.managed_fields = args.show_managed_fields;
     let (path, dir) = (&args.input.path, &args.dir);
-    let exported = export(path, dir, &options, args.clean, args.dry_run, &context.ui)?;
-    let answered = context.told(exported);
+    let (clean, dry_run) = (args.clean, args.dry_run);
+    let exported = match &args.namespace {
+        Some(name) => export_namespace(path, dir, &options, name, clean, dry_run, &context.ui)?,
+        None => export(path, dir, &options, clean, dry_run, &context.ui)?,
+    };
+    exported.answer.restoring.iter().for_each(|notes| restoring::say(context, notes));
+    let answered = objects::told(context, exported);
     let unreadable = &answered.answer.unreadable;
-    let exit = if unreadable.is_empty() { Exit::Sound } else { Exit::Damage };
+    // A stray object may belong to any namespace.
+    let is_whole = unreadable.is_empty() && answered.state.kube.strays == 0;
+    let exit = if is_whole { Exit::Sound } else { Exit::Damage };
     if context.global.format == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));
     }

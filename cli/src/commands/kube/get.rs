@@ -15,7 +15,7 @@ use etcdsnap_engine::{
     time::Time,
 };
 
-use super::{Context, objects};
+use super::{Context, objects, restoring};
 use crate::{
     args::{Format, kube::Get},
     exit::{Answer, Exit},
@@ -40,7 +40,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     options.clean = args.clean;
     let escapes = io::stdout().is_terminal();
     let begin = || Text { spool: Spool::default(), escapes };
-    let got = context.told(get(&args.input.path, &options, &context.ui, begin)?).answer;
+    let got = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?).answer;
     for name in &got.missing {
         context.warn(&format!("warning: {} not found", for_terminal(name.as_bytes())));
     }
@@ -51,6 +51,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     }
     let encrypted = got.unreadable.keys().filter(|reason| reason.starts_with("encrypted"));
     objects::offer_key(context, &args.input, encrypted.count());
+    got.restoring.iter().for_each(|notes| restoring::say(context, notes));
     let is_whole = got.missing.is_empty() && got.unreadable.is_empty();
     if got.shown == 0 && is_whole {
         context.warn(&match &options.namespace {

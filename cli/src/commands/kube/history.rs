@@ -37,7 +37,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         _ => LongText::lines(),
     };
     let found = history(&args.input.path, &options, &context.ui, render, begin)?;
-    let found = context.told(found).answer;
+    let found = objects::told(context, found).answer;
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
         let name = for_terminal(name.as_bytes());

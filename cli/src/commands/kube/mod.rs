@@ -11,6 +11,7 @@ mod fields;
 mod get;
 mod history;
 mod objects;
+mod restoring;
 mod top;
 #[cfg(feature = "serve")]
 mod up;

@@ -1,10 +1,20 @@
 //! Options and messages that the `kube` commands share.
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::{Closed, kube::Options};
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::{Answered, Closed, StateRead, kube::Options},
+};
 
 use super::Context;
-use crate::{args::kube::Input, input, output::escape};
+use crate::{
+    args::kube::Input,
+    input,
+    output::{escape, for_terminal},
+};
+
+/// Maximum number of key prefixes in a message.
+pub const PREFIXES: usize = 5;
 
 /// Converts the arguments to the engine's options.
 pub fn options(context: &Context, args: &Input) -> Result<Options> {
@@ -13,7 +23,40 @@ pub fn options(context: &Context, args: &Input) -> Result<Options> {
     let revision = (args.objects.rev, args.objects.at);
     options.revision = input::revision(context, &args.path, &args.objects.reading, revision)?;
     options.encryption_config = args.objects.encryption_config.clone();
+    options.prefix = args.objects.etcd_prefix.clone();
     Ok(options)
+}
+
+/// Prints notes on the state and the objects that a job read, and returns its answer.
+pub fn told<T>(context: &Context, answered: Answered<T>) -> Answered<T> {
+    say_state(context, &answered.state);
+    answered
+}
+
+/// Prints notes on the state that a job read, and on the stored objects that it did not read.
+pub fn say_state(context: &Context, state: &StateRead) {
+    context.say_state(state);
+    let (path, seen) = (escape(&state.path.display().to_string()), &state.kube);
+    if seen.clusters.len() > 1 {
+        let prefixes = some(&seen.clusters, PREFIXES);
+        context.warn(&format!(
+            "warning: {path}: the answer mixes the clusters below {prefixes}; --etcd-prefix chooses one"
+        ));
+    }
+    if !seen.other_prefixes.is_empty() {
+        let objects =
+            counted(seen.other_prefixes.values().sum::<u64>(), "object is", "objects are");
+        let prefixes = some(&Vec::from_iter(seen.other_prefixes.keys().cloned()), PREFIXES);
+        context.warn(&format!(
+            "note: {path}: {objects} below {prefixes}, which --etcd-prefix leaves out"
+        ));
+    }
+    if let Some(key) = &seen.first_stray {
+        let (objects, key) = (counted(seen.strays, "object is", "objects are"), for_terminal(key));
+        context.warn(&format!(
+            "warning: {path}: {objects} left out because no API server would use such a key, the first at {key}; `etcdsnap get` prints its value"
+        ));
+    }
 }
 
 /// Warns about objects that could not be read, and gives the reasons.

@@ -23,7 +23,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     let mut options = Options::default();
     options.objects = objects::options(context, &args.input)?;
     options.limit = args.limit;
-    let answered = context.told(top(&args.input.path, &options, &context.ui)?);
+    let answered = objects::told(context, top(&args.input.path, &options, &context.ui)?);
     if answered.answer.lacks_namespaces {
         context.warn("note: there are too many namespaces: some objects are counted under none");
     }

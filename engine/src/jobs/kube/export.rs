@@ -11,18 +11,18 @@ use rayon::prelude::*;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use super::{Head, Options, decode};
+use super::{Options, Restoring, decode, namespace};
 use crate::{
     error::Error,
     jobs::{
         Answered, Sink,
-        kube_read::{Stored, each, finish},
+        kube_read::{Stored, configuration, pass},
+        kube_store::ask_store,
         sink::full,
         writing::{new_directory, sources},
     },
     kube::{
         Fields, ObjectKey,
-        encryption::Configuration,
         view::yaml::{Place, write, write_stored},
         with_group,
     },
@@ -48,6 +48,11 @@ pub struct Exported {
     pub objects: u64,
     /// Objects that could not be decoded.
     pub unreadable: Vec<Unreadable>,
+    /// Number of stored objects that were not looked at. [`Coverage`](super::Coverage) tells why.
+    pub skipped: u64,
+    /// What is left out and what else is needed, if the files bring one namespace back.
+    #[serde(flatten)]
+    pub restoring: Option<Restoring>,
 }
 
 /// An object that was not written.
@@ -74,12 +79,43 @@ pub fn export(
     dry_run: bool,
     progress: &dyn Progress,
 ) -> Result<Answered<Exported>, Error> {
+    write_tree(path, target, options, None, clean, dry_run, progress)
+}
+
+/// Like [`export`], but writes only one namespace and the objects in it. `clean` also leaves out Events, and the objects that the
+/// cluster recreates.
+///
+/// # Errors
+/// As [`export`], and if no cluster or several clusters in the input have the namespace.
+pub fn export_namespace(
+    path: &Path,
+    target: &Path,
+    options: &Options,
+    namespace: &str,
+    clean: bool,
+    dry_run: bool,
+    progress: &dyn Progress,
+) -> Result<Answered<Exported>, Error> {
+    write_tree(path, target, options, Some(namespace), clean, dry_run, progress)
+}
+
+fn write_tree(
+    path: &Path,
+    target: &Path,
+    options: &Options,
+    namespace: Option<&str>,
+    clean: bool,
+    dry_run: bool,
+    progress: &dyn Progress,
+) -> Result<Answered<Exported>, Error> {
     let target = new_directory(&sources(path, &options.reading), target, progress)?;
     // `clean` removes the status anyway.
     let status = clean.then_some("status");
     let managed = (!options.managed_fields).then_some("metadata.managedFields");
     let fields = Fields::without(managed.into_iter().chain(status));
-    let render = |stored: &Stored<'_>, configuration: Option<&Configuration>| {
+    let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
+    let configuration = configuration.as_ref();
+    let render = |stored: &Stored<'_>| {
         let text = if clean {
             decode(stored, configuration, Some(&fields)).map(|mut object| {
                 object.clean();
@@ -91,11 +127,26 @@ pub fn export(
         };
         Some((file(&stored.key), text.map_err(|error| error.to_string())))
     };
-    // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
-    let begin = |_: &Head| Tree::new(&target, dry_run);
-    let wanted = |key: &ObjectKey<'_>| !clean || !key.is_internal();
-    let exported = each(path, options, progress, wanted, render, begin)?;
-    let Answered { answer: mut tree, committed, state } = finish(exported, |tree| tree)?;
+    let exported = ask_store(path, (options, &options.reading), progress, |store| {
+        store.require_objects()?;
+        let (mut keys, restoring) = match namespace {
+            Some(name) if clean => {
+                let (keys, restoring) =
+                    namespace::restorable(store, name, configuration, progress)?;
+                (keys, Some(restoring))
+            }
+            Some(name) => (namespace::keys(store, name)?, None),
+            None => (store.layout.objects().collect(), None),
+        };
+        keys.retain(|(_, key)| !clean || !key.is_internal());
+        // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
+        let mut tree = Tree::new(&target, dry_run);
+        (tree.written.skipped, tree.written.restoring) =
+            (store.layout.coverage.skipped(), restoring);
+        pass(store.view, &keys, render, &mut tree)?;
+        Ok(tree)
+    })?;
+    let Answered { answer: mut tree, committed, state } = exported;
     tree.write().map_err(full)?;
     if let Some(stage) = tree.stage {
         let stage = stage?;

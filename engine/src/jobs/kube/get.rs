@@ -13,13 +13,13 @@ use std::{
 use rayon::prelude::*;
 
 use self::selection::{Selection, Shown};
-use super::{Options, decode, read};
+use super::{Options, Restoring, decode, namespace, read};
 use crate::{
     error::{Cause, Error},
     jobs::{
-        Answered, Input, Sink, ask,
-        kube_read::{self, configuration, prefixes},
-        not_negative,
+        Answered, Sink,
+        kube_read::{self, configuration},
+        kube_store::{Layout, Run, Store, ask_store},
         sink::full,
     },
     kube::{
@@ -28,8 +28,6 @@ use crate::{
         view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
     },
     member::Unpack,
-    mvcc::View,
-    outline::Values,
     progress::Progress,
     time::Time,
 };
@@ -58,7 +56,9 @@ pub struct GetOptions {
     pub no_headers: bool,
     /// The current time, from which the ages in tables are computed.
     pub now: Time,
-    /// Whether to remove fields that `kubectl apply` would reject.
+    /// Whether to remove fields that `kubectl apply` would reject. With a namespace and no type, the output also brings that
+    /// namespace back: it begins with the Namespace, and has neither other cluster-scoped objects, nor Events, nor objects that the
+    /// cluster recreates.
     pub clean: bool,
 }
 
@@ -79,6 +79,12 @@ impl GetOptions {
             clean: false,
         }
     }
+
+    /// Returns the namespace, if all of it is requested for `kubectl apply`.
+    fn whole_namespace(&self) -> Option<&str> {
+        let is_whole = self.clean && self.arguments.iter().all(|argument| argument == "all");
+        self.namespace.as_deref().filter(|_| is_whole)
+    }
 }
 
 /// The output, and the objects that are missing from it.
@@ -94,6 +100,8 @@ pub struct Got<S> {
     /// Reasons why objects could not be read, each with the number of objects. The text has only their names, or
     /// nothing.
     pub unreadable: BTreeMap<String, u64>,
+    /// What is left out and what else is needed, if the text brings a whole namespace back.
+    pub restoring: Option<Restoring>,
 }
 
 /// Prints objects as `kubectl get` does. Calls `begin` to create a sink for the text.
@@ -107,7 +115,6 @@ pub fn get<S: Sink<Vec<u8>>>(
     progress: &dyn Progress,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Got<S>>, Error> {
-    not_negative(options.objects.revision)?;
     let encryption_config = options.objects.encryption_config.as_deref();
     let question = Question {
         options,
@@ -116,11 +123,8 @@ pub fn get<S: Sink<Vec<u8>>>(
         labels: LabelSelector::parse(&options.selector).map_err(refused)?,
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
-    ask(path, &options.objects.reading.needing(Unpack::Records), progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.objects.revision), progress)?;
-        question.answer(&view, input.values(), begin())
-    })
+    let reading = options.objects.reading.needing(Unpack::Records);
+    ask_store(path, (&options.objects, &reading), progress, |store| question.answer(store, begin()))
 }
 
 pub(in crate::jobs) fn refused(error: view::Error) -> Error {
@@ -136,38 +140,41 @@ type Stored<'v> = (&'v [u8], ObjectKey<'v>);
 /// The keys of each resource, by group and plural.
 pub(in crate::jobs) type Places<'v> = BTreeMap<(&'v str, &'v str), Vec<Stored<'v>>>;
 
-/// Sorted keys below an API server's prefix.
-#[derive(Clone, Copy)]
-struct Run<'v> {
-    prefix: &'v str,
-    keys: &'v [&'v [u8]],
-}
-
-/// The keys of each resource, by group and plural. Some of them may not be objects.
+/// The keys of each resource, by group and plural.
 type Runs<'v> = BTreeMap<(&'v str, &'v str), Vec<Run<'v>>>;
 
-impl<'v> Run<'v> {
-    fn objects(&self) -> impl Iterator<Item = Stored<'v>> {
-        let prefix = self.prefix;
-        self.keys.iter().filter_map(move |key| Some((*key, ObjectKey::parse(prefix, key)?)))
-    }
-}
-
-fn runs<'v>(view: &'v View<'_>, prefixes: &'v [String]) -> Runs<'v> {
+fn runs<'v>(layout: &Layout<'v>) -> Runs<'v> {
     let mut runs = Runs::new();
-    for prefix in prefixes {
-        let below = view.keys(prefix.as_bytes());
-        for (first, keys) in ObjectKey::runs(prefix, below) {
+    for &Run { prefix, keys } in &layout.runs {
+        for (first, keys) in ObjectKey::runs(prefix, keys) {
             runs.entry((first.group, first.resource)).or_default().push(Run { prefix, keys });
         }
     }
     runs
 }
 
+/// Returns the resources of `objects` in their order, each with a run for each of its objects.
+fn in_order<'a, 'v>(
+    asked: &'a [Asked],
+    objects: &'v [Stored<'v>],
+    layout: &Layout<'_>,
+) -> Vec<(&'a Asked, Vec<Run<'v>>)> {
+    let asked: BTreeMap<(&str, &str), _> =
+        asked.iter().map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect();
+    let place = |(_, key): &Stored<'v>| (key.group, key.resource);
+    let run = |(key, _): &'v Stored<'v>| {
+        Some(Run { prefix: layout.prefixes.find(key)?.0, keys: slice::from_ref(key) })
+    };
+    let resources = objects.chunk_by(|a, b| place(a) == place(b)).filter_map(|same| {
+        Some((*asked.get(&place(same.first()?))?, same.iter().filter_map(run).collect()))
+    });
+    resources.collect()
+}
+
 /// Returns the keys that [`resources`] needs: all definitions, and one key of each other resource.
 fn first_keys<'v>(runs: &Runs<'v>) -> Places<'v> {
     let keys = runs.iter().map(|((group, resource), runs)| {
-        let objects = runs.iter().flat_map(Run::objects);
+        let objects = runs.iter().copied().flat_map(Run::objects);
         let most = if *resource == "customresourcedefinitions" { usize::MAX } else { 1 };
         ((*group, *resource), objects.take(most).collect())
     });
@@ -184,21 +191,25 @@ struct Question<'o> {
 }
 
 impl Question<'_> {
-    fn answer<S: Sink<Vec<u8>>>(
-        &self,
-        view: &View<'_>,
-        values: Values<'_>,
-        sink: S,
-    ) -> Result<Got<S>, Error> {
-        let prefixes = prefixes(view, &self.options.objects);
-        let runs = runs(view, &prefixes);
+    fn answer<S: Sink<Vec<u8>>>(&self, store: &Store<'_>, sink: S) -> Result<Got<S>, Error> {
+        if self.options.objects.prefix.is_some() {
+            store.require_objects()?;
+        }
+        let (view, values, runs) = (store.view, store.input.values(), runs(store.layout));
         let resources = resources(&first_keys(&runs), |(stored, key), fields| {
             let Some(stored) = kube_read::stored(view, stored, *key)? else { return Ok(None) };
             let stored = kube_read::Stored { value: &values.get(stored.value)?, ..stored };
             Ok(decode(&stored, self.configuration.as_ref(), fields).ok())
         })?;
         let asked = Asked::parse(&self.options.arguments, &resources).map_err(refused)?;
-        let asked: Vec<_> = asked.iter().map(|one| (one, self.keys(one, &runs))).collect();
+        let whole = self.options.whole_namespace().map(|whole| {
+            namespace::restorable(store, whole, self.configuration.as_ref(), self.progress)
+        });
+        let (kept, restoring) = whole.transpose()?.unzip();
+        let asked: Vec<_> = match &kept {
+            Some(kept) => in_order(&asked, kept, store.layout),
+            None => asked.iter().map(|one| (one, self.keys(one, &runs))).collect(),
+        };
         // Several namespaces can have an object with this name.
         let is_single =
             matches!(asked.as_slice(), [(one, runs)] if one.name.is_some() && runs.len() < 2);
@@ -228,7 +239,7 @@ impl Question<'_> {
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
-        Ok(Got { text, shown, missing, unreadable })
+        Ok(Got { text, shown, missing, unreadable, restoring })
     }
 
     fn format(&self, has_several: bool) -> Result<Format, Error> {
@@ -268,14 +279,12 @@ impl Question<'_> {
 
 /// Returns the resources that can be requested by name. Memory use does not grow with the number of objects.
 pub(in crate::jobs) fn known_resources(
-    view: &View<'_>,
-    options: &Options,
+    store: &Store<'_>,
     configuration: Option<&Configuration>,
 ) -> Result<Resources, Error> {
-    let prefixes = prefixes(view, options);
-    let places = first_keys(&runs(view, &prefixes));
+    let places = first_keys(&runs(store.layout));
     resources(&places, |(stored, key), fields| {
-        let found = read(view, stored, *key, configuration, fields)?;
+        let found = read(store.view, stored, *key, configuration, fields)?;
         Ok(found.and_then(|found| found.object.ok()))
     })
 }
@@ -286,13 +295,13 @@ pub(in crate::jobs) fn resources<'v>(
     places: &Places<'v>,
     read: impl Fn(&Stored<'v>, Option<&Fields>) -> Result<Option<Object>, Error>,
 ) -> Result<Resources, Error> {
-    let mut resources = Resources::default();
+    let mut custom = Vec::new();
     let definitions = places.get(&("apiextensions.k8s.io", "customresourcedefinitions"));
     for stored in definitions.into_iter().flatten() {
         let definition = read(stored, Some(&Fields::without(["metadata"])))?;
-        let custom = definition.and_then(|definition| Resource::custom(definition.json()));
-        custom.into_iter().for_each(|custom| resources.add(custom));
+        custom.extend(definition.and_then(|definition| Resource::custom(definition.json())));
     }
+    let mut resources = Resources::of_cluster(custom, places.keys().map(|(group, _)| *group));
     for ((group, plural), keys) in places {
         if resources.of(group, plural).is_none()
             && let Some(stored) = keys.first()

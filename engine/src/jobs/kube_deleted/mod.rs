@@ -18,17 +18,16 @@ use serde::Serialize;
 pub use lives::FoundIn;
 
 use super::{
-    Answered, Input, Long, Sink, ask,
-    kube::{Head, Options as Objects},
-    kube_read::{configuration, finish, prefixes},
-    not_negative,
+    Answered, Long, Sink,
+    kube::{Claim, Head, Options as Objects, add_policies},
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
 };
 use crate::{
     clock::{Bounds, Clock},
     error::Error,
     kube::Object,
     kube::PREFIX,
-    mvcc::View,
     progress::Progress,
 };
 use search::Search;
@@ -119,6 +118,9 @@ pub struct Summary {
     pub events_left_out: bool,
     /// Objects that were deleted up to this revision are left out, because there are too many.
     pub left_out_to: Option<i64>,
+    /// With [`Options::clean`], the returned claims whose volume is not among the returned objects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
 }
 
 /// A name that no deleted object has.
@@ -145,35 +147,34 @@ pub fn deleted<T: Send, S: Sink<T>>(
     render: impl Fn(Deleted) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Summary, S>>, Error> {
-    not_negative(options.objects.revision)?;
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
-    let answered = ask(path, &options.objects.reading, progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.objects.revision), progress)?;
-        let mut prefixes = prefixes(&view, &options.objects);
-        let is_empty = prefixes.is_empty();
-        if is_empty {
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
+        if in_use.is_empty() {
             // All objects may have been deleted, so search below the default prefix.
-            prefixes.push(PREFIX.to_owned());
+            prefixes.add(PREFIX);
+            in_use.push(options.objects.prefix.as_deref().unwrap_or(PREFIX).to_owned());
         }
         let search = Search {
             input,
-            space: &space,
-            view: &view,
+            space,
+            view,
+            layout,
             prefixes: &prefixes,
             configuration: configuration.as_ref(),
             has_events: !options.arguments.is_empty(),
             progress,
         };
         let objects = search.run()?;
+        if objects.ended.is_empty() {
+            store.require_objects()?;
+        }
         let clock = Clock::read(input, progress)?;
-        let head = Head { revision: view.revision(), prefixes: prefixes.clone() };
-        let mut sink = begin(&head);
-        let summary = show::show(&search, &objects, options, &clock, &render, &mut sink)?;
-        let is_none = is_empty && objects.ended.is_empty();
-        let prefixes = if is_none { Vec::new() } else { head.prefixes };
-        Ok(Long { head: Head { prefixes, ..head }, sink: (summary, sink) })
-    })?;
-    finish(answered, |(head, sink)| Long { head, sink })
+        let mut sink = begin(&Head { revision: view.revision(), prefixes: in_use });
+        let mut summary = show::show(&search, &objects, options, &clock, &render, &mut sink)?;
+        add_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
+        Ok(Long { head: summary, sink })
+    })
 }

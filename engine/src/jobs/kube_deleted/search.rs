@@ -15,8 +15,8 @@ use super::{
 use crate::{
     clock::{LogTimes, Processes, writes},
     error::Error,
-    jobs::{Input, carve, kube::decode, kube_read::Stored},
-    kube::{Fields, ObjectKey, encryption::Configuration},
+    jobs::{Input, carve, kube::decode, kube_read::Stored, kube_store::Layout},
+    kube::{Fields, ObjectKey, Prefixes, encryption::Configuration},
     limits::Limits,
     mvcc::{
         self, KeySpace, View,
@@ -33,7 +33,8 @@ pub(super) struct Search<'i> {
     pub(super) space: &'i KeySpace<'i>,
     /// The state at the requested revision, which has the objects that still exist.
     pub(super) view: &'i View<'i>,
-    pub(super) prefixes: &'i [String],
+    pub(super) layout: &'i Layout<'i>,
+    pub(super) prefixes: &'i Prefixes,
     pub(super) configuration: Option<&'i Configuration>,
     /// Whether to include Events.
     pub(super) has_events: bool,
@@ -101,7 +102,7 @@ impl<'i> Search<'i> {
 
     /// Returns the object that a key names.
     pub(super) fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
-        self.prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key))
+        self.prefixes.parse(key)
     }
 
     /// Collects lives and deletions from the history of the database.

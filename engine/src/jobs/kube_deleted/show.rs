@@ -14,7 +14,7 @@ use crate::{
     error::Error,
     jobs::{
         Sink,
-        kube::{Places, decode, read, refused, resources},
+        kube::{Claim, Places, decode, read, refused, resources},
         kube_read::{BATCH, Stored},
         sink::full,
     },
@@ -24,18 +24,6 @@ use crate::{
         with_group,
     },
 };
-
-/// The resource that defines custom resources.
-const DEFINITIONS: &str = "customresourcedefinitions";
-/// Resources that affect the creation of other objects. They come last, because the Service of a webhook may not run
-/// yet.
-const ADMISSION: [&str; 5] = [
-    "apiservices",
-    "mutatingadmissionpolicybindings",
-    "mutatingwebhookconfigurations",
-    "validatingadmissionpolicybindings",
-    "validatingwebhookconfigurations",
-];
 
 /// A deleted object.
 #[derive(Clone, Copy)]
@@ -74,7 +62,7 @@ pub(super) fn show<T: Send, S: Sink<T>>(
     let asked = Asked::parse(&options.arguments, &shower.resources).map_err(refused)?;
     let mut chosen: Vec<Item<'_, '_>> =
         items.into_iter().filter(|item| options.includes(item.key, &asked)).collect();
-    chosen.sort_by_key(|item| order(item.key));
+    chosen.sort_by_key(|item| item.key.apply_order());
     let mut summary = Summary {
         missing: missing(search, options, &asked, &chosen),
         events_left_out: objects.lacks_events,
@@ -86,19 +74,23 @@ pub(super) fn show<T: Send, S: Sink<T>>(
         summary.existing_left_out = leave_out_existing(search, &asked, &mut chosen)?;
         summary.has_definitions = has_definitions(&chosen);
     }
+    let volumes = chosen.iter().filter(|item| item.key.resource == "persistentvolumes");
+    let volumes: HashSet<&str> = volumes.map(|item| item.key.name).collect();
     for batch in chosen.chunks(BATCH) {
         search.progress.go_on()?;
         let shown = batch.par_iter().map(|item| {
             let Some(deleted) = shower.show(item)? else { return Ok(None) };
             let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
-            Ok(Some((facts, render(deleted))))
+            let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
+            Ok(Some((facts, claim, render(deleted))))
         });
         for shown in shown.collect::<Result<Vec<_>, Error>>()? {
-            let Some(((reason, is_lost, exists_again), piece)) = shown else {
+            let Some(((reason, is_lost, exists_again), claim, piece)) = shown else {
                 summary.remade_left_out += 1;
                 continue;
             };
             summary.objects += 1;
+            summary.claims.extend(claim.filter(|claim| !volumes.contains(claim.volume.as_str())));
             summary.lost += u64::from(is_lost);
             summary.existing += u64::from(exists_again);
             if let Some(reason) = reason {
@@ -117,13 +109,8 @@ fn known(
     items: &[Item<'_, '_>],
 ) -> Result<Resources, Error> {
     let mut places = Places::new();
-    for prefix in search.prefixes {
-        let definitions = format!("{prefix}/apiextensions.k8s.io/{DEFINITIONS}/");
-        for key in search.view.keys(definitions.as_bytes()) {
-            if let Some(object) = search.object(key) {
-                places.entry((object.group, object.resource)).or_default().push((key, object));
-            }
-        }
+    for (etcd_key, key) in search.layout.objects().filter(|(_, key)| key.is_definition()) {
+        places.entry((key.group, key.resource)).or_default().push((etcd_key, key));
     }
     let ended: HashMap<&[u8], &Item<'_, '_>> =
         items.iter().map(|item| (item.etcd_key, item)).collect();
@@ -164,7 +151,7 @@ impl Options {
         };
         let is_in = |namespace: &str| match key.namespace {
             // Without a type, the namespace itself is the only cluster-scoped object to return.
-            "" => self.names_type() || (key.resource, key.name) == ("namespaces", namespace),
+            "" => self.names_type() || key.belongs_to(namespace),
             own => own == namespace,
         };
         // Clients cannot create the objects that API servers use internally.
@@ -206,9 +193,9 @@ fn leave_out_existing(
 
 /// Returns whether the objects include custom resources and their definition.
 fn has_definitions(chosen: &[Item<'_, '_>]) -> bool {
-    let is_definition = |key: &ObjectKey<'_>| key.resource == DEFINITIONS;
     let keys = || chosen.iter().map(|item| item.key);
-    let defined: HashSet<&str> = keys().filter(is_definition).map(|key| key.name).collect();
+    let defined: HashSet<&str> =
+        keys().filter(ObjectKey::is_definition).map(|key| key.name).collect();
     keys().any(|key| defined.contains(with_group(key.resource, key.group).as_str()))
 }
 
@@ -226,49 +213,24 @@ fn missing(
         if chosen.iter().any(|item| item.life.value.is_some() && is_one(item.key)) {
             continue;
         }
-        let keys = || search.prefixes.iter().flat_map(|prefix| search.view.keys(prefix.as_bytes()));
-        let exists = keys().filter_map(|key| search.object(key)).any(is_one);
+        let exists = search.layout.objects().any(|(_, key)| is_one(key));
         missing.push(Missing { name: format!("{}/{name}", one.resource.full_name()), exists });
     }
     if let Some(namespace) = options.namespace.as_ref().filter(|_| chosen.is_empty())
         && missing.is_empty()
     {
-        let key = |prefix| format!("{prefix}/namespaces/{namespace}");
-        let exists = search
-            .prefixes
-            .iter()
-            .any(|prefix| !search.view.keys(key(prefix).as_bytes()).is_empty());
+        let exists = search.layout.objects().any(|(_, key)| key.belongs_to(namespace));
         missing.push(Missing { name: format!("namespaces/{namespace}"), exists });
     }
     missing
-}
-
-/// Returns a sort key. In this order, `kubectl apply` can create the objects, and related objects are next to each
-/// other.
-fn order<'k>(key: ObjectKey<'k>) -> impl Ord + 'k {
-    let rank = match (key.namespace, key.resource) {
-        ("", "namespaces") => 0,
-        ("", DEFINITIONS) => 1,
-        ("", resource) if ADMISSION.contains(&resource) => 4,
-        ("", _) => 2,
-        _ => 3,
-    };
-    let within = match key.resource {
-        // A pod needs its service account, and a binding its role.
-        "serviceaccounts" | "clusterroles" | "roles" => 0,
-        // A LimitRange changes pods that are created after it. A ResourceQuota blocks the creation of objects until its
-        // usage is calculated.
-        "limitranges" | "resourcequotas" => 2,
-        _ => 1,
-    };
-    (rank, key.namespace, within, key.resource, key.group, key.name)
 }
 
 impl Shower<'_, '_> {
     /// Decodes an object. Returns `None` if it is left out because the cluster recreates it.
     fn show(&self, item: &Item<'_, '_>) -> Result<Option<Deleted>, Error> {
         let Item { key, life, .. } = *item;
-        let fields = Fields::without(["metadata.managedFields"]);
+        // They tell who made an object, and `clean` removes them anyway.
+        let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
         let decoded = object(self.search, self.objects, item, Some(&fields)).transpose();
         let reason = decoded.as_ref().err().map(ToString::to_string);
         let mut object = decoded.ok().flatten();

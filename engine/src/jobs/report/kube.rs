@@ -11,10 +11,11 @@ use crate::{
         Input, Sink as _,
         kube_certs::{Gathered, open},
         kube_read::{BATCH, Closed, Stored, stored},
+        kube_store::{Layout, Run},
     },
     kube::{
-        Fields, Object, ObjectKey, certs::Certificate, changes::authors, encryption::Configuration,
-        with_group,
+        Fields, Object, ObjectKey, Prefixes, certs::Certificate, changes::authors,
+        encryption::Configuration, with_group,
     },
     mvcc::{
         self, Record, View,
@@ -97,14 +98,15 @@ impl KubeFacts {
     ) -> Result<Option<Self>, Error> {
         let space = input.key_space(progress)?;
         let view = View::at(&space, None, progress)?;
-        let prefixes = ObjectKey::prefixes(view.keys(b"").iter().copied());
-        if prefixes.is_empty() {
+        // Without a cluster, looking for objects would read every value.
+        if ObjectKey::prefixes(view.keys(b"").iter().copied()).is_empty() {
             return Ok(None);
         }
+        let Layout { prefixes, runs, .. } = Layout::of(input, &view, None, progress)?;
         let mut objects: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
         let mut found = Gathered::default();
-        for prefix in &prefixes {
-            for batch in view.keys(prefix.as_bytes()).chunks(BATCH) {
+        for Run { prefix, keys: all } in runs {
+            for batch in all.chunks(BATCH) {
                 let looked = batch.par_iter().map(|key| {
                     let Some(named) = ObjectKey::parse(prefix, key) else { return Ok(None) };
                     let stored = stored(&view, key, named)?;
@@ -199,12 +201,12 @@ impl<'a> Gathering<'a> {
     fn take(
         &mut self,
         record: &Record<'a>,
-        prefixes: &[&str],
+        prefixes: &Prefixes,
         manager: impl Fn(&Stored<'_>) -> String,
         axis: &Axis<'_>,
     ) {
         let (key, revision) = (record.kv.key, record.key.revision.main);
-        let Some(object) = prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key)) else {
+        let Some(object) = prefixes.parse(key) else {
             return;
         };
         if !record.key.tombstone {
@@ -253,7 +255,7 @@ impl<'a> Gathering<'a> {
     fn finish(
         self,
         view: &View<'_>,
-        prefixes: &[&str],
+        prefixes: &Prefixes,
         clock: &Clock,
         times: Option<(Time, Time)>,
     ) -> History {
@@ -263,7 +265,7 @@ impl<'a> Gathering<'a> {
         let newest = deleted.iter().rev().take(LOOKED_AT);
         let newest = newest.filter(|(key, _)| is_gone(key) && seen.insert(*key));
         let named = newest.take(LISTED).filter_map(|(key, revision)| {
-            let object = prefixes.iter().find_map(|prefix| ObjectKey::parse(prefix, key))?;
+            let object = prefixes.parse(key)?;
             let resource = with_group(object.resource, object.group);
             let parts = [resource.as_str(), object.namespace, object.name];
             let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();

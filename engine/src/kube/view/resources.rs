@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 
 use super::{Error, events, lookup::Lookup};
-use crate::kube::with_group;
+use crate::kube::{openshift, with_group};
 
 /// Built-in resources, one per line: group, kind, plural, `namespaced` or `cluster`, short names. As in an API
 /// server, the first match for a name wins.
@@ -129,6 +129,25 @@ impl Default for Resources {
 }
 
 impl Resources {
+    /// Returns the built-in resources and `custom` ones. If one of `groups` or a custom resource shows that the cluster is
+    /// OpenShift, the resources of its API servers come between them, as they do there.
+    pub(crate) fn of_cluster<'g>(
+        custom: Vec<Resource>,
+        mut groups: impl Iterator<Item = &'g str>,
+    ) -> Self {
+        let mut resources = Self::default();
+        if groups.any(openshift::is_own) || custom.iter().any(|one| openshift::is_own(&one.group)) {
+            // Some of them became custom resources in OpenShift 4.
+            let is_custom = |own: &Resource| {
+                custom.iter().any(|one| (&one.group, &one.plural) == (&own.group, &own.plural))
+            };
+            let own = openshift::resources().filter_map(|(_, line)| Resource::built_in(line));
+            own.filter(|own| !is_custom(own)).for_each(|own| resources.add(own));
+        }
+        custom.into_iter().for_each(|one| resources.add(one));
+        resources
+    }
+
     /// Adds a resource, unless it is already known.
     pub fn add(&mut self, resource: Resource) {
         let name = (resource.group.clone(), resource.plural.clone());

@@ -86,6 +86,7 @@ impl<'a> Selection<'a> {
     ) -> Result<(), Error> {
         let objects = runs
             .iter()
+            .copied()
             .flat_map(Run::objects)
             .filter(|(_, key)| self.question.is_in(self.asked, key));
         let objects = objects

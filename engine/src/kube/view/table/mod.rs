@@ -11,6 +11,7 @@ mod labels;
 mod layout;
 mod network;
 mod pods;
+mod routes;
 mod rows;
 mod scaler;
 mod storage;

@@ -11,7 +11,7 @@ use super::{
     layout::first_control,
     network,
     pods::{self, Pod},
-    scaler, storage, workloads,
+    routes, scaler, storage, workloads,
 };
 use crate::{kube::Fields, time::Time};
 
@@ -178,6 +178,7 @@ fn columns(resource: &Resource) -> (Vec<(String, bool)>, Cells) {
         access::KINDS,
         scaler::KINDS,
         devices::KINDS,
+        routes::KINDS,
     ];
     let own = kinds.into_iter().flatten().find(|kind| kind.0 == resource.kind);
     let Kind(_, names, cells) = own.unwrap_or(&OTHERS);

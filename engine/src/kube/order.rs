@@ -1,0 +1,36 @@
+//! The order in which `kubectl apply` can create objects.
+
+use super::ObjectKey;
+
+/// Resources that affect the creation of other objects. They come last, because the Service of a webhook may not run
+/// yet.
+const ADMISSION: [&str; 5] = [
+    "apiservices",
+    "mutatingadmissionpolicybindings",
+    "mutatingwebhookconfigurations",
+    "validatingadmissionpolicybindings",
+    "validatingwebhookconfigurations",
+];
+
+impl<'k> ObjectKey<'k> {
+    /// Returns a sort key. In this order, `kubectl apply` can create the objects, and related objects are next to each
+    /// other.
+    pub(crate) fn apply_order(&self) -> impl Ord + use<'k> {
+        let rank = match self.namespace {
+            "" if self.is_namespace() => 0,
+            "" if self.is_definition() => 1,
+            "" if ADMISSION.contains(&self.resource) => 4,
+            "" => 2,
+            _ => 3,
+        };
+        let within = match self.resource {
+            // A pod needs its service account, and a binding its role.
+            "serviceaccounts" | "clusterroles" | "roles" => 0,
+            // A LimitRange changes pods that are created after it. A ResourceQuota blocks the creation of objects until its
+            // usage is calculated.
+            "limitranges" | "resourcequotas" => 2,
+            _ => 1,
+        };
+        (rank, self.namespace, within, self.resource, self.group, self.name)
+    }
+}

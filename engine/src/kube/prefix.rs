@@ -1,0 +1,178 @@
+//! Finds the key prefixes below which API servers store objects.
+//!
+//! A store can have several. OpenShift has two, an aggregated API server has its own, and clusters can share an etcd.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Fields, Object, ObjectKey, Stored,
+    key::{is_built_in, plural},
+    openshift,
+};
+
+/// Maximum number of parts between a prefix and the name of an object, such as group, resource and namespace.
+const PARTS: usize = 3;
+
+/// The known prefixes of a store. A key belongs to the longest one that can be its prefix.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Prefixes {
+    /// Each prefix, and whether its objects are read.
+    known: BTreeMap<String, bool>,
+    /// Whether the caller chose the prefix to read.
+    is_chosen: bool,
+}
+
+impl Prefixes {
+    /// Creates a set in which only the `chosen` prefix is read, or else every prefix that is added.
+    pub(crate) fn new(chosen: Option<&str>) -> Self {
+        let given = chosen.map(|prefix| prefix.trim_end_matches('/'));
+        // An API server puts a slash in front of its prefix if there is none.
+        let rooted = given.filter(|prefix| !prefix.is_empty() && !prefix.starts_with('/'));
+        let forms = given.map(str::to_owned).into_iter().chain(rooted.map(|one| format!("/{one}")));
+        Self { known: forms.map(|prefix| (prefix, true)).collect(), is_chosen: chosen.is_some() }
+    }
+
+    /// Adds a prefix.
+    pub(crate) fn add(&mut self, prefix: &str) {
+        self.known.entry(prefix.to_owned()).or_insert(!self.is_chosen);
+        // No key shows this prefix once its last object is deleted.
+        if prefix == openshift::KUBERNETES_PREFIX {
+            self.add(openshift::PREFIX);
+        }
+    }
+
+    /// Adds the prefixes of `other`.
+    pub(crate) fn join(&mut self, other: &Self) {
+        other.known.keys().for_each(|prefix| self.add(prefix));
+    }
+
+    /// Adds the prefix of each key of a namespace `default`, and returns these prefixes.
+    pub(crate) fn add_clusters<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+    ) -> Vec<&'k str> {
+        let mut found = ObjectKey::prefixes(keys);
+        found.sort_unstable();
+        found.retain(|prefix| {
+            // A ConfigMap `default` in a namespace called `namespaces` has such a key, too.
+            let key = format!("{prefix}/namespaces/default");
+            let is_own = self.find(key.as_bytes()).is_none_or(|(owner, _)| owner == *prefix);
+            if is_own {
+                self.add(prefix);
+            }
+            is_own
+        });
+        found
+    }
+
+    /// Returns whether the objects below `prefix` are read.
+    pub(crate) fn reads(&self, prefix: &str) -> bool {
+        self.known.get(prefix) == Some(&true)
+    }
+
+    /// Returns the prefix of a key and the object that it names, whether that prefix is read or not.
+    pub(crate) fn find<'k>(&self, key: &'k [u8]) -> Option<(&'k str, ObjectKey<'k>)> {
+        let prefix = candidates(key).find(|prefix| self.known.contains_key(*prefix))?;
+        Some((prefix, ObjectKey::parse(prefix, key)?))
+    }
+
+    /// Returns the object that a key names, if its prefix is read.
+    pub(crate) fn parse<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
+        self.find(key).filter(|(prefix, _)| self.reads(prefix)).map(|(_, object)| object)
+    }
+}
+
+/// Iterates over the beginnings of `key` that can be its prefix, the longest first.
+fn candidates(key: &[u8]) -> impl Iterator<Item = &str> {
+    let key = std::str::from_utf8(key).unwrap_or_default();
+    key.rmatch_indices('/').skip(1).take(PARTS).filter_map(|(end, _)| key.get(..end))
+}
+
+/// What a key holds that is below no known prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Held<'k> {
+    /// An object of the API server with this prefix.
+    Below(&'k str),
+    /// An object whose key shows no prefix.
+    Stray,
+    /// Something that is not an object.
+    Other,
+}
+
+impl<'k> Held<'k> {
+    /// Looks at a key and its value.
+    pub(crate) fn of(key: &'k [u8], value: &[u8]) -> Self {
+        let is_certain = match Stored::of(value) {
+            Stored::Protobuf(_) | Stored::Encrypted(_) => true,
+            // Other programs store JSON and CBOR, too. Most of it need not be parsed.
+            Stored::Json(_) | Stored::Cbor(_) if names_type(value) => false,
+            _ => return Self::Other,
+        };
+        let fields = Fields::only(["metadata.name", "metadata.namespace"]);
+        let object = Object::decode_fields(value, &fields).ok();
+        let prefix = match object.filter(|object| !object.name().is_empty()) {
+            Some(object) => prefix_of(key, &object),
+            // The shortest, because a namespace can have the name of a resource.
+            None if is_certain => candidates(key).filter(|one| is_built_in(one, key)).last(),
+            None => return Self::Other,
+        };
+        prefix.map_or(Self::Stray, Self::Below)
+    }
+}
+
+fn names_type(value: &[u8]) -> bool {
+    memchr::memmem::find(value, b"apiVersion").is_some()
+}
+
+/// Returns the prefix below which `key` names `object`.
+fn prefix_of<'k>(key: &'k [u8], object: &Object) -> Option<&'k str> {
+    let group = object.api_version().split_once('/').unwrap_or_default().0;
+    let resource = plural(object.kind());
+    let fitting = candidates(key).filter_map(|prefix| {
+        let named = ObjectKey::parse(prefix, key)?;
+        // The definition of a custom resource may choose any plural.
+        let fit = (!group.is_empty() && named.group == group, named.resource == resource);
+        (named.namespace == object.namespace() && fit != (false, false)).then_some((fit, prefix))
+    });
+    fitting.max_by_key(|(fit, _)| *fit).map(|(_, prefix)| prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_object_shows_the_prefix_of_its_key() {
+        let object = |api_version: &str, kind: &str, namespace: &str| {
+            let metadata = json!({"name": "x", "namespace": namespace});
+            json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}).to_string()
+        };
+        let encrypted = || "k8s:enc:aescbc:v1:1:…".to_owned();
+        for (key, value, held) in [
+            ("/b/pods/n/x", object("v1", "Pod", "n"), Held::Below("/b")),
+            ("/b/minions/x", object("v1", "Node", ""), Held::Below("/b")),
+            ("/b/services/specs/n/x", object("v1", "Service", "n"), Held::Below("/b")),
+            ("/r/a.io/a.io/mice/n/x", object("a.io/v1", "Mouse", "n"), Held::Below("/r/a.io")),
+            ("/b/a.io/cats/x", object("a.io/v1", "Cat", ""), Held::Below("/b")),
+            ("/b/cats/x", object("a.io/v1", "Cat", ""), Held::Below("/b")),
+            ("/b/secrets/pods/x", encrypted(), Held::Below("/b")),
+            ("/openshift.io/oauth/accesstokens/x", encrypted(), Held::Below("/openshift.io")),
+            ("/b/things/x", encrypted(), Held::Stray),
+            ("/copies/x", object("v1", "Pod", "n"), Held::Stray),
+            ("/app/users/x", r#"{"kind": "User", "apiVersion": "1"}"#.to_owned(), Held::Other),
+            ("/app/pods/n/x", "text".to_owned(), Held::Other),
+        ] {
+            assert_eq!(Held::of(key.as_bytes(), value.as_bytes()), held, "{key}");
+        }
+    }
+
+    #[test]
+    fn an_object_that_is_called_like_the_default_namespace_is_no_cluster() {
+        let keys = ["/r/configmaps/namespaces/default", "/r/namespaces/default"].map(str::as_bytes);
+        let mut prefixes = Prefixes::new(None);
+        assert_eq!(prefixes.add_clusters(keys), ["/r"]);
+        assert_eq!(prefixes.parse(keys[0]).unwrap().resource, "configmaps");
+    }
+}
