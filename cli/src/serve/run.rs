@@ -75,6 +75,11 @@ impl Running {
         Ok(Self { address, served, runtime, server, end })
     }
 
+    /// Returns the store.
+    pub fn served(&self) -> &Served {
+        &self.served
+    }
+
     /// Stops the server, and returns what it served. Clients have two seconds to receive their last responses.
     pub fn stop(self) -> Result<Arc<Served>> {
         self.end.send_replace(true);

@@ -1,8 +1,10 @@
 //! `kube up`: starts an API server that reads its objects from a file.
 
+mod log;
+
 use std::{
     fs::{self, File, Permissions},
-    io::{BufRead as _, BufReader, Write as _},
+    io::Write as _,
     net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -11,26 +13,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_benches::compare::on_path;
-use etcdsnap_engine::{jobs::serve::Options, progress::Progress as _, shell};
+use etcdsnap_engine::{
+    jobs::{kube::clusters, serve::Options},
+    progress::Progress as _,
+    shell,
+};
 use ring::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use serde_json::json;
 
-use super::{super::serve, Context};
+use self::log::Log;
+use super::{super::serve, Context, objects};
 use crate::{
     args::kube::Up,
     exit::Answer,
     input,
-    serve::{https_status, random_word},
+    serve::{Running, https_status, random_word},
 };
 
 /// How long an API server may take to start.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// How long it may take after a write that it needs was refused. By itself, it would try for 30 seconds or for ever.
+const GRACE: Duration = Duration::from_secs(5);
 /// How often to look whether it is ready or has ended.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -47,14 +56,14 @@ pub fn run(context: &Context, args: &Up) -> Result<Answer> {
         .permissions(Permissions::from_mode(0o700))
         .prefix("etcdsnap-kube-")
         .tempdir()?;
-    let outcome = serve_objects(context, args, dir.path(), running.address);
+    let outcome = serve_objects(context, args, dir.path(), &running);
     // Save what clients have written even if the API server failed.
     let finished = serve::finish(context, path, &options, running);
     outcome.and(finished)
 }
 
 /// Starts the API server, prints how to reach it, and waits for the end.
-fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> Result<()> {
+fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Result<()> {
     let token = random_word()?;
     let address = free_address()?;
     let mut server = start(args, dir, &token, etcd, address)?;
@@ -66,16 +75,19 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
         }
         server.require_running()?;
         // The API server never gets ready if it cannot read one of its resources.
-        if server.log.has_new("unable to transform key") {
+        if server.log.cannot_decrypt {
             bail!(
                 "the API server cannot decrypt the objects in the file: give its configuration with --encryption-config"
             );
         }
+        if let Some((since, line)) = &server.log.refused
+            && since.elapsed() > GRACE
+        {
+            return Err(must_write(line));
+        }
         if started.elapsed() > PATIENCE {
-            bail!(
-                "the API server is not ready after {PATIENCE:?}; it says: {}",
-                server.log.last_line()
-            );
+            let said = server.log.last_words();
+            bail!("the API server is not ready after {PATIENCE:?}; it says: {said}");
         }
         sleep(PAUSE);
     }
@@ -97,6 +109,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
     writeln!(out, "export KUBECONFIG={}", shell::line([config.as_os_str()]))?;
     out.flush()?;
     drop(out);
+    server.is_ready = true;
     context.warn("the API server is ready; Ctrl-C ends it");
     while !context.ui.interrupted() {
         server.require_running()?;
@@ -105,25 +118,58 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: SocketAddr) -> 
     Ok(())
 }
 
+/// Explains why the API server does not start on a file that cannot change. `line` is from its log.
+fn must_write(line: &str) -> anyhow::Error {
+    anyhow!(
+        "the API server must write built-in objects before it starts, because another version or configuration wrote the file. \
+         Add --scratch, which keeps writes in memory, or give the kube-apiserver of that version with --apiserver. It said: {line}"
+    )
+}
+
+/// Returns the prefix of the cluster's keys, unless the flags for the API server have one or there is no cluster.
+fn prefix(args: &Up, etcd: &Running) -> Result<Option<String>> {
+    let is_passed = args.more.iter().any(|flag| flag.split('=').next() == Some("--etcd-prefix"));
+    if is_passed {
+        return Ok(None);
+    }
+    let mut found = clusters(etcd.served())?;
+    let shown = objects::some(&found, objects::PREFIXES);
+    let Some(chosen) = &args.input.objects.etcd_prefix else {
+        ensure!(
+            found.len() < 2,
+            "the file has clusters below {shown}: choose one with --etcd-prefix"
+        );
+        // The API server would take an empty prefix for a missing one.
+        return Ok(found
+            .pop()
+            .map(|prefix| if prefix.is_empty() { "/".to_owned() } else { prefix }));
+    };
+    let is_chosen = |prefix: &String| prefix.trim_matches('/') == chosen.trim_matches('/');
+    ensure!(
+        found.is_empty() || found.iter().any(is_chosen),
+        "the file has no cluster below {chosen}, but below {shown}: correct --etcd-prefix"
+    );
+    Ok(Some(chosen.clone()))
+}
+
 /// Starts the program with its files in `dir`.
 fn start(
     args: &Up,
     dir: &Path,
     token: &str,
-    etcd: SocketAddr,
+    etcd: &Running,
     address: SocketAddr,
 ) -> Result<ApiServer> {
     fs::write(dir.join("tokens"), format!("{token},admin,admin,system:masters\n"))?;
     write_keys(dir)?;
     let log = File::create(dir.join("apiserver.log"))?;
-    let said =
-        Log { file: BufReader::new(File::open(dir.join("apiserver.log"))?), line: Vec::new() };
+    let said = Log::new(File::open(dir.join("apiserver.log"))?);
     let program = program(args)?;
     let mut command = Command::new(&program);
     command
         .current_dir(dir)
         .args([
-            format!("--etcd-servers=http://{etcd}"),
+            format!("--etcd-servers=http://{}", etcd.address),
             format!("--secure-port={}", address.port()),
         ])
         // Nobody uses the second address, but the program looks for one if it is not given.
@@ -132,7 +178,8 @@ fn start(
         .args(["--service-account-issuer=https://kubernetes.default.svc.cluster.local"])
         .args(["--service-account-key-file=public.pem"])
         .args(["--service-account-signing-key-file=private.pem"])
-        .args(["--endpoint-reconciler-type=none"]);
+        .args(["--endpoint-reconciler-type=none"])
+        .args(prefix(args, etcd)?.map(|prefix| format!("--etcd-prefix={prefix}")));
     if let Some(config) = &args.input.objects.encryption_config {
         let config = config.canonicalize().with_context(|| config.display().to_string())?;
         command.arg("--encryption-provider-config").arg(config);
@@ -144,7 +191,7 @@ fn start(
         .stderr(log)
         .spawn()
         .with_context(|| format!("start {}", program.display()))?;
-    Ok(ApiServer { child, log: said })
+    Ok(ApiServer { child, log: said, is_ready: false })
 }
 
 /// Finds kube-apiserver. Its path is absolute, because it runs in another directory.
@@ -158,16 +205,19 @@ fn program(args: &Up) -> Result<PathBuf> {
 struct ApiServer {
     child: Child,
     log: Log,
+    is_ready: bool,
 }
 
 impl ApiServer {
     fn require_running(&mut self) -> Result<()> {
-        match self.child.try_wait()? {
-            None => Ok(()),
-            Some(status) => Err(anyhow!(
-                "the API server ended with {status}; it said: {}",
-                self.log.last_line()
-            )),
+        let status = self.child.try_wait()?;
+        self.log.read();
+        match (status, &self.log.refused) {
+            (None, _) => Ok(()),
+            (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
+            (Some(status), _) => {
+                bail!("the API server ended with {status}; it said: {}", self.log.last_words())
+            }
         }
     }
 }
@@ -177,39 +227,6 @@ impl Drop for ApiServer {
         // An error means that it has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-/// The log of the API server, which is read once while it grows.
-struct Log {
-    file: BufReader<File>,
-    /// The last line. Its end may not be written yet.
-    line: Vec<u8>,
-}
-
-impl Log {
-    /// Reads the next line, or more of the last one. Returns false if there is nothing new.
-    fn advance(&mut self) -> bool {
-        let has_more = self.file.fill_buf().is_ok_and(|more| !more.is_empty());
-        if has_more && self.line.ends_with(b"\n") {
-            self.line.clear();
-        }
-        has_more && self.file.read_until(b'\n', &mut self.line).is_ok()
-    }
-
-    /// Returns whether a line that was not read before contains `words`.
-    fn has_new(&mut self, words: &str) -> bool {
-        while self.advance() {
-            if String::from_utf8_lossy(&self.line).contains(words) {
-                return true;
-            }
-        }
-        false
-    }
-
-    fn last_line(&mut self) -> String {
-        while self.advance() {}
-        String::from_utf8_lossy(&self.line).lines().next().unwrap_or("nothing").to_owned()
     }
 }
 
