@@ -78,7 +78,7 @@ pub fn compare(shown: &Value, root: &Path) -> Result<()> {
 }
 
 /// An Event of each view.
-const EVENTS: &str = "
+pub const EVENTS: &str = "
 apiVersion: v1
 kind: Event
 metadata: {name: old, namespace: default}

@@ -8,16 +8,29 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::peers::{Line, kube};
+use crate::desk::Desk;
+use crate::markdown::repository;
+use crate::peers::{Kube, Line, kube};
 use crate::run::run;
 use crate::server::{Member, Spec, free_url, tied};
 
 /// Maximum time for an API server to start.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// Unpacks a case of `testdata/cases` to `dir`.
+pub fn case(name: &str, dir: &Path) -> Result<Desk> {
+    let (desk, case) = (Desk::new(dir), repository().join("testdata/cases").join(name));
+    desk.ok(&match case.join("input.tar.zst") {
+        tar if tar.exists() => format!("tar xf {tar:?}"),
+        _ => format!("zstd -dc {:?} > snapshot.db", case.join("snapshot.db.zst")),
+    })?;
+    Ok(desk)
+}
+
 /// A running API server with its etcd.
 pub struct Cluster {
     dir: PathBuf,
+    programs: Kube,
     apiserver: Process,
     /// `None` if somebody else runs it.
     etcd: Option<Member>,
@@ -27,17 +40,22 @@ impl Cluster {
     /// Starts etcd with `dir/data` and an API server with that etcd. `dir/encryption.json` is the API server's
     /// encryption configuration.
     pub fn start(dir: &Path) -> Result<Self> {
+        Self::of(dir, kube()?.clone())
+    }
+
+    /// Like [`Cluster::start`], with the programs of a certain release.
+    pub fn of(dir: &Path, programs: Kube) -> Result<Self> {
         let etcd = Member::start(Spec::single(Line::V36, &dir.join("data"), &free_url()?))?;
         let url = etcd.client_url.clone();
-        Self::with_etcd(dir, &url, Some(etcd))
+        Self::with_etcd(dir, programs, &url, Some(etcd))
     }
 
     /// Starts an API server with the etcd at `url`, which goes on when the cluster ends.
     pub fn above(dir: &Path, url: &str) -> Result<Self> {
-        Self::with_etcd(dir, url, None)
+        Self::with_etcd(dir, kube()?.clone(), url, None)
     }
 
-    fn with_etcd(dir: &Path, etcd_url: &str, etcd: Option<Member>) -> Result<Self> {
+    fn with_etcd(dir: &Path, programs: Kube, etcd_url: &str, etcd: Option<Member>) -> Result<Self> {
         let key = dir.join("service-account.key");
         let made = run(Command::new("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048"))?;
         ensure!(made.code == Some(0), "{made}");
@@ -47,7 +65,7 @@ impl Cluster {
         let url = free_url()?.replacen("http", "https", 1);
         let port = url.rsplit(':').next().context("a URL has a port")?;
         let log = File::create(dir.join("apiserver.log"))?;
-        let apiserver = tied(&kube()?.apiserver)
+        let apiserver = tied(&programs.apiserver)
             .current_dir(dir)
             .args(["--etcd-servers", etcd_url, "--secure-port", port])
             .args(["--bind-address=127.0.0.1", "--cert-dir=certificates"])
@@ -68,7 +86,8 @@ impl Cluster {
              contexts: [{{name: x, context: {{cluster: c, user: u}}}}], current-context: x}}"
         );
         fs::write(dir.join("kubeconfig"), config)?;
-        let mut cluster = Self { dir: dir.to_path_buf(), apiserver: Process(apiserver), etcd };
+        let mut cluster =
+            Self { dir: dir.to_path_buf(), programs, apiserver: Process(apiserver), etcd };
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
@@ -90,12 +109,14 @@ impl Cluster {
     /// Starts a controller manager, which runs until the result is dropped.
     pub fn controller_manager(&self) -> Result<Process> {
         let log = File::create(self.dir.join("controller-manager.log"))?;
-        let child = tied(&kube()?.controller_manager)
+        let child = tied(&self.programs.controller_manager)
             .current_dir(&self.dir)
             .args(["--kubeconfig=kubeconfig", "--secure-port=0"])
             // It creates this directory, which is in /usr by default.
             .arg("--flex-volume-plugin-dir=plugins")
             .arg("--root-ca-file=certificates/apiserver.crt")
+            .arg("--service-account-private-key-file=service-account.key")
+            .arg("--pvclaimbinder-sync-period=1s")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -105,13 +126,20 @@ impl Cluster {
 
     /// Runs kubectl and returns its output.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
-        let ran = run(Command::new(&kube()?.kubectl)
+        let ran = run(Command::new(&self.programs.kubectl)
             .env("HOME", &self.dir)
             .arg("--kubeconfig")
             .arg(self.dir.join("kubeconfig"))
             .args(args))?;
         ensure!(ran.code == Some(0), "{ran}");
         Ok(ran.stdout_text())
+    }
+
+    /// Returns the definition of a shell function `kubectl` for this cluster.
+    pub fn kubectl_function(&self) -> String {
+        let (dir, kubectl) = (&self.dir, &self.programs.kubectl);
+        let config = dir.join("kubeconfig");
+        format!("kubectl() {{ HOME={dir:?} {kubectl:?} --kubeconfig {config:?} \"$@\"; }}")
     }
 
     /// Returns the objects of all resources as kubectl shows them.

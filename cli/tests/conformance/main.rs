@@ -74,7 +74,10 @@ mod inside;
 mod judge;
 mod killed;
 mod kube_changes;
+mod kube_namespace;
 mod kube_objects;
+mod kube_releases;
+mod kube_stores;
 mod kube_text;
 #[path = "../../../engine/tests/it/kubectl.rs"]
 mod kubectl;
@@ -220,6 +223,9 @@ fn main() {
     access::trials(&mut suite);
     wire::trials(&mut suite);
     kube_objects::trials(&mut suite);
+    kube_namespace::trials(&mut suite);
+    kube_releases::trials(&mut suite);
+    kube_stores::trials(&mut suite);
     backups::trials(&mut suite);
     packings::trials(&mut suite);
     deltas::trials(&mut suite);

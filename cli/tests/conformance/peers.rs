@@ -169,15 +169,16 @@ pub fn tool(name: &str) -> Result<PathBuf> {
 
 /// Prefers the build from Go modules to conda-forge's older release.
 fn find_kube() -> Result<Kube, String> {
-    let peers = peers_dir();
-    let found = ["kube-1.36", "kube-1.34"].into_iter().find_map(|release| {
-        let all = ["kube-apiserver", "kube-controller-manager", "kubectl"]
-            .map(|name| peers.join(release).join(name));
-        all.iter().all(|path| path.is_file()).then_some(all)
-    });
-    let [apiserver, controller_manager, kubectl] = found.ok_or_else(|| {
-        format!("Kubernetes is not in {} (testdata/peers/build makes it)", peers.display())
-    })?;
+    kube_release(36).or_else(|_| kube_release(34)).map_err(|missing| missing.to_string())
+}
+
+/// Returns the programs of Kubernetes 1.`minor`.
+pub fn kube_release(minor: u32) -> Result<Kube> {
+    let dir = peers_dir().join(format!("kube-1.{minor}"));
+    let all = ["kube-apiserver", "kube-controller-manager", "kubectl"].map(|name| dir.join(name));
+    let is_there = all.iter().all(|path| path.is_file());
+    ensure!(is_there, "Kubernetes is not in {} (testdata/peers/build makes it)", dir.display());
+    let [apiserver, controller_manager, kubectl] = all;
     Ok(Kube { apiserver, controller_manager, kubectl })
 }
 
@@ -199,6 +200,8 @@ pub struct Needs {
     pub kube: bool,
     /// Kubernetes 1.36, which wrote the fixtures, and whose output `etcdsnap` reproduces to the byte.
     pub exact_kube: bool,
+    /// The minor version of a release of Kubernetes that only long runs install.
+    pub kube_release: Option<u32>,
     /// Other programs, which [`tool`] finds.
     pub tools: &'static [&'static str],
     /// Whether the test needs the feature `stores`.
@@ -228,6 +231,10 @@ impl Needs {
         Needs { exact_kube: true, ..self.and_kube() }
     }
 
+    pub fn and_kube_release(self, minor: u32) -> Self {
+        Needs { kube_release: Some(minor), ..self }
+    }
+
     pub fn and_abilities(self, abilities: &'static [Ability]) -> Self {
         Needs { abilities, ..self }
     }
@@ -246,6 +253,9 @@ impl Needs {
         if needs_server && flag("ETCDSNAP_NO_SERVERS") {
             return Some("it needs a server".to_owned());
         }
+        if self.kube_release.is_some() && !is_long() {
+            return Some("it only runs with ETCDSNAP_LONG=1".to_owned());
+        }
         // Only long runs build that release.
         let exact = || exact_kube().err().filter(|_| self.exact_kube && !is_long());
         let lacking = self.abilities.iter().find_map(|ability| ability.missing());
@@ -259,6 +269,7 @@ impl Needs {
             bbolt().err().filter(|_| self.bbolt),
             kube().err().filter(|_| self.kube),
             exact_kube().err().filter(|_| self.exact_kube),
+            self.kube_release.and_then(|minor| kube_release(minor).err()),
         ];
         let tools = self.tools.iter().filter_map(|name| tool(name).err());
         let programs = lines.chain(others.into_iter().flatten()).chain(tools);

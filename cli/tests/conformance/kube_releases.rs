@@ -1,0 +1,88 @@
+//! Objects that several releases of Kubernetes write, with their controllers. Only long runs have these releases.
+//!
+//! The danger: an older API server stores a field differently, and its objects are shown wrong.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use crate::desk::Desk;
+use crate::fixtures::Fixture;
+use crate::gateway::{list, text};
+use crate::kube_namespace::{back_up_and_bring_back, wait_for};
+use crate::kube_objects::{EVENTS, compare};
+use crate::kubernetes::Cluster;
+use crate::peers::{Line, Needs, kube_release};
+use crate::suite::Suite;
+use crate::undeleted::{OBJECTS, apply};
+
+pub fn trials(suite: &mut Suite) {
+    for minor in [21, 29, 34] {
+        let needs = Needs::lines(&[Line::V36]).and_fixtures().and_kube_release(minor);
+        let name = format!("kube_releases::objects_of_1_{minor}_equal_kubectls_and_come_back");
+        suite.add(name, needs, move |dir| release(minor, dir));
+    }
+}
+
+fn release(minor: u32, dir: &Path) -> Result<()> {
+    let root = Fixture::unpack("kube-36", dir)?.root;
+    fs::remove_dir_all(root.join("data"))?;
+    let (cluster, desk) = (Cluster::of(&root, kube_release(minor)?)?, Desk::new(&root));
+    let file = root.join("objects.yaml");
+    let scaler = if minor < 23 { "autoscaling/v2beta2" } else { "autoscaling/v2" };
+    // An API server before 1.24 refuses a Pod until a controller has made a token for its account.
+    let controllers = cluster.controller_manager()?;
+    for objects in [OBJECTS.replace("autoscaling/v2", scaler), EVENTS.to_owned()] {
+        fs::write(&file, objects)?;
+        apply(&cluster, &file)?;
+    }
+    // Two of the Deployment, one each of the StatefulSet and the Job, and one that is alone.
+    wait_for(&cluster, |(pods, claims)| *pods == 5 && claims[0] == "data Bound disk")?;
+    let mut shown = in_stored_versions(&cluster, &desk)?;
+    if minor < 34 {
+        drop_unset_creation_times(&mut shown);
+    }
+    compare(&shown, &root)?;
+
+    // Nothing answers this webhook, which checks new Deployments.
+    cluster.kubectl(&["delete", "validatingwebhookconfiguration", "shop"])?;
+    back_up_and_bring_back(&cluster, &desk)?;
+    drop(controllers);
+    cluster.stop()
+}
+
+/// Removes `creationTimestamp: null`, which older API servers show in templates. It is not stored.
+fn drop_unset_creation_times(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(drop_unset_creation_times),
+        Value::Object(fields) => {
+            fields.retain(|name, value| name != "creationTimestamp" || !value.is_null());
+            fields.values_mut().for_each(drop_unset_creation_times);
+        }
+        _ => {}
+    }
+}
+
+/// Returns all objects as kubectl shows them in the versions in which they are stored. Only an API server converts versions.
+fn in_stored_versions(cluster: &Cluster, desk: &Desk) -> Result<Value> {
+    let served = cluster.objects()?;
+    let stored = desk.json("kube get data -A --encryption-config encryption.json")?;
+    let stored = list(&stored["items"]).iter().filter(|one| one["kind"] != "RangeAllocation");
+    let types = stored.map(|one| {
+        let api_version = text(&one["apiVersion"]);
+        let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
+        format!("{}.{version}.{group}", text(&one["kind"]))
+    });
+    let types = Vec::from_iter(types.collect::<BTreeSet<_>>()).join(",");
+    let shown = cluster.kubectl(&["get", &types, "-A", "-o", "json", "--show-managed-fields"])?;
+    let shown: Value = serde_json::from_str(&shown)?;
+    let uids = |all: &Value| -> BTreeSet<String> {
+        list(&all["items"]).iter().map(|one| text(&one["metadata"]["uid"])).collect()
+    };
+    let missing = &uids(&served) - &uids(&shown);
+    ensure!(missing.is_empty(), "no type of {types} has the objects {missing:?}");
+    Ok(shown)
+}
