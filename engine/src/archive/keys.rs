@@ -11,8 +11,7 @@ use std::{
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
 
 use super::{Error, stream::Cursor, unpacking::BadBlock};
-use crate::{container::ReadAt, progress::Silent};
-use super::{Error, open::BadBlock, stream::Cursor};
+
 use crate::{
     container::ReadAt,
     edited::{self, Wanted},
