@@ -27,7 +27,9 @@ use super::{
     access_log::{AccessLog, Line, Logged},
     auth,
     backlog::{Backlog, until_sent},
-    cluster, health, kv, lease, maintenance,
+    cluster,
+    connections::Ends,
+    health, kv, lease, maintenance,
     status::status,
     tokens::Tokens,
     watch,
@@ -96,7 +98,7 @@ impl Client {
     /// Determines the client of a call from its headers.
     fn new(api: Api, call: &http::Request<Body>) -> Self {
         let path = call.uri().path().trim_start_matches('/').to_owned();
-        let peer = call.extensions().get::<SocketAddr>().copied();
+        let peer = call.extensions().get::<Ends>().map(|ends| ends.peer);
         let token = ["token", "authorization"].iter().find_map(|name| call.headers().get(*name));
         // No user has an empty token.
         let token = token.map(|token| token.to_str().unwrap_or_default());
@@ -169,6 +171,11 @@ impl Call {
     /// Whether clients may write.
     pub fn is_writable(&self) -> bool {
         self.client.api.served.is_writable()
+    }
+
+    /// The URL at which the client has reached this server.
+    pub fn own_url(&self) -> Option<String> {
+        self.request.extensions().get::<Ends>().map(|ends| ends.url.to_string())
     }
 
     /// Answers a request that writes, or refuses it.

@@ -2,12 +2,24 @@
 
 use etcdsnap_engine::{api::access, pb::rpcpb::Nothing};
 
-use super::call::{Call, Reply};
+use super::{
+    call::{Api, Call, Reply},
+    status::status,
+};
 
 /// Answers a call of `method`.
 pub async fn answer(method: &str, call: Call) -> Reply {
     match method {
-        "MemberList" => call.read(access::user, |served, _: &Nothing| served.members()).await,
+        "MemberList" => {
+            // Clients that follow the list would otherwise go on to the real cluster.
+            let urls = Vec::from_iter(call.own_url());
+            let list = move |api: &Api, _: &Nothing| {
+                let mut list = api.served.members().map_err(|error| status(&error))?;
+                list.members.iter_mut().for_each(|member| member.client_urls.clone_from(&urls));
+                Ok(list)
+            };
+            call.answer(access::user, list).await
+        }
         "MemberAdd" | "MemberRemove" | "MemberUpdate" | "MemberPromote" => call.refuse(),
         _ => call.unknown(),
     }

@@ -35,9 +35,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Bytes for T {}
 /// A connection of a client.
 pub struct Connection {
     bytes: WithAuthority<Box<dyn Bytes>>,
-    peer: SocketAddr,
+    ends: Ends,
     /// Makes room for another connection when this one ends.
     _place: OwnedSemaphorePermit,
+}
+
+/// The two ends of a connection.
+#[derive(Clone)]
+pub struct Ends {
+    pub peer: SocketAddr,
+    /// The URL at which the client has reached this server.
+    pub url: Arc<str>,
 }
 
 /// Accepts connections of `listener`.
@@ -77,6 +85,12 @@ async fn agree(
 ) {
     // Sends small responses without delay. If this fails, they are only slower.
     let _ = stream.set_nodelay(true);
+    let Ok(own) = stream.local_addr() else { return };
+    let (scheme, own) = (
+        if tls.is_some() { "https" } else { "http" },
+        SocketAddr::new(own.ip().to_canonical(), own.port()),
+    );
+    let ends = Ends { peer, url: format!("{scheme}://{own}").into() };
     let bytes: Box<dyn Bytes> = match tls {
         None => Box::new(stream),
         Some(tls) => match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {
@@ -90,16 +104,16 @@ async fn agree(
     if !matches!(tokio::time::timeout(PATIENCE, bytes.begin()).await, Ok(Ok(()))) {
         return;
     }
-    let connection = Connection { bytes, peer, _place: place };
+    let connection = Connection { bytes, ends, _place: place };
     // If nobody receives it, the server ends.
     let _ = sender.send(Ok(connection)).await;
 }
 
 impl Connected for Connection {
-    type ConnectInfo = SocketAddr;
+    type ConnectInfo = Ends;
 
-    fn connect_info(&self) -> SocketAddr {
-        self.peer
+    fn connect_info(&self) -> Ends {
+        self.ends.clone()
     }
 }
 

@@ -404,6 +404,13 @@ fn reads(set: &Dataset, dir: &Path) -> Result<()> {
         let health = ask(client, &pair.ours.url, &["endpoint", "health"])?;
         ensure!(health.code == Some(0), "{health}");
         status(&pair, client)?;
+        // The stored URLs are those of a real cluster.
+        let all = ask(client, &pair.ours.url, &["endpoint", "status", "--cluster"])?.stdout_text();
+        ensure!(
+            !all.is_empty()
+                && all.lines().all(|line| line.starts_with(&format!("{},", pair.ours.url))),
+            "{all}"
+        );
     }
     pair.ours.stop(Signal::TERM)
 }
