@@ -78,7 +78,7 @@ fn applied(dir: &Path) -> Result<()> {
 
 /// Like [`bring_back`], for a namespace `shop` that is not yet in a backup.
 pub fn back_up_and_bring_back(cluster: &Cluster, desk: &Desk) -> Result<()> {
-    desk.ok("etcdsnap save data backup.db")?;
+    cluster.save(desk, "backup.db")?;
     bring_back(cluster, desk, WAYS[0])
 }
 

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use etcdsnap_engine::kube::Object;
 use serde_json::Value;
 
 use crate::desk::Desk;
@@ -41,11 +42,14 @@ fn release(minor: u32, dir: &Path) -> Result<()> {
     }
     // Two of the Deployment, one each of the StatefulSet and the Job, and one that is alone.
     wait_for(&cluster, |(pods, claims)| *pods == 5 && claims[0] == "data Bound disk")?;
-    let mut shown = in_stored_versions(&cluster, &desk)?;
+    desk.ok("mkdir saved; cp encryption.json saved")?;
+    let saved = Desk::new(&root.join("saved"));
+    let mut shown = in_stored_versions(&cluster, &saved)?;
+    cluster.save(&saved, "data")?;
     if minor < 34 {
         drop_unset_creation_times(&mut shown);
     }
-    compare(&shown, &root)?;
+    compare(&shown, &saved.dir)?;
 
     // Nothing answers this webhook, which checks new Deployments.
     cluster.kubectl(&["delete", "validatingwebhookconfiguration", "shop"])?;
@@ -60,17 +64,23 @@ fn drop_unset_creation_times(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(drop_unset_creation_times),
         Value::Object(fields) => {
             fields.retain(|name, value| name != "creationTimestamp" || !value.is_null());
-            fields.values_mut().for_each(drop_unset_creation_times);
+            // A ControllerRevision stores its data as JSON, with the null.
+            let typed = fields.iter_mut().filter(|(name, _)| *name != "data");
+            typed.for_each(|(_, value)| drop_unset_creation_times(value));
         }
         _ => {}
     }
 }
 
 /// Returns all objects as kubectl shows them in the versions in which they are stored. Only an API server converts versions.
+/// Objects in a version that it stores but does not serve are compared here, after `--clean` has converted them.
 fn in_stored_versions(cluster: &Cluster, desk: &Desk) -> Result<Value> {
     let served = cluster.objects()?;
+    cluster.save(desk, "data")?;
     let stored = desk.json("kube get data -A --encryption-config encryption.json")?;
     let stored = list(&stored["items"]).iter().filter(|one| one["kind"] != "RangeAllocation");
+    let versions = cluster.kubectl(&["api-versions"])?;
+    let stored = stored.filter(|one| versions.lines().any(|version| one["apiVersion"] == version));
     let types = stored.map(|one| {
         let api_version = text(&one["apiVersion"]);
         let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
@@ -79,10 +89,14 @@ fn in_stored_versions(cluster: &Cluster, desk: &Desk) -> Result<Value> {
     let types = Vec::from_iter(types.collect::<BTreeSet<_>>()).join(",");
     let shown = cluster.kubectl(&["get", &types, "-A", "-o", "json", "--show-managed-fields"])?;
     let shown: Value = serde_json::from_str(&shown)?;
-    let uids = |all: &Value| -> BTreeSet<String> {
-        list(&all["items"]).iter().map(|one| text(&one["metadata"]["uid"])).collect()
-    };
-    let missing = &uids(&served) - &uids(&shown);
-    ensure!(missing.is_empty(), "no type of {types} has the objects {missing:?}");
+    let uid = |one: &Value| text(&one["metadata"]["uid"]);
+    let uids: BTreeSet<_> = list(&shown["items"]).iter().map(uid).collect();
+    let cleaned =
+        desk.json("kube get data -A --clean -o json --encryption-config encryption.json")?;
+    for other in list(&served["items"]).iter().filter(|one| !uids.contains(&uid(one))) {
+        let mut object = Object::decode(other.to_string().as_bytes())?;
+        object.clean();
+        ensure!(list(&cleaned["items"]).contains(object.json()), "missing or different: {other}");
+    }
     Ok(shown)
 }

@@ -135,6 +135,12 @@ impl Cluster {
         Ok(ran.stdout_text())
     }
 
+    /// Takes a snapshot from the cluster's own etcd. Its files change too often to be read.
+    pub fn save(&self, desk: &Desk, file: &str) -> Result<()> {
+        let url = &self.etcd.as_ref().context("somebody else runs etcd")?.client_url;
+        desk.ok(&format!("etcdsnap save --endpoints {url} {file}")).map(drop)
+    }
+
     /// Returns the definition of a shell function `kubectl` for this cluster.
     pub fn kubectl_function(&self) -> String {
         let (dir, kubectl) = (&self.dir, &self.programs.kubectl);

@@ -53,6 +53,7 @@ impl Object {
     /// object.
     pub fn clean(&mut self) {
         let (kind, is_core) = (self.kind().to_owned(), !self.api_version().contains('/'));
+        let is_discovery = self.api_version().starts_with("discovery.k8s.io/");
         let Some(object) = self.json_mut().as_object_mut() else { return };
         object.remove("status");
         if let Some(metadata) = part(object, &["metadata"]) {
@@ -62,10 +63,7 @@ impl Object {
         }
         match kind.as_str() {
             "Job" => clean_job(object),
-            // kubectl takes null for a missing field, and refuses the whole list of objects.
-            "EndpointSlice" if object.get("endpoints").is_some_and(Value::is_null) => {
-                object.insert("endpoints".to_owned(), Value::Array(Vec::new()));
-            }
+            "EndpointSlice" if is_discovery => clean_slice(object),
             "Service" if is_core => clean_service(object),
             "Secret" if is_core => clean_token(object),
             "Pod" if is_core => {
@@ -129,6 +127,24 @@ fn clean_token(secret: &mut Map<String, Value>) {
         secret.remove("data");
         let metadata = part(secret, &["metadata"]);
         metadata.into_iter().for_each(|metadata| remove_from(metadata, "annotations", &[uid]));
+    }
+}
+
+/// Converts an EndpointSlice to `v1`. API servers such as 1.29 store `v1beta1`, which they no longer serve.
+fn clean_slice(slice: &mut Map<String, Value>) {
+    slice.insert("apiVersion".to_owned(), "discovery.k8s.io/v1".into());
+    let endpoints = slice.entry("endpoints").or_insert(Value::Null);
+    // kubectl takes null for a missing field, and refuses the whole list of objects.
+    if endpoints.is_null() {
+        *endpoints = Value::Array(Vec::new());
+    }
+    for endpoint in endpoints.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut)
+    {
+        // An API server ignores the rest of the topology in `v1`.
+        let topology = endpoint.remove("topology").unwrap_or_default();
+        if let Some(zone) = topology.get("topology.kubernetes.io/zone") {
+            endpoint.insert("zone".to_owned(), zone.clone());
+        }
     }
 }
 
@@ -233,5 +249,16 @@ mod tests {
         );
         assert_eq!(service("10.0.0.1"), json!({ "type": "ClusterIP" }));
         assert_eq!(service("None")["clusterIP"], "None");
+    }
+
+    #[test]
+    fn an_endpoint_slice_gets_the_version_that_is_served() {
+        let slice = |version: &str, endpoints: Value| {
+            let api_version = format!("discovery.k8s.io/{version}");
+            json!({ "apiVersion": api_version, "kind": "EndpointSlice", "endpoints": endpoints })
+        };
+        let old = json!([{ "topology": { "topology.kubernetes.io/zone": "a" } }]);
+        assert_eq!(cleaned(slice("v1beta1", old)), slice("v1", json!([{ "zone": "a" }])));
+        assert_eq!(cleaned(slice("v1", Value::Null)), slice("v1", json!([])));
     }
 }

@@ -164,7 +164,11 @@ impl Types {
                 (types.messages.last_mut(), Field::parse(line, owner, &names))
             {
                 // A field that the newest version no longer has is only shown if it is stored.
-                field.always &= minor.is_some() || span.last.is_none();
+                // So is a newer one that Go always stores, because its absence shows that an older version wrote the object.
+                let is_always_stored = field.count == Count::One
+                    && matches!(field.kind, Kind::Bool | Kind::Integer | Kind::Text);
+                let is_newer = span.first.is_some() && is_always_stored;
+                field.always &= minor.is_some() || (span.last.is_none() && !is_newer);
                 changed.extend(message.add(field));
             }
         }

@@ -21,6 +21,17 @@ pub fn without_defaults(mut shown: Value, stored: &Value) -> Value {
             let labels = shown["metadata"].as_object_mut().unwrap().remove("labels");
             assert_eq!(labels.as_ref(), stored["spec"]["template"]["metadata"].get("labels"));
         }
+        // 1.21 adds the volume with the token after it has set the defaults.
+        Some("Pod") => {
+            let volumes = shown["spec"].get_mut("volumes").and_then(Value::as_array_mut);
+            for (at, volume) in volumes.into_iter().flatten().enumerate() {
+                let stored = &stored["spec"]["volumes"][at]["projected"];
+                if stored.is_object() && stored.get("defaultMode").is_none() {
+                    let mode = volume["projected"].as_object_mut().unwrap().remove("defaultMode");
+                    assert_eq!(mode.unwrap(), 0o644);
+                }
+            }
+        }
         _ => {}
     }
     shown

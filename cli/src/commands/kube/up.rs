@@ -121,7 +121,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
 /// Explains why the API server does not start on a file that cannot change. `line` is from its log.
 fn must_write(line: &str) -> anyhow::Error {
     anyhow!(
-        "the API server must write built-in objects before it starts, because another version or configuration wrote the file. \
+        "the API server must write built-in objects before it starts, because the file is from another version, or from an API server with other flags. \
          Add --scratch, which keeps writes in memory, or give the kube-apiserver of that version with --apiserver. It said: {line}"
     )
 }

@@ -10,12 +10,13 @@ use etcdsnap_engine::api::Error;
 
 /// Words in the lines of the start-up steps that create built-in objects. Other writes, such as those of leases, are refused all
 /// the time and do no harm.
-const STEPS: [&str; 5] = [
+const STEPS: [&str; 6] = [
     "unable to reconcile",
+    "unable to persist",
     "bootstrap ensurer",
+    "perform initial",
     "PostStartHook",
     "PriorityClass",
-    "perform initial",
 ];
 
 /// What the log has said so far.
