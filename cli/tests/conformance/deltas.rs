@@ -115,6 +115,7 @@ fn chain(line: Line, dir: &Path) -> Result<()> {
         0,
         &["4 deltas lie beside", "revisions 5 to 11"],
     )?;
+    ensure!(desk.json("status main/v2/Incr-*-1500")?["revision"] == 3, "a delta names its chain");
     desk.expect(
         "tar cf main.tar main; etcdsnap status main.tar --entry $(ls main/v2/Full*.gz)",
         0,

@@ -66,7 +66,7 @@ fn same_snapshot(dir: &Path) -> Result<()> {
         r#"{PACKERS} mkdir in many; to=$(age-keygen -y key); for n in $(seq 300); do echo $n > many/$n; done
         for packer in 'xz -1' bzip2 zlib lzw 'zstd --long=31' "age -a -r $to"; do $packer < s.db > "in/${{packer%% *}}"; done
         gzip < notes | head -c 12 > cut.log.gz; tar cf in/tar many s.db notes cut.log.gz; zip in/zip many s.db
-        (tar cz notes s.db; head -c 5000 /dev/zero) > in/padded; (head -c 9000 s.db | gzip; tail -c +9001 s.db | gzip) > in/members
+        (tar cz notes s.db; head -c 5000 /dev/zero) > in/padded; (gzip < s.db; echo pod deleted) > in/said; (head -c 9000 s.db | gzip; tail -c +9001 s.db | gzip) > in/members
         etcdsnap convert s.db ours.age --encrypt $to; tar c ours.age | gzip | age -r $to > in/secret
         gzip -k s.db; zip inner.zip s.db.gz notes; tar cf outer.tar inner.zip; zip in/nested outer.tar
         tar cP --transform 's,^,../../escaped/,' s.db > in/climbing"#
@@ -107,6 +107,7 @@ fn data_dirs(dir: &Path) -> Result<()> {
     for made in ["restored", "recovered", "saved.db", "salvaged.db", "lent.db"] {
         ensure!(desk.json(&format!("hashkv {made}"))?["hash"] == right["hash"], "{made}");
     }
+    desk.expect("tar cSf no-log data/member/snap/db; etcdsnap verify no-log", 1, &["wal-missing"])?;
     desk.expect("etcdsnap convert in/pax out.db", 2, &["save a snapshot"]).map(drop)
 }
 

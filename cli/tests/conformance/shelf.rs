@@ -11,7 +11,7 @@ use crate::peers::Needs;
 use crate::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
-    let with_age = Needs::default().and_tools(&["age-keygen", "tar"]).and_fixtures();
+    let with_age = Needs::default().and_tools(&["age", "age-keygen", "tar"]).and_fixtures();
     suite.add("shelf::file_times_prune_each_series_of_recognised_backups", with_age, by_file_time);
     suite.add(
         "shelf::pruning_keeps_sound_backups_of_each_cluster",
@@ -47,7 +47,11 @@ fn by_file_time(dir: &Path) -> Result<()> {
     ensure!(dir.join("b/older/plain-0.db").exists(), "a subfolder was pruned");
     let told = desk.run("etcdsnap restore b --data-dir new")?.stderr_text();
     ensure!(told.contains("4 clusters or series") && !told.contains("next:"), "{told}");
-    Ok(())
+
+    desk.ok("mkdir c; tar cf c/all-1.tar s.db b/plain-5.db; tar cf c/all-2.tar s.db; cp s.age c/secret-1.age
+        age -r $(age-keygen -y key) < /dev/null > c/secret-2.age; touch -d 2026-01-01 c/*-1.*")?;
+    desk.expect("etcdsnap prune c --keep-last 1 --by-file-time", 2, &["removed: 0 of 4"])?;
+    desk.expect("etcdsnap list c", 1, &["DAMAGED"]).map(drop)
 }
 
 fn pruning(dir: &Path) -> Result<()> {

@@ -36,7 +36,16 @@ fn a_narrow_terminal_gets_the_whole_overview() {
 
 #[test]
 fn own_flags_come_before_the_global_ones() {
-    let global = ["--write-out", "--threads", "--quiet", "--progress", "--no-mmap", "--identity"];
+    let global = [
+        "--write-out",
+        "--threads",
+        "--quiet",
+        "--progress",
+        "--no-mmap",
+        "--identity",
+        "--entry",
+        "--max-unpacked",
+    ];
     let golden = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/help"));
     let names = golden.unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     for name in names.filter(|name| name != "etcdsnap.txt") {

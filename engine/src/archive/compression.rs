@@ -75,7 +75,7 @@ impl Compression {
     }
 }
 
-/// Decodes all members of a gzip file. Like `gzip`, it accepts zeros after them: bsdtar pads its output.
+/// Decodes all members of a gzip file. Like `gzip`, it ignores what follows them: bsdtar pads its output, and kubectl adds a line.
 #[cfg(feature = "deflate")]
 struct Gzip<R>(Option<flate2::bufread::GzDecoder<R>>);
 
@@ -88,10 +88,7 @@ impl<R: BufRead> Read for Gzip<R> {
                 return Ok(len);
             }
             let rest = member.get_mut();
-            while let zeros @ 1.. = rest.fill_buf()?.iter().take_while(|byte| **byte == 0).count() {
-                rest.consume(zeros);
-            }
-            let goes_on = !rest.fill_buf()?.is_empty();
+            let goes_on = rest.fill_buf()?.first() == Some(&0x1f);
             let rest = self.0.take().filter(|_| goes_on).map(|member| member.into_inner());
             self.0 = rest.map(flate2::bufread::GzDecoder::new);
         }

@@ -50,8 +50,6 @@ struct Candidate {
     /// A single file has the empty name. The content is `None` if it was not kept.
     files: BTreeMap<String, Option<Spool>>,
     transit: Vec<Transit>,
-    /// Whether it is a snapshot with all its bytes. Its digest then shows whether damage elsewhere has touched it.
-    is_complete: bool,
 }
 
 impl Candidate {
@@ -148,13 +146,8 @@ impl Search<'_> {
         let directory = self.directory.filter(|_| file.is_empty());
         let kept = is_kept.then(|| keep(head, rest, directory, self.walk.bounds)).transpose()?;
         let candidate = self.candidates.entry(name.to_owned()).or_default();
-        let whole = db_bytes(head).map(|bytes| bytes.saturating_add(TRAILER as u64));
-        let is_intact = !self.walk.damage.borrow().iter().any(|(layer, _)| layer == name);
-        candidate.is_complete = file.is_empty()
-            && is_intact
-            && kept.as_ref().is_some_and(|(_, len)| Some(*len) == whole);
         candidate.transit.clone_from(&place.transit);
-        candidate.files.insert(file, kept.map(|(spool, _)| spool));
+        candidate.files.insert(file, kept);
         Ok(is_kept)
     }
 
@@ -236,23 +229,14 @@ impl Search<'_> {
         candidate: Candidate,
         access: Access,
     ) -> Result<Contents, Error> {
-        let Candidate { files, transit, is_complete } = candidate;
+        let Candidate { files, transit } = candidate;
         let mut files: BTreeMap<_, _> =
             files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
-        let was_member = !files.contains_key("");
-        // A db without any other file of its member is a backup like every other db.
-        let only = files
-            .first_key_value()
-            .filter(|(file, _)| files.len() == 1 && !file.starts_with("wal/"));
-        let (what, entry) = match only {
-            Some((file, _)) => ("entry", names::joined(&name, file.as_bytes())),
-            None => ("data dir", names::data_dir(&name).0.to_owned()),
+        let (what, entry, kept) = match files.remove("") {
+            Some(file) => ("entry", name.as_str(), Kept::File(file)),
+            None => ("data dir", names::data_dir(&name).0, Kept::Member(name.clone(), files)),
         };
-        let kept = match only.is_some().then(|| files.pop_first()).flatten() {
-            Some((_, file)) => Kept::File(file),
-            None => Kept::Member(name.clone(), files),
-        };
-        let mut checked = self.damage(&name, &kept, (is_complete, was_member));
+        let mut checked = self.damage(&name, &kept, access)?;
         let mut remarks = Vec::new();
         if self.walk.has_entries.get() {
             remarks.push(Finding::note(
@@ -285,21 +269,23 @@ impl Search<'_> {
     }
 
     /// The first damage in a layer around the backup, or in one of its files.
-    fn damage(&self, name: &str, kept: &Kept, (is_complete, was_member): (bool, bool)) -> Checked {
+    fn damage(&self, name: &str, kept: &Kept, access: Access) -> Result<Checked, Error> {
+        let is_member = matches!(kept, Kept::Member(..));
         let damage = self.walk.damage.borrow();
         let matters = |layer: &str| {
+            let is_own =
+                |file: MemberFile<'_>| file.member == name || file.file.starts_with("wal/");
             names::is_within(name, layer)
-                || MemberFile::of(layer).is_some_and(|file| {
-                    was_member && (file.member == name || file.file.starts_with("wal/"))
-                })
+                || (is_member && MemberFile::of(layer).is_some_and(is_own))
         };
         let open_end =
-            (was_member && self.walk.is_open_ended.get()).then_some("the tar archive has no end");
+            (is_member && self.walk.is_open_ended.get()).then_some("the tar archive has no end");
         let why = damage.iter().find(|(layer, _)| matters(layer)).map(|(_, why)| why.as_str());
-        let Some(why) = why.or(open_end) else { return Checked::default() };
+        let Some(why) = why.or(open_end) else { return Ok(Checked::default()) };
+        let is_complete = matches!(kept, Kept::File(file) if end_at_digest(file, access)?);
         let message = match kept {
             Kept::File(_) if is_complete => {
-                format!("the archive is damaged after the snapshot: {why}")
+                format!("the archive is damaged outside the snapshot: {why}")
             }
             Kept::File(file) => {
                 let done =
@@ -308,20 +294,20 @@ impl Search<'_> {
             }
             Kept::Member(..) => format!("files of the data dir are cut, changed or missing: {why}"),
         };
-        Checked {
+        Ok(Checked {
             findings: vec![Finding::damage(Code::ArchiveCut, Place::File, message)],
             has_loss: !is_complete,
-        }
+        })
     }
 }
 
-/// Copies a file, and returns it with its length. Runs of zeros become holes.
+/// Copies a file. Runs of zeros become holes.
 fn keep(
     head: &[u8],
     rest: &mut dyn Read,
     directory: Option<&Path>,
     bounds: Bounds,
-) -> Result<(Spool, u64), Error> {
+) -> Result<Spool, Error> {
     static ZEROS: [u8; 4096] = [0; 4096];
     let (spool, db_bytes) = (Spool::within(directory)?, db_bytes(head));
     let (mut step, mut done) = (head.to_vec(), 0);
@@ -335,7 +321,7 @@ fn keep(
         rest.take(STEP as u64).read_to_end(&mut step)?;
     }
     spool.set_len(done)?;
-    Ok((spool, done))
+    Ok(spool)
 }
 
 /// Returns whether `file` begins with a snapshot whose digest is right. If so, removes what follows it.

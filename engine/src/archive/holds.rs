@@ -5,12 +5,12 @@ use std::path::Path;
 use super::{
     Archive, Error, Unpacking,
     names::MemberFile,
-    stream::{is_database, is_delta, is_encrypted},
+    stream::{is_armoured, is_database, is_delta, is_encrypted},
     walk::Walk,
 };
 use crate::{
     container::is_container,
-    datadir::is_blank,
+    datadir::{Advice, Foreign, foreign, is_blank},
     progress::{Progress, Silent},
 };
 
@@ -24,6 +24,8 @@ pub(crate) enum Holds {
     Unknown,
     /// A sound archive or compressed file with something else.
     Other,
+    /// Something that only another program unpacks or decrypts.
+    Foreign,
     /// A delta of etcd-backup-restore.
     Delta,
     /// No bytes, or only zeros.
@@ -36,6 +38,16 @@ pub(crate) enum Holds {
     Backup,
 }
 
+fn is_packing(file: Foreign) -> bool {
+    matches!(file.advice, Advice::Unpack(_) | Advice::Decrypt(_))
+}
+
+/// Whether an encrypted file cannot hold even a compressed empty database, as after a pipe whose first command failed.
+fn is_too_short(file: &[u8]) -> bool {
+    let content = memchr::memmem::find(file, b"\n--- ").map_or(0, |header| file.len() - header);
+    if is_armoured(file) { file.len() < 600 } else { content < 256 }
+}
+
 impl Unpacking {
     /// Finds out what the file at `path` holds. It reads an archive up to its first backup.
     pub(crate) fn holds(&self, path: &Path, progress: &dyn Progress) -> Result<Holds, Error> {
@@ -43,6 +55,9 @@ impl Unpacking {
         let stored = file.read(0..HEAD)?;
         if is_database(&stored) || is_container(&stored) {
             return Ok(Holds::Backup);
+        } else if is_encrypted(&stored) && is_too_short(&stored) && self.identities.files.is_empty()
+        {
+            return Ok(Holds::Ruin);
         } else if is_encrypted(&stored) && self.identities.files.is_empty() {
             return Ok(Holds::Secret);
         }
@@ -63,6 +78,7 @@ impl Unpacking {
                 () if name.is_empty() && is_delta(head) => Holds::Delta,
                 () if name.is_empty() && is_blank(head) => Holds::Blank,
                 () if is_named && is_blank(head) => Holds::Ruin,
+                () if name.is_empty() && foreign(head).is_some_and(is_packing) => Holds::Foreign,
                 () if place.is_packed() || is_encrypted(&stored) => Holds::Other,
                 () => Holds::Unknown,
             });

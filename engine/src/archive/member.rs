@@ -97,7 +97,10 @@ impl Unpacking {
         access: Access,
     ) -> Result<Option<Arc<PackedMember>>, Error> {
         let Some(archive) = Archive::open(path, self, &Silent)? else { return Ok(None) };
-        let unpacked = archive.unpack(self, None, access, &Silent)?.map(|(_, unpacked)| unpacked);
+        let unpacked = match archive.unpack(self, None, access, &Silent) {
+            Err(Error::NoBackup(_) | Error::Undecodable(_)) => None,
+            unpacked => unpacked?.map(|(_, unpacked)| unpacked),
+        };
         let Some(Unpacked { member, checked, .. }) = unpacked else { return Ok(None) };
         match checked.findings.into_iter().next().filter(|_| member.is_some()) {
             Some(finding) => Err(Error::Undecodable(finding.message)),

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     container::{Checked, Container, Manifest, ReadAt},
-    datadir::{Kind, is_later_part},
+    datadir::Kind,
     finding::Finding,
     progress::Progress,
     snapshot::{Hashed, TRAILER},
@@ -276,7 +276,7 @@ impl Archive {
             return contents::unpack(content, unpacking, to, progress).map(Some);
         }
         let is_part =
-            db_bytes(head).map_or_else(|| is_later_part(head), |bytes| bytes >= content.size());
+            !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());
         let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
         parts.map_or(Ok(None), |parts| contents::join(parts, to, progress))
     }

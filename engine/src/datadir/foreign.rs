@@ -222,7 +222,7 @@ fn in_transit(bytes: &[u8]) -> Option<Foreign> {
 }
 
 /// Whether the first leaf of records in `bytes` has an id that belongs further back in a file.
-pub(crate) fn is_later_part(bytes: &[u8]) -> bool {
+fn is_later_part(bytes: &[u8]) -> bool {
     const HEAD: usize = 1 << 20;
     let head = bytes.get(..HEAD).unwrap_or(bytes);
     let leaf = |flags: usize| {

@@ -9,8 +9,8 @@ mod member;
 mod nearby;
 mod running;
 
+pub(crate) use foreign::is_tar;
 pub use foreign::{Advice, Foreign, foreign, is_blank};
-pub(crate) use foreign::{is_later_part, is_tar};
 pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
 pub(crate) use nearby::is_member;

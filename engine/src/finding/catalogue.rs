@@ -199,7 +199,7 @@ catalogue! {
     /// A full snapshot of etcd-backup-restore was read without its deltas.
     DeltasLeftOut("deltas-left-out", Snapshot, [Warning],
         "Files with later writes lie beside the snapshot. The state does not have these writes.",
-        "Give the folder instead of the file. That reads the newest full snapshot with its deltas.", []),
+        "Give the last of its deltas instead, or the folder for the newest full snapshot with its deltas.", []),
     /// The digest of the snapshot does not match its data.
     Digest("digest", Snapshot, [Damage],
         "The SHA-256 at the end of the snapshot does not match the bytes before it: the file was changed after it was saved. If the structure is sound, the change may be in a value, in free space or in the digest itself.",
@@ -552,10 +552,10 @@ catalogue! {
     TwoHistories("two-histories", Cluster, [Damage],
         "From a certain point on, these members of one cluster have different writes. A forced new cluster or a restore with the old token causes this. Each side has data that the other lacks.",
         "Keep copies of all data dirs. Decide which history to continue, run the diagnosis for its members alone, and copy what you need from the other side by hand.", [Diff, DiagnoseAll]),
-    /// A terminal, a shell or `split` changed the file on its way.
+    /// A terminal, a shell or a split changed the file on its way.
     Transit("transit", Snapshot, [Damage, Warning],
         "The file has other line ends, text in front of it, or is only a part. etcd's tools refuse it. Nothing is lost if the message says that the digest proves every byte.",
-        "Write the repaired snapshot. Copy files without a terminal in future: `kubectl cp`, `scp`, or `kubectl exec` without `-t`.", [Convert]),
+        "Write the repaired snapshot. Copy files without a terminal in future, as kubectl cp and scp do.", [Convert]),
     /// The log has entries that are not known to be committed.
     Uncommitted("uncommitted", Member, [Note],
         "The member's own files do not prove that the last entries of the log were committed. They may have been acknowledged to clients, so the commands include them.",

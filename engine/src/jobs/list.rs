@@ -14,7 +14,7 @@ use crate::{
     archive::is_url,
     container::Facts,
     datadir::Kind,
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, Hint},
     finding::{Code, Severity},
     ids::ClusterId,
     member,
@@ -193,6 +193,10 @@ impl Backup {
     pub(super) fn note(&mut self, error: Error) -> Result<(), Error> {
         match error.kind() {
             ErrorKind::Interrupted => return Err(error),
+            // A ruin that is encrypted is too short for a backup.
+            _ if error.next() == Some(Hint::Identity) => {
+                (self.damaged, self.is_other) = (false, true)
+            }
             kind => {
                 (self.damaged, self.is_other) =
                     (kind == ErrorKind::Damage, kind == ErrorKind::NotEtcd)

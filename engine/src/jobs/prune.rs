@@ -14,7 +14,7 @@ use super::{
     input::of_archive,
     json,
     list::Backup,
-    shelved::{Depth, Item, Role, Shelf, series},
+    shelved::{Depth, Item, Origin, Role, Shelf, series},
     verify,
 };
 use crate::{
@@ -162,7 +162,7 @@ fn numbered_series(
     let series = series(items, reading, progress).into_iter().enumerate();
     series
         .flat_map(|(number, series)| {
-            series.into_iter().map(move |one| (one.place, (number, one.revision)))
+            series.into_iter().map(move |one| (one.place, (number, one.origin.revision)))
         })
         .collect()
 }
@@ -198,18 +198,53 @@ fn decide(
         }
         break;
     }
-    if has_sound || !backups.iter().any(|one| one.is_locked) {
-        return Ok(None);
-    }
-    // The rules keep only backups that nobody here can check.
-    for one in backups.iter_mut().filter(|one| one.removed && !one.is_locked) {
-        if one.check(true, &options.reading, progress)? {
-            (one.removed, one.reasons) = (false, vec!["newest verified"]);
-            return Ok(None);
+    // The rules may keep only backups that nobody here can check.
+    let has_locked = backups.iter().any(|one| one.is_locked);
+    for one in backups.iter_mut().filter(|one| has_locked && one.removed && !one.is_locked) {
+        if has_sound {
+            break;
+        } else if one.check(true, &options.reading, progress)? {
+            (one.removed, one.reasons, has_sound) = (false, vec!["newest verified"], true);
+        } else {
+            one.leave();
         }
-        one.leave();
     }
-    Ok(backups.first().map(|one| one.backup.path.clone()))
+    keep_strangers(&mut backups, &options.reading, progress)?;
+    Ok(backups.first().filter(|_| has_locked && !has_sound).map(|one| one.backup.path.clone()))
+}
+
+/// Opens each backup without a manifest before it goes, because only its name may have put it into this series. It stays unless
+/// it has the origin of a backup that stays.
+fn keep_strangers(
+    backups: &mut [&mut Judged<'_>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let (going, staying): (Vec<_>, Vec<_>) =
+        backups.iter_mut().filter(|one| !one.is_locked).partition(|one| one.removed);
+    let mut unread =
+        staying.iter().filter_map(|one| Origin::read(one.item, reading, progress).ok());
+    let mut origins: Vec<Origin> = Vec::new();
+    for one in going.into_iter().filter(|one| one.backup.facts.is_none()) {
+        match Origin::read(one.item, reading, progress) {
+            Ok(own) => {
+                while !origins.iter().any(|other| other.fits(&own))
+                    && let Some(next) = unread.next()
+                {
+                    origins.push(next);
+                }
+                if !origins.iter().any(|other| other.fits(&own)) {
+                    (one.removed, one.reasons) = (false, vec!["newest of its cluster"]);
+                    origins.push(own);
+                }
+            }
+            Err(error) => {
+                one.backup.note(error)?;
+                one.leave();
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A backup while its fate is decided.

@@ -100,6 +100,13 @@ fn remarks(input: &Input, verification: &mut Verification) {
     let of = |codes: &[Code]| -> Vec<Finding> {
         input.remarks().iter().filter(|it| codes.contains(&it.code)).cloned().collect()
     };
+    if input.remarks().iter().any(|it| it.code == Code::DeltasApplied) {
+        // Only the state with the deltas has no digest.
+        let trailer = verification.checks.iter_mut().filter(|check| check.name == "trailer");
+        trailer.for_each(|check| {
+            check.detail = "the digest of the full snapshot is right, if it has one".to_owned()
+        });
+    }
     let transit =
         of(&[Code::Transit]).into_iter().map(|it| Finding::damage(it.code, it.place, it.message));
     let deltas = of(&[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);

@@ -33,6 +33,18 @@ pub(super) fn newest(dir: &Path, unpacking: &Unpacking) -> Option<Chain> {
         .or_else(|| of_v1(dir))
 }
 
+/// The chain of the delta at `path`, up to that delta.
+pub(super) fn up_to(path: &Path, unpacking: &Unpacking) -> Option<Chain> {
+    Link::of(path).filter(|link| !link.is_full)?;
+    let (chains, _) = chains(&unpacking.folder(path.parent()?, false).ok()?.files);
+    chains.into_iter().find_map(|mut chain| {
+        let place =
+            chain.deltas.iter().position(|delta| delta.path.file_name() == path.file_name())?;
+        chain.deltas.truncate(place + 1);
+        Some(chain)
+    })
+}
+
 /// A warning if the file at `path` is a full snapshot, and deltas continue it.
 pub(super) fn left_out(path: &Path, opened: &Opened, unpacking: &Unpacking) -> Option<Finding> {
     Link::of(path).filter(|link| link.is_full)?;
@@ -41,10 +53,11 @@ pub(super) fn left_out(path: &Path, opened: &Opened, unpacking: &Unpacking) -> O
     let (revision, _) = opened.known_revisions()?;
     let later: Vec<i64> = chain.deltas.iter().map(last).filter(|last| *last > revision).collect();
     let message = format!(
-        "{} beside this full snapshot, with the revisions {} to {}: give the folder to apply them",
+        "{} beside this full snapshot, with the revisions {} to {}: to apply them, give the last one, {}",
         counted(later.len() as u64, "delta lies", "deltas lie"),
         revision + 1,
-        later.last()?
+        later.last()?,
+        chain.deltas.last()?.path.display()
     );
     Some(Finding::warning(Code::DeltasLeftOut, Place::File, message))
 }

@@ -134,6 +134,8 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
     if let Some(chain) = &options.chain {
         return chained::open(path, chain, options, progress);
+    } else if let Some(chain) = chained::up_to(path, unpacking) {
+        return chained::open(path, &chain, options, progress);
     } else if let Some(packed) = unpacking.member_in(path) {
         return open_packed(packed, options, progress);
     }

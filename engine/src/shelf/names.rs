@@ -50,28 +50,73 @@ fn lower_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
-/// What the paths of a series have in common: `#` takes the place of numbers, and of the end of a Job's pod. A short number
-/// in a word, as in `cluster2`, stays.
+/// What the paths of a series have in common: `#` takes the place of numbers, months and days, and of the end of a Job's pod.
+/// Numbers before a date stay, as in `cluster-2-20261128`, and so does a short one in a word, as in `node2`.
 pub(crate) fn shape(path: &Path) -> String {
     let path = path.to_string_lossy();
-    let (mut shape, mut rest) = (String::new(), &*path);
-    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
-        let (before, from) = rest.split_at(start);
-        let (digits, after) =
-            from.split_at(from.find(|c: char| !c.is_ascii_digit()).unwrap_or(from.len()));
-        let is_in_word =
-            digits.len() <= 2 && before.len() > 1 && before.ends_with(char::is_alphabetic);
-        shape.extend([before, if is_in_word { digits } else { "#" }]);
-        let of_pod = after.strip_prefix('-').and_then(|rest| rest.split_at_checked(5)).filter(
-            |(end, rest)| {
-                let is_random =
-                    end.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte));
-                digits.len() == 8 && is_random && !rest.starts_with(char::is_alphanumeric)
-            },
-        );
-        rest = of_pod.map_or(after, |(_, rest)| rest);
+    let runs = path.as_bytes().chunk_by(|one, next| class(*one) == class(*next));
+    let runs: Vec<_> = runs.map(String::from_utf8_lossy).collect();
+    let runs: Vec<&str> = runs.iter().map(AsRef::as_ref).collect();
+    let date = (0..runs.len()).find(|at| runs.get(*at..).is_some_and(begins_date)).unwrap_or(0);
+    let (mut shape, mut at) = (String::new(), 0);
+    while let Some(run) = runs.get(at) {
+        let before = at.checked_sub(1).and_then(|at| runs.get(at)).copied().unwrap_or_default();
+        // One letter between two numbers is a part of a time.
+        let is_unit = before.len() == 1 && shape.trim_end_matches(before).ends_with('#');
+        let is_in_word = run.len() <= 2
+            && before.starts_with(char::is_alphabetic)
+            && !is_unit
+            && !shape.ends_with('#');
+        let is_variable =
+            if is_number(run) { at >= date && !is_in_word } else { is_of_calendar(run) };
+        shape.push_str(if is_variable { "#" } else { run });
+        at += 1;
+        if is_variable && run.len() == 8 {
+            at += end_of_pod(runs.get(at..).unwrap_or_default());
+        }
     }
-    shape + rest
+    shape
+}
+
+fn class(byte: u8) -> (bool, bool) {
+    (byte.is_ascii_digit(), byte.is_ascii_alphabetic())
+}
+
+fn is_number(run: &str) -> bool {
+    run.starts_with(|c: char| c.is_ascii_digit())
+}
+
+/// Whether the runs begin with a count of seconds, or with a year and its month and day.
+fn begins_date(runs: &[&str]) -> bool {
+    match runs {
+        [long, ..] if is_number(long) && long.len() >= 6 => true,
+        [year, _, month, _, day, ..] => {
+            year.len() == 4 && year.starts_with("20") && is_number(month) && is_number(day)
+        }
+        _ => false,
+    }
+}
+
+fn is_of_calendar(word: &str) -> bool {
+    const NAMES: &str = "january february march april may june july august september october november december \
+                         monday tuesday wednesday thursday friday saturday sunday";
+    NAMES.split(' ').any(|name| {
+        [Some(name), name.get(..3)].iter().flatten().any(|it| it.eq_ignore_ascii_case(word))
+    })
+}
+
+/// How many of the `runs` are the five random characters that follow the name of a Job in that of its pod.
+fn end_of_pod(runs: &[&str]) -> usize {
+    let Some((&"-", rest)) = runs.split_first() else { return 0 };
+    let word: Vec<&str> = rest
+        .iter()
+        .copied()
+        .take_while(|run| run.starts_with(|c: char| c.is_ascii_alphanumeric()))
+        .collect();
+    let is_random = |end: String| {
+        end.len() == 5 && end.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte))
+    };
+    if is_random(word.concat()) { word.len() + 1 } else { 0 }
 }
 
 #[cfg(test)]
@@ -87,11 +132,15 @@ mod tests {
                 "2026-11-28T04:44:20Z-000001/etcd.backup.gz",
                 "2026-12-01T14:00:00Z-000002/etcd.backup.gz",
             ),
+            ("etcd-Nov-30.tgz", "etcd-Dec-01.tgz"),
+            ("30-11-2026.db", "01-12-2026.db"),
             ("etcd-backup-29930680-x7k2p.db", "etcd-backup-29932120-bbbbq.db"),
         ] {
             assert_eq!(of(one), of(other));
         }
         assert_ne!(of("cluster1/db-2026-11-28"), of("cluster2/db-2026-11-28"));
+        assert_ne!(of("cluster-1-2026-11-28.age"), of("cluster-2-2026-11-28.age"));
+        assert_ne!(of("n0.tar"), of("n1.tar"));
         assert_ne!(of("etcd-20261128-green.db"), of("etcd-20261128-black.db"));
     }
 

@@ -60,7 +60,7 @@ pub(in crate::jobs) fn name_newest(
             (
                 None,
                 format!(
-                    "it contains {count} clusters or series of backups, so choose one; the newest of each: {}",
+                    "it contains {count} clusters or series of backups, so choose one, or give the data dirs of all members together; the newest of each: {}",
                     listed(newest)
                 ),
             )
@@ -76,7 +76,7 @@ pub(in crate::jobs) fn name_newest(
 /// The path that reads a backup whole.
 fn input(one: &Known<'_>) -> PathBuf {
     let path = &one.item.file.path;
-    path.parent().filter(|_| !one.item.deltas().is_empty()).unwrap_or(path).to_path_buf()
+    one.item.deltas().last().map_or(path, |delta| &delta.path).clone()
 }
 
 /// Verifies the backups of `series` until one is sound, and returns it with a phrase.
@@ -106,10 +106,13 @@ fn newest_sound(
         } else {
             format!("; newer, but unusable: {}", listed(unusable.into_iter()))
         };
-        let highest =
-            series.iter().filter(|other| other.time < one.time).max_by_key(|other| other.revision);
-        return match highest.filter(|other| one.revision.is_some() && other.revision > one.revision)
-        {
+        let highest = series
+            .iter()
+            .filter(|other| other.time < one.time)
+            .max_by_key(|other| other.origin.revision);
+        return match highest.filter(|other| {
+            one.origin.revision.is_some() && other.origin.revision > one.origin.revision
+        }) {
             Some(other) => {
                 let other = input(other).display().to_string();
                 (

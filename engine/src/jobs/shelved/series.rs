@@ -1,16 +1,12 @@
 //! Groups the backups of a shelf by their cluster and by the job that wrote them.
 
-use std::collections::BTreeSet;
-
-use super::{Item, Role};
+use super::{Item, Origin, Role};
 use crate::{
     archive::{HEAD, is_database, is_local},
-    ids::{ClusterId, MemberId},
-    jobs::{Input, ask_container},
+    ids::ClusterId,
+    jobs::ask_container,
     member,
-    mvcc::KeySpace,
     progress::{Progress, Silent},
-    schema::{Store, members::members},
     source::Access,
     time::Time,
 };
@@ -25,49 +21,37 @@ pub(in crate::jobs) struct Known<'i> {
     /// Its number among the items.
     pub place: usize,
     pub time: Time,
-    pub revision: Option<i64>,
+    pub origin: Origin,
     cluster: Option<ClusterId>,
-    members: BTreeSet<MemberId>,
 }
 
 impl<'i> Known<'i> {
     fn of((place, item): (usize, &'i Item), reading: &member::Options) -> Self {
         let path = &item.file.path;
-        let unknown = Self {
-            item,
-            place,
-            time: item.time(),
-            revision: None,
-            cluster: None,
-            members: BTreeSet::new(),
-        };
         if let Ok(Some(stated)) =
             ask_container(path, reading, &Silent, |_, facts, _| Ok(Some(facts.clone())))
         {
             let facts = stated.answer;
-            let members = facts.members.into_iter().collect();
-            return Self {
-                time: facts.created,
+            let origin = Origin {
                 revision: Some(facts.revision),
-                cluster: facts.cluster_id,
-                members,
-                ..unknown
+                members: facts.members.into_iter().collect(),
+                owner: None,
             };
+            return Self { item, place, time: facts.created, origin, cluster: facts.cluster_id };
         }
-        let read = || {
-            let head = reading.unpacking.bytes(path, &Silent).ok()?.read(0..HEAD).ok()?;
-            let is_mapped = is_database(&head) && !matches!(reading.access, Access::Read);
-            (is_mapped || item.file.bytes <= SMALL).then_some(())?;
-            let input = Input::open(path, &item.reading(reading), &Silent).ok()?;
-            let store = Store::new(input.db().ok()?);
-            let members = members(&store).ok()?.records.iter().map(|member| member.id).collect();
-            let revision = KeySpace::open(&store).ok()?.current_revision();
-            input.settle().ok().map(|()| (revision, members))
+        let is_mapped = || {
+            let head = reading
+                .unpacking
+                .bytes(path, &Silent)
+                .ok()
+                .and_then(|file| file.read(0..HEAD).ok());
+            head.is_some_and(|head| is_database(&head)) && !matches!(reading.access, Access::Read)
         };
-        match (item.role == Role::Backup && is_local(path)).then(read).flatten() {
-            Some((revision, members)) => Self { revision: Some(revision), members, ..unknown },
-            None => unknown,
-        }
+        let is_cheap = item.role == Role::Backup
+            && is_local(path)
+            && (item.file.bytes <= SMALL || is_mapped());
+        let origin = is_cheap.then(|| Origin::read(item, reading, &Silent).ok()).flatten();
+        Self { item, place, time: item.time(), origin: origin.unwrap_or_default(), cluster: None }
     }
 }
 
@@ -75,7 +59,7 @@ impl<'i> Known<'i> {
 pub(in crate::jobs) type Series<'i> = Vec<Known<'i>>;
 
 /// Groups `items`, the series with the newest backup first. A cluster id decides alone. Without one, the paths must have one
-/// shape, and the members must overlap if they are known.
+/// shape, and the origins must fit as far as they are known.
 pub(in crate::jobs) fn series<'i>(
     items: impl Iterator<Item = (usize, &'i Item)>,
     reading: &member::Options,
@@ -85,29 +69,26 @@ pub(in crate::jobs) fn series<'i>(
     let mut known: Vec<Known<'i>> = items.map(|item| Known::of(item, reading)).collect();
     // A copy can give all files the same time.
     known.sort_by_key(|one| {
-        std::cmp::Reverse((one.time.whole(), one.revision.unwrap_or(i64::MAX), one.place))
+        std::cmp::Reverse((one.time.whole(), one.origin.revision.unwrap_or(i64::MAX), one.place))
     });
-    let mut all: Vec<(Series<'i>, BTreeSet<MemberId>)> = Vec::new();
+    // Each series has the origins of all its backups together.
+    let mut all: Vec<(Series<'i>, Origin)> = Vec::new();
     for one in known {
-        let fits = |(series, members): &&mut (Series<'i>, BTreeSet<MemberId>)| {
+        let fits = |(series, origin): &(Series<'i>, Origin)| {
             series.first().is_some_and(|first| match (first.cluster, one.cluster) {
                 (Some(cluster), Some(own)) => cluster == own,
-                _ if first.item.shape != one.item.shape => false,
-                _ => {
-                    members.is_empty()
-                        || one.members.is_empty()
-                        || !members.is_disjoint(&one.members)
-                }
+                _ => first.item.shape == one.item.shape && origin.fits(&one.origin),
             })
         };
-        match all.iter_mut().find(fits) {
-            Some((series, members)) => {
-                members.extend(&one.members);
+        match all.iter_mut().find(|series| fits(series)) {
+            Some((series, origin)) => {
+                origin.members.extend(&one.origin.members);
+                origin.owner = origin.owner.or(one.origin.owner);
                 series.push(one);
             }
             None => {
-                let members = one.members.clone();
-                all.push((vec![one], members));
+                let origin = one.origin.clone();
+                all.push((vec![one], origin));
             }
         }
     }

@@ -109,12 +109,10 @@ impl Shelf {
         // Whatever a file of a series has become, it should have been a backup.
         let backups = shelf.items.iter().filter(|item| item.role == Role::Backup);
         let shapes: BTreeSet<String> = backups.map(|item| item.shape.clone()).collect();
-        for item in strangers {
+        for (item, reason) in strangers {
             match shapes.contains(&item.shape) {
                 true => shelf.items.push(item),
-                false => shelf
-                    .companions
-                    .push(Companion { path: item.file.path, reason: "holds no database" }),
+                false => shelf.companions.push(Companion { path: item.file.path, reason }),
             }
         }
         shelf.items.sort_by(|one, other| one.file.path.cmp(&other.file.path));
@@ -130,7 +128,7 @@ struct Survey<'s> {
     progress: &'s dyn Progress,
     shelf: Shelf,
     /// The files that are no backups, and whose names alone promise none.
-    strangers: Vec<Item>,
+    strangers: Vec<(Item, &'static str)>,
 }
 
 impl Survey<'_> {
@@ -214,27 +212,32 @@ impl Survey<'_> {
             return Ok(());
         }
         match self.role(path)? {
-            Some(role) => self.shelf.items.push(self.item(file, role)),
-            None => self.strangers.push(self.item(file, Role::Ruin)),
+            Ok(role) => self.shelf.items.push(self.item(file, role)),
+            Err(reason) => self.strangers.push((self.item(file, Role::Ruin), reason)),
         }
         Ok(())
     }
 
-    /// Returns `None` if neither the content nor the name of the file is that of a backup.
-    fn role(&self, path: &Path) -> Result<Option<Role>, Error> {
+    /// Says what the file is instead if neither its content nor its name is that of a backup.
+    fn role(&self, path: &Path) -> Result<Result<Role, &'static str>, Error> {
         let (unpacking, promise) = (&self.reading.unpacking, Promise::of(path));
         let holds = unpacking.holds(path, self.progress);
         self.progress.go_on()?;
         let is_ruin = match holds {
             Ok(Holds::Secret) if promise == Promise::Other => false,
-            Ok(Holds::Backup | Holds::Secret) => return Ok(Some(Role::Backup)),
+            Ok(Holds::Backup | Holds::Secret) => return Ok(Ok(Role::Backup)),
+            Ok(Holds::Foreign) if promise == Promise::Possible => {
+                return Ok(Err("not checked: another program must unpack or decrypt it"));
+            }
             Ok(Holds::Blank | Holds::Ruin | Holds::Unknown) if shelf::is_packed(path) => {
                 promise != Promise::Other
             }
             Ok(Holds::Blank | Holds::Ruin) | Err(_) => promise != Promise::Other,
-            Ok(Holds::Other | Holds::Unknown | Holds::Delta) => promise == Promise::Backup,
+            Ok(Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta) => {
+                promise == Promise::Backup
+            }
         };
-        Ok(is_ruin.then_some(Role::Ruin))
+        Ok(if is_ruin { Ok(Role::Ruin) } else { Err("holds no database") })
     }
 
     fn item(&self, file: Stored, role: Role) -> Item {
