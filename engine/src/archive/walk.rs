@@ -262,7 +262,9 @@ impl<R: Read> Read for Reader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let walk = self.walk;
         let Some(inner) = self.inner.as_mut().filter(|_| !walk.is_over.get()) else { return Ok(0) };
-        let read = inner.read(buffer).map_err(Error::from).and_then(|len| {
+        // A decoder drops what it has decoded in the call that fails.
+        let most = buffer.len().min(if self.expands { 32 << 10 } else { STEP });
+        let read = inner.read(&mut buffer[..most]).map_err(Error::from).and_then(|len| {
             walk.progress.go_on()?;
             if self.expands {
                 walk.expand(len as u64)?;
