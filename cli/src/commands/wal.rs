@@ -3,7 +3,7 @@
 use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::wal::{Line, Mark, MarkType, Options, Record, wal};
+use etcdsnap_engine::jobs::wal::{Line, Mark, MarkType, Options, Record, wal_with};
 use serde::Serialize;
 
 use super::Context;
@@ -21,7 +21,7 @@ const SHOWN: usize = 200;
 pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let mut options = Options::default();
     options.access = input::access(context)?;
-    (options.wal_dir, options.unpacking) = (args.wal_dir.clone(), context.unpacking.clone());
+    options.wal_dir = args.wal_dir.clone();
     (options.from, options.to, options.types) = (args.from, args.to, args.types.clone());
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);
@@ -32,7 +32,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
         (_, Line::Record(record)) => Piece::text(line(&record, columns) + "\n"),
         (_, Line::Mark(of)) => Piece::text(output::wrapped("", &mark(&of))),
     };
-    let listed = wal(&args.path, &options, render, LongText::lines)?;
+    let listed = wal_with(&args.path, &context.unpacking, &options, render, LongText::lines)?;
     if let Some(alone) = &listed.head.alone {
         context.warn(&format!("a log without a db: {alone}"));
     }

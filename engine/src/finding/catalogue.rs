@@ -80,10 +80,6 @@ catalogue! {
     ArchiveCut("archive-cut", Snapshot, [Damage],
         "A copy or an upload was interrupted, or the compressed data was changed. Everything after that place is lost.",
         "Copy the file from its source again, or use another backup. If you have neither, salvage the part that is left.", [Salvage]),
-    /// The backup is an entry of a tar or zip archive.
-    ArchiveEntry("archive-entry", Snapshot, [Note],
-        "The archive has one snapshot, db or data dir, or you chose this one. Its other files are not checked and not restored.",
-        "Nothing is wrong. Take certificates and configuration from the archive with tar or unzip.", []),
     /// Authentication is enabled in the restored data.
     AuthEnabled("auth-enabled", Restore, [Warning],
         "Clients of the restored cluster need a user and a password, the same as in the old cluster. No data is lost.",
@@ -188,18 +184,6 @@ catalogue! {
     DbUnreadable("db-unreadable", Member, [Damage],
         "The beginning of the db is damaged, so its data cannot be located. The records may still be there.",
         "Use another member or the newest sound backup. If you have neither, salvage the file: salvage finds records without the damaged part.", [Diagnose, Salvage]),
-    /// A delta of etcd-backup-restore is missing or damaged.
-    DeltaLost("delta-lost", Snapshot, [Damage],
-        "The revisions of the deltas have a gap, or a delta does not match its SHA-256. The state ends before that place: later deltas cannot be applied without it.",
-        "Copy the delta from its bucket again. If it is lost, restore the state up to the revision that the message names.", [Verify]),
-    /// Deltas of etcd-backup-restore were applied to its full snapshot.
-    DeltasApplied("deltas-applied", Snapshot, [Warning, Note],
-        "Deltas have keys and values, but no leases, users or roles. A lease that the full snapshot lacks has no known time to live, so it does not expire.",
-        "Revoke the leases whose keys should go. Repeat changes of users and roles that were made after the full snapshot.", [ShowLeases]),
-    /// A full snapshot of etcd-backup-restore was read without its deltas.
-    DeltasLeftOut("deltas-left-out", Snapshot, [Warning],
-        "Files with later writes lie beside the snapshot. The state does not have these writes.",
-        "Give the last of its deltas instead, or the folder for the newest full snapshot with its deltas.", []),
     /// The digest of the snapshot does not match its data.
     Digest("digest", Snapshot, [Damage],
         "The SHA-256 at the end of the snapshot does not match the bytes before it: the file was changed after it was saved. If the structure is sound, the change may be in a value, in free space or in the digest itself.",
@@ -552,10 +536,6 @@ catalogue! {
     TwoHistories("two-histories", Cluster, [Damage],
         "From a certain point on, these members of one cluster have different writes. A forced new cluster or a restore with the old token causes this. Each side has data that the other lacks.",
         "Keep copies of all data dirs. Decide which history to continue, run the diagnosis for its members alone, and copy what you need from the other side by hand.", [Diff, DiagnoseAll]),
-    /// A terminal, a shell or a split changed the file on its way.
-    Transit("transit", Snapshot, [Damage, Warning],
-        "The file has other line ends, text in front of it, or is only a part. etcd's tools refuse it. Nothing is lost if the message says that the digest proves every byte.",
-        "Write the repaired snapshot. Copy files without a terminal in future, as kubectl cp and scp do.", [Convert]),
     /// The log has entries that are not known to be committed.
     Uncommitted("uncommitted", Member, [Note],
         "The member's own files do not prove that the last entries of the log were committed. They may have been acknowledged to clients, so the commands include them.",
@@ -652,4 +632,24 @@ catalogue! {
     RestoreUnknown("restore-unknown", Cluster, [Damage, Warning],
         "The log continues the backup that the cluster was restored from. The revisions in its compares and compactions are the only evidence of that backup and of the bump. As damage: they leave more than one choice, and a wrong one would turn transactions around. As a warning: the log was applied.",
         "Pass the backup that the cluster was restored from, and no other. Give the bump of that restore, or 0 if it had none.", [RecoverWithBump]),
+    /// The backup is an entry of a tar or zip archive.
+    ArchiveEntry("archive-entry", Snapshot, [Note],
+        "The archive has one snapshot, db or data dir, or you chose this one. Its other files are not checked and not restored.",
+        "Nothing is wrong. Take certificates and configuration from the archive with tar or unzip.", []),
+    /// A delta of etcd-backup-restore is missing or damaged.
+    DeltaLost("delta-lost", Snapshot, [Damage],
+        "The revisions of the deltas have a gap, or a delta does not match its SHA-256. The state ends before that place: later deltas cannot be applied without it.",
+        "Copy the delta from its bucket again. If it is lost, restore the state up to the revision that the message names.", [Verify]),
+    /// Deltas of etcd-backup-restore were applied to its full snapshot.
+    DeltasApplied("deltas-applied", Snapshot, [Warning, Note],
+        "Deltas have keys and values, but no leases, users or roles. A lease that the full snapshot lacks has no known time to live, so it does not expire.",
+        "Revoke the leases whose keys should go. Repeat changes of users and roles that were made after the full snapshot.", [ShowLeases]),
+    /// A full snapshot of etcd-backup-restore was read without its deltas.
+    DeltasLeftOut("deltas-left-out", Snapshot, [Warning],
+        "Files with later writes lie beside the snapshot. The state does not have these writes.",
+        "Give the last of its deltas instead, or the folder for the newest full snapshot with its deltas.", []),
+    /// A terminal, a shell or a split changed the file on its way.
+    Transit("transit", Snapshot, [Damage, Warning],
+        "The file has other line ends, text in front of it, or is only a part. etcd's tools refuse it. Nothing is lost if the message says that the digest proves every byte.",
+        "Write the repaired snapshot. Copy files without a terminal in future, as kubectl cp and scp do.", [Convert]),
 }

@@ -26,8 +26,7 @@ const BATCH: (usize, usize) = (1024, 4 << 20);
 pub struct Options {
     /// Whether to map files into memory or to read them.
     pub access: Access,
-    /// How to open a data dir in an archive.
-    pub unpacking: Unpacking,
+
     /// The directory of the WAL; `None` if it is in the member dir.
     pub wal_dir: Option<PathBuf>,
     /// The first raft index to include.
@@ -66,14 +65,27 @@ pub fn wal<T: Send, S: Sink<T>>(
     render: impl Fn(Line) -> T + Sync,
     begin: impl FnOnce() -> S,
 ) -> Result<Long<Head, S>, Error> {
+    wal_with(path, &Unpacking::default(), options, render, begin)
+}
+
+/// Like [`wal`], with the keys and the choices for a data dir in an archive.
+///
+/// # Errors
+/// As [`wal`].
+pub fn wal_with<T: Send, S: Sink<T>>(
+    path: &Path,
+    unpacking: &Unpacking,
+    options: &Options,
+    render: impl Fn(Line) -> T + Sync,
+    begin: impl FnOnce() -> S,
+) -> Result<Long<Head, S>, Error> {
     if let Some(unknown) = options.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
         let known = TYPES.join(" ");
         let message =
             format!("unknown type {unknown}; the types of records and entries are: {known}");
         return Err(Cause::Option(message.into()).into());
     }
-    let files =
-        Files::open(path, options.wal_dir.as_deref(), (&options.unpacking, options.access))?;
+    let files = Files::open(path, options.wal_dir.as_deref(), (unpacking, options.access))?;
     let segments = files.segments();
     let log = Log::read(&segments);
     if !log.is_some()

@@ -8,5 +8,5 @@ mod list;
 mod record;
 mod request;
 
-pub use list::{Head, Options, wal};
+pub use list::{Head, Options, wal, wal_with};
 pub use record::{Line, Mark, MarkType, Record, TYPES};
