@@ -33,7 +33,8 @@ pub fn unpacking(global: &Global) -> Result<Unpacking> {
     let mut unpacking = Unpacking::default();
     global.identity.iter().try_for_each(|file| unpacking.identities.add_file(file))?;
     unpacking.identities.ask_passphrase(secret::passphrase);
-    (unpacking.entry, unpacking.most_bytes) = (global.entry.clone(), global.max_unpacked);
+    unpacking.choose_entry(global.entry.clone());
+    unpacking.limit(global.max_unpacked);
     #[cfg(feature = "stores")]
     unpacking.stores.replace(std::sync::Arc::new(crate::stores::Buckets::default()));
     Ok(unpacking)

@@ -27,10 +27,8 @@ pub struct Unpacking {
     pub identities: Identities,
     /// The object stores, for paths that are URLs.
     pub stores: Option<Arc<dyn Stores>>,
-    /// The backup to read in a tar or zip archive that has several: its name, or the end of its name.
-    pub entry: Option<String>,
-    /// How many bytes a file may expand to. By default, that depends on its length and its meta pages.
-    pub most_bytes: Option<u64>,
+    pub(super) entry: Option<String>,
+    most_bytes: Option<u64>,
     /// Clones share the members, so that a job can open one again.
     pub(super) members: Members,
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
@@ -49,6 +47,16 @@ pub(super) enum BadBlock {
 }
 
 impl Unpacking {
+    /// Chooses the backup to read in a tar or zip archive that has several, by its name or the end of its name.
+    pub fn choose_entry(&mut self, name: Option<String>) {
+        self.entry = name;
+    }
+
+    /// Sets how many bytes a file may expand to. With `None`, that depends on its length and its meta pages.
+    pub fn limit(&mut self, most_bytes: Option<u64>) {
+        self.most_bytes = most_bytes;
+    }
+
     /// The same for a caller that takes what is left of a damaged file.
     pub(crate) fn salvaging(&self) -> Self {
         Self { bad_block: BadBlock::Zeroed, ..self.clone() }

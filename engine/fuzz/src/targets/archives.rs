@@ -34,7 +34,7 @@ pub fn archive(bytes: &[u8]) {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("backup-1"), bytes).unwrap();
     let mut options = list::Options::default();
-    options.reading.unpacking.most_bytes = Some(1 << 20);
+    options.reading.unpacking.limit(Some(1 << 20));
     let listed = list::shelf(dir.path(), &options, &Silent).unwrap();
     assert_eq!(listed.backups.len() + listed.companions.len(), 1, "each file is accounted for");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no entry becomes a file");

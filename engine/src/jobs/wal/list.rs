@@ -68,10 +68,10 @@ pub fn wal<T: Send, S: Sink<T>>(
     wal_with(path, &Unpacking::default(), options, render, begin)
 }
 
-/// Like [`wal`], with the keys and the choices for a data dir in an archive.
+/// Like [`wal()`], with the keys and the choices for a data dir in an archive.
 ///
 /// # Errors
-/// As [`wal`].
+/// As [`wal()`].
 pub fn wal_with<T: Send, S: Sink<T>>(
     path: &Path,
     unpacking: &Unpacking,
