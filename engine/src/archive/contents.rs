@@ -282,7 +282,9 @@ impl Search<'_> {
             (is_member && self.walk.is_open_ended.get()).then_some("the tar archive has no end");
         let why = damage.iter().find(|(layer, _)| matters(layer)).map(|(_, why)| why.as_str());
         let Some(why) = why.or(open_end) else { return Ok(Checked::default()) };
-        let is_complete = matches!(kept, Kept::File(file) if end_at_digest(file, access)?);
+        // In an archive, the damage may belong to another entry.
+        let is_complete = self.walk.has_entries.get()
+            && matches!(kept, Kept::File(file) if end_at_digest(file, access)?);
         let message = match kept {
             Kept::File(_) if is_complete => {
                 format!("the archive is damaged outside the snapshot: {why}")

@@ -232,6 +232,7 @@ impl Survey<'_> {
             Ok(Holds::Blank | Holds::Ruin | Holds::Unknown) if shelf::is_packed(path) => {
                 promise != Promise::Other
             }
+            Err(_) if promise == Promise::Other => return Ok(Err("cannot be read")),
             Ok(Holds::Blank | Holds::Ruin) | Err(_) => promise != Promise::Other,
             Ok(Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta) => {
                 promise == Promise::Backup
