@@ -2,7 +2,14 @@
 
 use std::{io, path::PathBuf};
 
-use crate::{finding::counted, progress::Interrupted, source};
+use crate::{
+    finding::{counted, listed},
+    progress::Interrupted,
+    source,
+};
+
+/// Maximum number of backups that an error names.
+const NAMED: usize = 100;
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -68,13 +75,13 @@ pub enum Error {
     #[error("there is no etcd database in this file; {0}")]
     NoBackup(String),
     /// An archive has several backups, and the caller chose none.
-    #[error("the archive has {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names))]
+    #[error("the archive has {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names, NAMED))]
     SeveralEntries {
         /// Their names.
         names: Vec<String>,
     },
     /// An archive does not have the backup that the caller chose.
-    #[error("the archive has no backup {wanted:?}, only {}", listed(names))]
+    #[error("the archive has no backup {wanted:?}, only {}", listed(names, NAMED))]
     NoSuchEntry {
         /// The caller's choice.
         wanted: String,
@@ -120,14 +127,6 @@ pub enum Error {
     /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
     #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
     Truncated,
-}
-
-fn listed(names: &[String]) -> String {
-    const NAMED: usize = 100;
-    match names.split_at_checked(NAMED) {
-        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
 }
 
 impl Error {

@@ -55,11 +55,8 @@ impl Unpacking {
         let stored = file.read(0..HEAD)?;
         if is_database(&stored) || is_container(&stored) {
             return Ok(Holds::Backup);
-        } else if is_encrypted(&stored) && is_too_short(&stored) && self.identities.files.is_empty()
-        {
-            return Ok(Holds::Ruin);
         } else if is_encrypted(&stored) && self.identities.files.is_empty() {
-            return Ok(Holds::Secret);
+            return Ok(if is_too_short(&stored) { Holds::Ruin } else { Holds::Secret });
         }
         let archive = match Archive::of(path, file, self) {
             Err(error) if error.is_damage() => return Ok(Holds::Ruin),

@@ -119,6 +119,11 @@ impl Unpacking {
             None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.file, path)?),
         })
     }
+
+    /// The first `bytes` of the file at `path` as they are stored, if it can be read.
+    pub(crate) fn head(&self, path: &Path, bytes: u64, progress: &dyn Progress) -> Option<Vec<u8>> {
+        self.bytes(path, progress).ok()?.read(0..bytes).ok()
+    }
 }
 
 fn read_standard_input(directory: Option<&Path>, progress: &dyn Progress) -> Result<Spool, Error> {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{Foreign, Kind, foreign, is_tar};
-use crate::{bolt, os, raw::Raw, wal::SegmentName};
+use crate::{bolt, finding::listed, os, raw::Raw, wal::SegmentName};
 
 /// How many levels of directories are searched below the path.
 const DEPTH: usize = 4;
@@ -156,12 +156,7 @@ fn dir(kind: Kind) -> &'static str {
 }
 
 fn list<P: AsRef<Path>>(paths: &[P]) -> String {
-    let named: Vec<String> =
-        paths.iter().take(NAMED).map(|path| path.as_ref().display().to_string()).collect();
-    match paths.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
+    listed(paths.iter().map(|path| path.as_ref().display()), NAMED)
 }
 
 /// The data dir that contains `path`, or else the member dir.

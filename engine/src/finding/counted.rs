@@ -1,5 +1,7 @@
 //! Formats counts with their nouns, and lists that are cut short.
 
+use std::fmt::Display;
+
 /// A number with its noun: `1 entry`, `2 entries`.
 pub fn counted(count: u64, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
@@ -10,4 +12,14 @@ pub(crate) fn first_of(count: u64, names: &[String]) -> String {
     let more = count.saturating_sub(names.len() as u64);
     let names = names.join(" ");
     if more == 0 { names } else { format!("{names} and {more} more") }
+}
+
+/// Joins the first `most` of `names` with commas, and says how many more there are.
+pub(crate) fn listed(names: impl IntoIterator<Item = impl Display>, most: usize) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<String> = names.by_ref().take(most).map(|name| name.to_string()).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
 }

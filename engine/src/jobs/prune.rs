@@ -260,14 +260,7 @@ struct Judged<'i> {
 impl<'i> Judged<'i> {
     fn new(item: &'i Item, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         let (path, reading) = (&item.file.path, &options.reading);
-        let head = || {
-            reading
-                .unpacking
-                .bytes(path, progress)
-                .ok()
-                .and_then(|file| file.read(0..64).ok())
-                .unwrap_or_default()
-        };
+        let head = || reading.unpacking.head(path, 64, progress).unwrap_or_default();
         let lacks_key = || {
             let opened = archive::Archive::open(path, &reading.unpacking, progress);
             // Nobody may be there to type a passphrase.

@@ -38,8 +38,7 @@ impl Link {
 
     /// When the file was written. A copy of the bucket does not change that.
     pub fn time(self) -> Option<Time> {
-        let since = std::time::Duration::from_secs(self.created.try_into().ok()?);
-        std::time::UNIX_EPOCH.checked_add(since).map(Time::from)
+        (self.created >= 0).then(|| Time::from_seconds(self.created))
     }
 }
 

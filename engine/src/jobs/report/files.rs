@@ -29,12 +29,12 @@ pub struct FileFact {
 
 /// Hashes the files of `input` in parallel.
 pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileFact>, Error> {
-    // A member may have lost its db.
     let db = if input.is_packed_member() { &input.located().path } else { &input.located().db };
-    let mut paths = Vec::from_iter(
-        (input.files().is_none() || input.is_packed_member() || is_there(db)?).then(|| db.clone()),
-    );
-    if let Some(member) = input.files().filter(|_| !input.is_packed_member()) {
+    // The hash of an archive covers the member's files in it.
+    let member = input.files().filter(|_| !input.is_packed_member());
+    // A member may have lost its db.
+    let mut paths = Vec::from_iter((member.is_none() || is_there(db)?).then(|| db.clone()));
+    if let Some(member) = member {
         paths.extend(member.snapfiles.iter().rev().map(|(_, path)| path.clone()));
         paths.extend(member.segments.iter().map(|(_, path)| path.clone()));
     }

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     datadir::{self, Near, Nearby},
     error::{Cause, Error, ErrorKind},
-    finding::counted,
+    finding::{counted, listed},
     jobs::verify::{self, verify},
     member,
     progress::Progress,
@@ -18,8 +18,8 @@ use crate::{
 /// Maximum number of paths of each kind in a message.
 const NAMED: usize = 10;
 
-/// If `error` says that a folder is no data dir, and it is a shelf, lets the error name the newest sound backup. The caller
-/// did not ask for an older one, so no job chooses it silently.
+/// Adds the newest sound backup to the error for a folder of backups. The error only names that backup: no job reads a
+/// backup that the caller did not choose.
 pub(in crate::jobs) fn name_newest(
     error: Error,
     reading: &member::Options,
@@ -28,18 +28,14 @@ pub(in crate::jobs) fn name_newest(
     let Cause::Locate(datadir::Error::NoDatabase { path, nearby }) = error.cause() else {
         return error;
     };
-    let has_member = nearby.within.is_some()
-        || nearby.found.iter().any(|(_, near)| matches!(near, Near::Member(_)));
-    if nearby.cut_short && nearby.found.is_empty() {
+    if nearby.within.is_some() || (nearby.cut_short && nearby.found.is_empty()) {
         return error;
     }
     let reading = &reading.for_file();
-    let shelf = nearby
-        .within
-        .is_none()
-        .then(|| Shelf::of(path, Depth::All, reading, progress).ok())
-        .flatten();
-    let items = shelf.map(|shelf| shelf.items).unwrap_or_default();
+    let Ok(Shelf { items, .. }) = Shelf::of(path, Depth::All, reading, progress) else {
+        return error;
+    };
+    let has_member = nearby.found.iter().any(|(_, near)| matches!(near, Near::Member(_)));
     // A data dir has later writes than the backups beside it.
     if items.is_empty() || (has_member && items.iter().any(|item| item.role == Role::DataDir)) {
         return error;
@@ -61,7 +57,7 @@ pub(in crate::jobs) fn name_newest(
                 None,
                 format!(
                     "it contains {count} clusters or series of backups, so choose one, or give the data dirs of all members together; the newest of each: {}",
-                    listed(newest)
+                    listed(newest, NAMED)
                 ),
             )
         }
@@ -104,7 +100,7 @@ fn newest_sound(
         let newer = if unusable.is_empty() {
             String::new()
         } else {
-            format!("; newer, but unusable: {}", listed(unusable.into_iter()))
+            format!("; newer, but unusable: {}", listed(&unusable, NAMED))
         };
         let highest = series
             .iter()
@@ -125,13 +121,5 @@ fn newest_sound(
             None => (Some(path), format!("{contains}; {found}{newer}")),
         };
     }
-    (None, format!("{contains}, and none is sound: {}", listed(unusable.into_iter())))
-}
-
-fn listed(mut names: impl Iterator<Item = String>) -> String {
-    let first: Vec<String> = names.by_ref().take(NAMED).collect();
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    (None, format!("{contains}, and none is sound: {}", listed(&unusable, NAMED)))
 }

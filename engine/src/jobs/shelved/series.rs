@@ -40,11 +40,7 @@ impl<'i> Known<'i> {
             return Self { item, place, time: facts.created, origin, cluster: facts.cluster_id };
         }
         let is_mapped = || {
-            let head = reading
-                .unpacking
-                .bytes(path, &Silent)
-                .ok()
-                .and_then(|file| file.read(0..HEAD).ok());
+            let head = reading.unpacking.head(path, HEAD, &Silent);
             head.is_some_and(|head| is_database(&head)) && !matches!(reading.access, Access::Read)
         };
         let is_cheap = item.role == Role::Backup
