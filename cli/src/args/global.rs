@@ -41,7 +41,7 @@ pub struct Global {
 }
 
 impl Global {
-    /// The flags without which another command cannot open the same inputs.
+    /// The flags that another command needs to open the same inputs.
     pub fn opening(&self) -> Vec<OsString> {
         let keys =
             self.identity.iter().map(|file| ("--identity", shell::operand(file).into_owned()));

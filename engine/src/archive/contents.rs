@@ -25,7 +25,7 @@ use crate::{
     source::{Access, Pieces},
 };
 
-/// Of several backups only the first are kept, because one is refused with them. They may belong to other programs.
+/// Maximum number of databases to unpack. An archive may hold databases of other programs beside its one backup.
 const KEPT: usize = 3;
 /// Maximum number of backups, and of files in one member, to remember.
 const MOST: usize = 10_000;

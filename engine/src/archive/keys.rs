@@ -11,7 +11,6 @@ use std::{
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
 
 use super::{Error, stream::Cursor, unpacking::BadBlock};
-
 use crate::{
     container::ReadAt,
     edited::{self, Wanted},

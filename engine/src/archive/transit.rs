@@ -71,7 +71,7 @@ fn is_text(byte: u8) -> bool {
     byte >= b' ' || matches!(byte, 7..=b'\r' | 0x1b)
 }
 
-/// Every record of a db begins with a line feed that follows no carriage return, and compressed data has many.
+/// Whether a carriage return precedes every line feed, as after a terminal. A sound db or compressed file has bare line feeds.
 fn has_only_line_ends(head: &[u8]) -> bool {
     let is_pair = |at: usize| at.checked_sub(1).and_then(|at| head.get(at)) == Some(&b'\r');
     let feeds = memchr_iter(b'\n', head).try_fold(0_usize, |n, at| is_pair(at).then_some(n + 1));

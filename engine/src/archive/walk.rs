@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{container::ReadAt, datadir::is_tar, progress::Progress, source::Pieces};
 
-/// No distribution nests half as many layers. A zip archive can contain itself.
+/// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer than half as many.
 const DEEPEST: usize = 8;
 
 /// Where a file lies in the stored one.

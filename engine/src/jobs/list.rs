@@ -193,7 +193,7 @@ impl Backup {
     pub(super) fn note(&mut self, error: Error) -> Result<(), Error> {
         match error.kind() {
             ErrorKind::Interrupted => return Err(error),
-            // A ruin that is encrypted is too short for a backup.
+            // The key is missing, but the survey found the file too short for a backup.
             _ if error.next() == Some(Hint::Identity) => {
                 (self.damaged, self.is_other) = (false, true)
             }

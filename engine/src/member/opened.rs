@@ -176,7 +176,7 @@ impl Opened {
         }
     }
 
-    /// The same as the content of an archive.
+    /// Records the archive that this input was unpacked from.
     pub(super) fn out_of(self, mut unpacked: Unpacked) -> Self {
         Self { remarks: std::mem::take(&mut unpacked.remarks), unpacked: Some(unpacked), ..self }
     }

@@ -73,7 +73,7 @@ fn file(
     }
 }
 
-/// Reads no more than is allowed, and notices the end. The library takes it for the end of the entry or the archive.
+/// Limits how much the `tar` crate reads, and records the end of the input, which that crate mistakes for a regular end.
 struct Metered<'m> {
     input: &'m mut dyn Read,
     allowed: &'m Cell<u64>,

@@ -140,7 +140,7 @@ type Stored<'v> = (&'v [u8], ObjectKey<'v>);
 /// The keys of each resource, by group and plural.
 pub(in crate::jobs) type Places<'v> = BTreeMap<(&'v str, &'v str), Vec<Stored<'v>>>;
 
-/// The keys of each resource, by group and plural.
+/// The runs of keys of each resource, by group and plural.
 type Runs<'v> = BTreeMap<(&'v str, &'v str), Vec<Run<'v>>>;
 
 fn runs<'v>(layout: &Layout<'v>) -> Runs<'v> {

@@ -229,7 +229,7 @@ impl Shower<'_, '_> {
     /// Decodes an object. Returns `None` if it is left out because the cluster recreates it.
     fn show(&self, item: &Item<'_, '_>) -> Result<Option<Deleted>, Error> {
         let Item { key, life, .. } = *item;
-        // They tell who made an object, and `clean` removes them anyway.
+        // `clean` needs the managed fields to learn who made an object, and removes them itself.
         let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
         let decoded = object(self.search, self.objects, item, Some(&fields)).transpose();
         let reason = decoded.as_ref().err().map(ToString::to_string);

@@ -1,4 +1,4 @@
-//! Whose backup an item is.
+//! Reads the cluster and the member that a backup comes from.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ impl Origin {
         input.settle().map(|()| origin)
     }
 
-    /// Whether the one backup may take the place of the other. Each member's data dir can have writes that the others lack.
+    /// Whether one backup may replace the other. Data dirs must come from the same member: each can have writes that the others lack.
     pub fn fits(&self, other: &Self) -> bool {
         let (ours, theirs) = (&self.members, &other.members);
         (ours.is_empty() || theirs.is_empty() || !ours.is_disjoint(theirs))

@@ -163,7 +163,7 @@ impl Survey<'_> {
 
     fn subfolder(&mut self, path: PathBuf, level: usize) -> Result<(), Error> {
         let name = path.file_name().unwrap_or_default();
-        // A data dir is searched like a folder: scripts put a snapshot beside its `member`.
+        // Only `member` ends the search, because scripts put snapshots beside it in the data dir.
         let is_member = is_local(&path) && is_member(&path);
         let reason = match () {
             () if self.depth == Depth::Top => "a subfolder",
@@ -218,7 +218,7 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Says what the file is instead if neither its content nor its name is that of a backup.
+    /// Returns the role of a file, or the reason to skip it if neither its content nor its name suggests a backup.
     fn role(&self, path: &Path) -> Result<Result<Role, &'static str>, Error> {
         let (unpacking, promise) = (&self.reading.unpacking, Promise::of(path));
         let holds = unpacking.holds(path, self.progress);

@@ -26,7 +26,6 @@ const BATCH: (usize, usize) = (1024, 4 << 20);
 pub struct Options {
     /// Whether to map files into memory or to read them.
     pub access: Access,
-
     /// The directory of the WAL; `None` if it is in the member dir.
     pub wal_dir: Option<PathBuf>,
     /// The first raft index to include.
