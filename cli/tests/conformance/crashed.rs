@@ -155,9 +155,10 @@ fn upgraded(dir: &Path) -> Result<()> {
         let verdict = judge(&spec, dir).with_context(what)?;
         agrees(&data_dir, &verdict, dir, &[]).with_context(what)?;
         if line == Line::V36 {
-            // 3.7 exits at some entries that 3.4 and 3.5 logged and a lazy 3.6 has not committed. A member can be
-            // healthy before it has applied its log, so wait with a linearizable read.
-            let member = Member::start(spec)?;
+            // 3.7 decodes all entries after the last raft snapshot, and exits at the v2 requests that 3.4 and 3.5 logged.
+            // 3.6 only sometimes takes a snapshot by itself. A member can be healthy before it has applied its log, so
+            // wait with a linearizable read.
+            let member = Member::start(Spec { extra: vec!["--snapshot-count=1".into()], ..spec })?;
             let mut gateway = member.gateway();
             gateway.try_log_in("root", ROOT_PASSWORD)?;
             content(&gateway)?;
