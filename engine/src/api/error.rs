@@ -93,6 +93,9 @@ pub enum Error {
     /// The snapshot could not be sent.
     #[error("send the snapshot: {0}")]
     Snapshot(#[from] snapshot::Error),
+    /// A write is larger than etcd's limit.
+    #[error("etcdserver: request is too large")]
+    TooLarge,
 }
 
 impl From<mvcc::Error> for Error {

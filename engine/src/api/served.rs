@@ -20,6 +20,9 @@ use crate::{
     snapshot::Image,
 };
 
+/// The default of etcd's limit on the size of a request.
+const MAX_REQUEST_BYTES: usize = 3 << 19;
+
 /// A store that is served from files.
 #[derive(Debug)]
 pub struct Served {
@@ -41,6 +44,8 @@ pub struct Served {
     revision: AtomicI64,
     /// The users and roles, if they decide which requests are answered.
     pub(super) auth: Option<Mutex<Auth>>,
+    /// The limit on the log entry of a write, in bytes.
+    max_request_bytes: usize,
 }
 
 /// The whole database with everything that clients have written.
@@ -92,7 +97,27 @@ impl Served {
             changes,
             revision,
             auth,
+            max_request_bytes: MAX_REQUEST_BYTES,
         })
+    }
+
+    /// Sets the limit on the size of a write. `None` is etcd's default.
+    pub(crate) fn limited(self, max_request_bytes: Option<usize>) -> Self {
+        Self { max_request_bytes: max_request_bytes.unwrap_or(MAX_REQUEST_BYTES), ..self }
+    }
+
+    /// The limit on the size of a write, like etcd's flag of this name.
+    pub fn max_request_bytes(&self) -> usize {
+        self.max_request_bytes
+    }
+
+    /// Refuses a write whose log entry would be too long for etcd.
+    pub(super) fn check_size(&self, request: &impl prost::Message) -> Result<(), Error> {
+        /// The header of an entry with the longest request id, and the tag of the request.
+        const AROUND: usize = 15;
+        let len = request.encoded_len();
+        let fits = len + prost::length_delimiter_len(len) + AROUND <= self.max_request_bytes;
+        if fits || !self.is_writable() { Ok(()) } else { Err(Error::TooLarge) }
     }
 
     /// Accepts writes. They are kept in memory, and the files never change.

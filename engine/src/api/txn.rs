@@ -29,6 +29,11 @@ impl Served {
     /// file is damaged or has changed.
     pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, Error> {
         self.check_txn(request)?;
+        // etcd answers a transaction of plain reads without its log.
+        let Txn { success, failure, .. } = request.outermost();
+        if !success.iter().chain(failure).all(|op| matches!(op.request, Some(Request::Range(_)))) {
+            self.check_size(request)?;
+        }
         self.transact(|transaction| {
             let (state, none) = (transaction.state(), Leases::default());
             let now = state.at(0)?;

@@ -118,6 +118,7 @@ impl Served {
     /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged or has changed.
     pub fn put(&self, request: &PutRequest) -> Result<PutResponse, Error> {
         check_shape(request)?;
+        self.check_size(request)?;
         self.transact(|transaction| {
             let state = transaction.state();
             admit_put(&state.at(0)?, state.leases()?, request)??;
@@ -132,6 +133,7 @@ impl Served {
     /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged or has changed.
     pub fn delete(&self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
         check_deletion(request)?;
+        self.check_size(request)?;
         self.transact(|transaction| {
             let response = transaction.delete(request)?;
             Ok(DeleteRangeResponse { header: Some(transaction.state().header()), ..response })
