@@ -88,6 +88,8 @@ pub enum Hint {
     MostBytes,
     /// Apply the deltas up to this revision, the last one before the damage.
     DeltasTo(i64),
+    /// Give the job more memory, or let plaintext go to a temporary file.
+    Plaintext,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -220,6 +222,14 @@ impl Error {
         }
     }
 
+    /// Returns the cause if it is about an archive or an object store.
+    pub(crate) fn archive(&self) -> Option<&archive::Error> {
+        match &self.0.cause {
+            Cause::Archive(error) => Some(error),
+            _ => None,
+        }
+    }
+
     /// Returns the file or directory that the error is about.
     pub fn path(&self) -> Option<&Path> {
         self.0.path.as_deref()
@@ -235,6 +245,7 @@ impl Error {
             Cause::Archive(archive::Error::Bomb { .. } | archive::Error::Endless { .. }) => {
                 Some(Hint::MostBytes)
             }
+            Cause::Archive(archive::Error::Plaintext { .. }) => Some(Hint::Plaintext),
             Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
             _ => self.has_moved().then_some(Hint::StopServer),
         };

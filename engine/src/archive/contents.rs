@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Error, Spool, Unpacking,
+    Error, Plaintext, Spool, Unpacking,
     bounds::{Bounds, db_bytes},
     names::{self, MemberFile},
     stream::{Cursor, STEP, is_database, is_delta},
@@ -76,6 +76,7 @@ struct Search<'s> {
     walk: &'s Walk<'s>,
     wanted: Option<&'s str>,
     directory: Option<&'s Path>,
+    plaintext: &'s Plaintext,
     /// By the name of the file or the member dir.
     candidates: BTreeMap<String, Candidate>,
     /// The number of other files, and what the first of them are.
@@ -93,8 +94,15 @@ pub(super) fn unpack(
     progress.begin("unpack", file.size());
     let walk = &Walk::new(file.size(), unpacking, progress);
     let (wanted, candidates) = (unpacking.entry.as_deref(), BTreeMap::new());
-    let mut search =
-        Search { walk, wanted, directory, candidates, others: (0, Vec::new()), deltas: 0 };
+    let mut search = Search {
+        walk,
+        wanted,
+        directory,
+        plaintext: &unpacking.plaintext,
+        candidates,
+        others: (0, Vec::new()),
+        deltas: 0,
+    };
     walk.run(file, &mut |place, head, rest| search.visit(place, head, rest))?;
     let (name, candidate) = search.choose(access)?;
     search.contents(name, candidate, access)
@@ -103,10 +111,10 @@ pub(super) fn unpack(
 /// Joins the `parts` of a split snapshot. Returns `None` unless its digest proves the result.
 pub(super) fn join(
     parts: Vec<PathBuf>,
-    (directory, access): (Option<&Path>, Access),
+    mut spool: Spool,
+    access: Access,
     progress: &dyn Progress,
 ) -> Result<Option<Contents>, Error> {
-    let mut spool = Spool::within(directory)?;
     for part in &parts {
         let part = Pieces::open(part)?;
         progress.begin("unpack", part.size());
@@ -144,7 +152,8 @@ impl Search<'_> {
             (None, _) => self.candidates.values().filter(|one| one.has_db()).count() < KEPT,
         };
         let directory = self.directory.filter(|_| file.is_empty());
-        let kept = is_kept.then(|| keep(head, rest, directory, self.walk.bounds)).transpose()?;
+        let spool = is_kept.then(|| self.plaintext.spool(directory)).transpose()?;
+        let kept = spool.map(|spool| keep(head, rest, spool, self.walk.bounds)).transpose()?;
         let candidate = self.candidates.entry(name.to_owned()).or_default();
         candidate.transit.clone_from(&place.transit);
         candidate.files.insert(file, kept);
@@ -307,13 +316,14 @@ impl Search<'_> {
 fn keep(
     head: &[u8],
     rest: &mut dyn Read,
-    directory: Option<&Path>,
+    mut spool: Spool,
     bounds: Bounds,
 ) -> Result<Spool, Error> {
     static ZEROS: [u8; 4096] = [0; 4096];
-    let (spool, db_bytes) = (Spool::within(directory)?, db_bytes(head));
+    let db_bytes = db_bytes(head);
     let (mut step, mut done) = (head.to_vec(), 0);
     while !step.is_empty() {
+        spool.reserve(done + step.len() as u64)?;
         if !step.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk)) {
             spool.write_at(done, &step)?;
         }

@@ -127,12 +127,33 @@ pub enum Error {
     /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
     #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
     Truncated,
+    /// The caller does not let the content of an encrypted backup go to a temporary file on a disk.
+    #[error("the content of an encrypted backup cannot stay in memory, and would go to {} in clear", directory.display())]
+    Plaintext {
+        /// The temporary directory.
+        directory: PathBuf,
+    },
 }
 
 impl Error {
     /// Whether the file is encrypted for a key that the caller does not have.
     pub(crate) fn lacks_key(&self) -> bool {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
+    }
+
+    /// Wraps the error of an object store, unless the caller interrupted it.
+    pub(super) fn of_store(error: io::Error) -> Self {
+        error.downcast().map_or_else(Self::Store, Self::Interrupted)
+    }
+
+    /// Whether an object store has the object, but does not hand out its bytes, as for an archived one.
+    pub(crate) fn is_withheld(&self) -> bool {
+        matches!(self, Self::Store(error) if error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    /// Whether the caller may not open or list a path.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
     }
 
     /// Whether an object store has no object of that name.

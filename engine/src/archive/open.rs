@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    Error, HEAD, PackedMember, Spool, Unpacking,
+    Error, HEAD, PackedMember, Plaintext, Spool, Unpacking,
     bounds::{Bounds, db_bytes},
     contents::{self, Contents, Kept},
     hashing::Hashing,
@@ -54,6 +54,7 @@ pub struct Archive {
     bounds: Bounds,
     /// Its content, if it is encrypted.
     decrypted: Option<Arc<dyn ReadAt>>,
+    pub(crate) plaintext: Plaintext,
 }
 
 impl fmt::Debug for Archive {
@@ -135,6 +136,7 @@ impl Archive {
             bounds: unpacking.bounds(file.size()),
             file,
             decrypted,
+            plaintext: unpacking.plaintext.clone(),
         })
     }
 
@@ -149,7 +151,7 @@ impl Archive {
             return Ok(self);
         }
         progress.begin("read", self.file.size());
-        let spool = copy(Cursor::new(self.stored(), progress), None, progress)?;
+        let spool = copy(Cursor::new(self.stored(), progress), Spool::new()?, progress)?;
         Self::of(&self.path, Arc::new(Pieces::of_file(&spool.file, &self.path)?), unpacking)
     }
 
@@ -216,7 +218,7 @@ impl Archive {
         let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
         let Contents { kept, checked, remarks } = if let Some(container) = &container {
             let (spool, checked);
-            (spool, checked, hashed) = decompress(container, directory, progress)?;
+            (spool, checked, hashed) = decompress(container, &self.plaintext, directory, progress)?;
             plain(spool, checked)
         } else if let Some(contents) =
             self.contents(&head, unpacking, (directory, access), progress)?
@@ -231,10 +233,9 @@ impl Archive {
                 plain(unpacking.standard_input(progress)?.try_clone()?, Checked::default())
             } else {
                 progress.begin("unpack", content.size());
-                plain(
-                    copy(Cursor::new(content, progress), directory, progress)?,
-                    Checked::default(),
-                )
+                let mut spool = self.plaintext.spool(directory)?;
+                spool.reserve(content.size())?;
+                plain(copy(Cursor::new(content, progress), spool, progress)?, Checked::default())
             }
         };
         self.check()?;
@@ -278,7 +279,9 @@ impl Archive {
         let is_part =
             !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());
         let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
-        parts.map_or(Ok(None), |parts| contents::join(parts, to, progress))
+        parts.map_or(Ok(None), |parts| {
+            contents::join(parts, self.plaintext.spool(to.0)?, to.1, progress)
+        })
     }
 }
 
@@ -292,10 +295,11 @@ fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
 /// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
 pub(crate) fn decompress(
     container: &Container,
+    plaintext: &Plaintext,
     directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> io::Result<(Spool, Checked, Hashed)> {
-    let spool = Spool::within(directory)?;
+    let mut spool = plaintext.spool(directory)?;
     spool.require_space(container.plain_bytes())?;
     progress.begin("unpack", container.plain_bytes());
     // Only a caller that keeps the file is sure to verify it.

@@ -2,15 +2,18 @@
 
 use std::{
     fs::File,
-    io::{self, Seek, SeekFrom, Write},
+    io::{self, Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
 };
 
-use super::Error;
+use super::{Error, Plaintext};
 use crate::{
     os::{self, FileExt as _},
     source::{Access, Source},
 };
+
+/// How far a file in memory may grow between two looks at the free memory, in bytes.
+const GROWTH: u64 = 8 << 20;
 
 /// An unnamed temporary file. Its I/O errors contain an [`Error::Spool`] or an [`Error::Unpack`].
 #[derive(Debug)]
@@ -18,6 +21,8 @@ pub struct Spool {
     pub(super) file: File,
     /// The directory, if the caller chose it because the file will become its output.
     chosen: Option<PathBuf>,
+    /// For plaintext in memory: the length that is known to fit, and whom to ask before it moves to a disk.
+    memory: Option<(u64, Plaintext)>,
 }
 
 impl Spool {
@@ -28,20 +33,29 @@ impl Spool {
     /// If both fail.
     pub fn new() -> io::Result<Self> {
         let file = tempfile::tempfile().or_else(|error| os::memory_file().map_err(|_| error));
-        Ok(Self { file: file.map_err(|error| failed(None, error))?, chosen: None })
+        Ok(Self { file: file.map_err(|error| failed(None, error))?, chosen: None, memory: None })
     }
 
-    /// Creates a file that can later get a name on the file system of `directory`. Without one, or if its file system
-    /// cannot do that, this is [`Spool::new`].
-    pub(super) fn within(directory: Option<&Path>) -> io::Result<Self> {
-        match directory.map(os::unnamed_file) {
-            Some(Ok(file)) => Ok(Self { file, chosen: directory.map(Into::into) }),
-            _ => Self::new(),
+    /// Creates a file that can later get a name on the file system of `directory`, if that file system can do that.
+    pub(super) fn linkable(directory: &Path) -> Option<Self> {
+        let file = os::unnamed_file(directory).ok()?;
+        Some(Self { file, chosen: Some(directory.into()), memory: None })
+    }
+
+    /// Creates a file that stays in memory as long as it fits.
+    pub(super) fn in_memory(plaintext: Plaintext) -> io::Result<Self> {
+        match os::memory_file() {
+            Ok(file) => Ok(Self { file, chosen: None, memory: Some((0, plaintext)) }),
+            Err(_) => plaintext.require_disk().map_err(io::Error::from).and_then(|()| Self::new()),
         }
     }
 
     pub(super) fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self { file: self.file.try_clone()?, chosen: self.chosen.clone() })
+        Ok(Self {
+            file: self.file.try_clone()?,
+            chosen: self.chosen.clone(),
+            memory: self.memory.clone(),
+        })
     }
 
     /// Returns the file if it can get a name.
@@ -49,8 +63,33 @@ impl Spool {
         self.chosen.map(|_| self.file)
     }
 
+    pub(crate) fn into_file(self) -> File {
+        self.file
+    }
+
+    /// Lets the file grow to this many `bytes`. If it is in memory and would not fit, it moves to a disk.
+    pub(crate) fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        let Some((fitting, plaintext)) = &mut self.memory else { return Ok(()) };
+        if bytes <= *fitting {
+            return Ok(());
+        }
+        let wanted = bytes.saturating_add(GROWTH);
+        if fits(wanted, self.file.metadata()?.len(), os::free_memory()) {
+            *fitting = wanted;
+            return Ok(());
+        }
+        plaintext.require_disk()?;
+        let (mut on_disk, position) = (Self::new()?, self.file.stream_position()?);
+        self.file.rewind()?;
+        io::copy(&mut self.file, &mut on_disk)?;
+        on_disk.seek(SeekFrom::Start(position))?;
+        *self = on_disk;
+        Ok(())
+    }
+
     /// Fails at once if this many `bytes` would fill the file system.
-    pub(super) fn require_space(&self, bytes: u64) -> io::Result<()> {
+    pub(super) fn require_space(&mut self, bytes: u64) -> io::Result<()> {
+        self.reserve(bytes)?;
         match os::free_bytes_for(&self.file) {
             Some(free) if free < bytes => {
                 Err(self
@@ -60,6 +99,7 @@ impl Spool {
         }
     }
 
+    /// Writes within the length that was reserved.
     pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset).map_err(|error| self.failed(error))?;
         if self.chosen.is_some() {
@@ -88,6 +128,10 @@ impl Spool {
 
 impl Write for Spool {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.memory.is_some() {
+            let end = self.file.stream_position()?.saturating_add(bytes.len() as u64);
+            self.reserve(end)?;
+        }
         self.file.write_all(bytes).map(|()| bytes.len()).map_err(|error| self.failed(error))
     }
 
@@ -96,10 +140,22 @@ impl Write for Spool {
     }
 }
 
+impl Read for Spool {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read(buffer)
+    }
+}
+
 impl Seek for Spool {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.file.seek(to)
     }
+}
+
+/// Whether a file that has `held` bytes in memory may grow to `wanted`. The job itself needs memory too, in proportion to the file.
+fn fits(wanted: u64, held: u64, free: Option<u64>) -> bool {
+    let needed = wanted.saturating_add(wanted / 4).saturating_add(64 << 20);
+    free.is_some_and(|free| needed <= free.saturating_add(held))
 }
 
 fn failed(chosen: Option<PathBuf>, source: io::Error) -> io::Error {

@@ -31,6 +31,9 @@ pub struct Stored {
 }
 
 /// Object stores. Every method fails if the store cannot be reached or refuses the request.
+///
+/// [`io::ErrorKind::PermissionDenied`] means that the store knows the caller and refuses this one request. A job then goes on
+/// if it can: it uploads without looking for the object first, and prunes around an object that it cannot read.
 pub trait Stores: Debug + Send + Sync {
     /// Describes an object, or returns `None` if it does not exist.
     fn find(&self, url: &Path) -> io::Result<Option<Stored>>;
@@ -79,12 +82,12 @@ impl ReadAt for ReadAhead {
             // Threads take neighbouring chunks in any order.
             let is_near = offset.abs_diff(start) <= 2 * len;
             if is_near && offset < start {
-                return Ok(self.object.read_into(offset, buffer).map_err(Error::Store)?);
+                return Ok(self.object.read_into(offset, buffer).map_err(Error::of_store)?);
             }
             let ahead = if is_near { (2 * len).min(MOST_AHEAD) } else { 0 };
             *last = (
                 offset,
-                self.object.read(offset..offset + wanted.max(ahead)).map_err(Error::Store)?,
+                self.object.read(offset..offset + wanted.max(ahead)).map_err(Error::of_store)?,
             );
         }
         last.1.read_into(offset - last.0, buffer)

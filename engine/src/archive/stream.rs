@@ -5,7 +5,6 @@ use std::io::{
     ErrorKind::{Interrupted, WouldBlock},
     Read, Seek, SeekFrom, Write as _,
 };
-use std::path::Path;
 
 use super::{Error, Spool};
 use crate::{bolt::meta, container::ReadAt, datadir::is_tar, os, progress::Progress};
@@ -38,13 +37,12 @@ pub fn is_database(head: &[u8]) -> bool {
     !is_tar(head) && metas.map_or_else(|error| error.is_damage(), |_| true)
 }
 
-/// Copies everything from `input` to a temporary file.
+/// Copies everything from `input` to an empty temporary file.
 pub(super) fn copy(
     input: impl Read,
-    directory: Option<&Path>,
+    mut spool: Spool,
     progress: &dyn Progress,
 ) -> Result<Spool, Error> {
-    let mut spool = Spool::within(directory)?;
     append(input, &mut spool, progress).map(|()| spool)
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Error, Identities, Spool, Stores,
+    Error, Identities, Plaintext, Spool, Stores,
     bounds::Bounds,
     is_url,
     member::Members,
@@ -34,6 +34,7 @@ pub struct Unpacking {
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
     bad_block: BadBlock,
+    pub(crate) plaintext: Plaintext,
 }
 
 /// What happens to an encrypted block that fails authentication.
@@ -57,6 +58,27 @@ impl Unpacking {
         self.most_bytes = most_bytes;
     }
 
+    /// Sets who decides whether the content of an encrypted backup may go to the temporary directory, which `ask` gets.
+    ///
+    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. It asks if one does not
+    /// fit, and before it stages a plain output for an object store. By default, the answer is yes.
+    pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
+        self.plaintext.ask = Some(ask);
+    }
+
+    /// Whether a job with these options, or with a clone of them, has decrypted a file or encrypted its output.
+    pub fn has_plaintext(&self) -> bool {
+        self.plaintext.is_secret()
+    }
+
+    /// Creates a temporary file for what a job has read. It is in memory if [`Unpacking::has_plaintext`].
+    ///
+    /// # Errors
+    /// If no file can be created.
+    pub fn spool(&self) -> io::Result<Spool> {
+        self.plaintext.spool(None)
+    }
+
     /// The same for a caller that takes what is left of a damaged file.
     pub(crate) fn salvaging(&self) -> Self {
         Self { bad_block: BadBlock::Zeroed, ..self.clone() }
@@ -73,7 +95,7 @@ impl Unpacking {
         if path != Path::new("-") || directory.is_none() || self.input.get().is_some() {
             return Ok(self.clone());
         }
-        let input = Arc::new(read_standard_input(directory, progress)?.into());
+        let input = Arc::new(self.read_standard_input(directory, progress)?.into());
         Ok(Self { input, ..self.clone() })
     }
 
@@ -85,6 +107,7 @@ impl Unpacking {
         let file =
             &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
+        self.plaintext.keep_secret();
         // Only the checksums of a compressed snapshot tell the zeros from data.
         if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
             return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
@@ -96,8 +119,21 @@ impl Unpacking {
         if let Some(known) = self.input.get() {
             return Ok(known);
         }
-        let spool = read_standard_input(None, progress)?;
+        let spool = self.read_standard_input(None, progress)?;
         Ok(self.input.get_or_init(|| spool))
+    }
+
+    fn read_standard_input(
+        &self,
+        directory: Option<&Path>,
+        progress: &dyn Progress,
+    ) -> Result<Spool, Error> {
+        if io::stdin().is_terminal() {
+            return Err(Error::Io(io::Error::other(
+                "standard input is a terminal, not a snapshot",
+            )));
+        }
+        copy(StandardInput, self.plaintext.spool(directory)?, progress)
     }
 
     /// Returns the stores if `path` is a URL.
@@ -126,13 +162,6 @@ impl Unpacking {
     }
 }
 
-fn read_standard_input(directory: Option<&Path>, progress: &dyn Progress) -> Result<Spool, Error> {
-    if io::stdin().is_terminal() {
-        return Err(Error::Io(io::Error::other("standard input is a terminal, not a snapshot")));
-    }
-    copy(StandardInput, directory, progress)
-}
-
 /// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
 pub(crate) fn is_local(path: &Path) -> bool {
     path != Path::new("-") && !is_url(path)
@@ -149,9 +178,11 @@ fn without_armour(file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
     use crate::progress::Silent;
     let text = super::stream::Cursor::new(&**file, &Silent);
     let spool =
-        copy(age::armor::ArmoredReader::new(text), None, &Silent).map_err(|error| match error {
-            Error::Io(why) => Error::Undecodable(format!("the armour of age: {why}")),
-            error => error,
+        copy(age::armor::ArmoredReader::new(text), Spool::new()?, &Silent).map_err(|error| {
+            match error {
+                Error::Io(why) => Error::Undecodable(format!("the armour of age: {why}")),
+                error => error,
+            }
         })?;
     Ok(Arc::new(Pieces::of_file(&spool.file, Path::new("the encrypted file"))?))
 }

@@ -245,7 +245,7 @@ impl<'w> Walk<'w> {
 
     /// Copies a file that must be read at random.
     fn spooled(&self, input: impl Read) -> Result<Arc<dyn ReadAt>, Error> {
-        let spool = copy(input, None, self.progress)?;
+        let spool = copy(input, self.unpacking.spool()?, self.progress)?;
         Ok(Arc::new(Pieces::of_file(&spool.file, Path::new("an entry"))?))
     }
 }

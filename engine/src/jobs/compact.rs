@@ -91,7 +91,7 @@ pub fn compact(
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
     let write = |out: &Path| compact_here(path, out, options, progress);
-    file_or_object(out, &options.reading.unpacking, progress, write, |done| {
+    file_or_object((path, out), &options.reading.unpacking, progress, write, |done| {
         (&mut done.output, Some(&mut done.planned))
     })
 }

@@ -11,7 +11,7 @@ use super::{
     status::status,
 };
 use crate::{
-    archive::is_url,
+    archive::{self, is_url},
     container::Facts,
     datadir::Kind,
     error::{Error, ErrorKind, Hint},
@@ -63,6 +63,9 @@ pub struct Backup {
     pub damaged: bool,
     /// Why it cannot be read.
     pub problem: Option<String>,
+    /// Whether its object store does not hand it out, as for an archived object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub withheld: bool,
     #[serde(skip)]
     pub(super) facts: Option<Facts>,
     /// Whether its content is not etcd's.
@@ -142,6 +145,7 @@ impl Backup {
             verified: None,
             damaged: false,
             problem: None,
+            withheld: false,
             facts: None,
             is_other: false,
         }
@@ -202,6 +206,7 @@ impl Backup {
                     (kind == ErrorKind::Damage, kind == ErrorKind::NotEtcd)
             }
         }
+        self.withheld = error.archive().is_some_and(archive::Error::is_withheld);
         self.problem = Some(format!("{error:?}"));
         Ok(())
     }

@@ -33,6 +33,8 @@ const OF_SUCCESS: [(&str, &str); 4] = [
 pub struct Metrics {
     target: Target,
     started: Instant,
+    /// The names and the escaped values of the labels of every series.
+    labels: Vec<(String, String)>,
 }
 
 impl Metrics {
@@ -56,7 +58,42 @@ impl Metrics {
             let message = "the metrics would replace the snapshot: choose another file for them";
             return Err(Error::new(Cause::Option(message.into())).at(file));
         }
-        Ok(Self { target, started: Instant::now() })
+        Ok(Self { target, started: Instant::now(), labels: Vec::new() })
+    }
+
+    /// Adds a label to every series. The exporter drops a series that two files have, so each backup on a node needs its own labels.
+    ///
+    /// # Errors
+    /// If Prometheus does not allow the name, the name was given before, or the value is empty.
+    pub fn label(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && name.starts_with(|first: char| !first.is_ascii_digit())
+            && !name.starts_with("__");
+        let why = match () {
+            () if !is_name => {
+                "needs a name of letters, digits and underscores that begins with neither a digit nor two underscores"
+            }
+            () if self.labels.iter().any(|(other, _)| other == name) => "is given twice",
+            () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
+            () => {
+                let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+                self.labels.push((name.to_owned(), value));
+                return Ok(());
+            }
+        };
+        Err(Cause::Option(format!("the label {name:?} {why}").into()).into())
+    }
+
+    /// The name of a metric with the labels, in a fixed order.
+    fn series(&self, name: &str) -> String {
+        let mut labels =
+            Vec::from_iter(self.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
+        labels.sort();
+        if labels.is_empty() {
+            format!("{PREFIX}{name}")
+        } else {
+            format!("{PREFIX}{name}{{{}}}", labels.join(","))
+        }
     }
 
     /// Writes the file. `saved` is `None` if the backup failed.
@@ -73,7 +110,7 @@ impl Metrics {
             None => {
                 let before = fs::read_to_string(self.target.given()).unwrap_or_default();
                 OF_SUCCESS.map(|(name, _)| {
-                    let name = format!("{PREFIX}{name} ");
+                    let name = self.series(name) + " ";
                     before.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
                 })
             }
@@ -89,8 +126,8 @@ impl Metrics {
         let of_success =
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
         let lines = of_run.into_iter().chain(of_success).map(|((name, help), value)| {
-            let name = format!("{PREFIX}{name}");
-            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
+            let (series, name) = (self.series(name), format!("{PREFIX}{name}"));
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{series} {value}\n")
         });
         write_small(&self.target, lines.collect::<String>().as_bytes(), MODE)
     }

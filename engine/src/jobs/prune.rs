@@ -306,6 +306,7 @@ impl<'i> Judged<'i> {
     fn leave(&mut self) {
         let reason = match self.backup {
             Backup { damaged: true, .. } => "damaged",
+            Backup { withheld: true, .. } => "withheld by the store",
             Backup { problem: Some(_), .. } => "cannot be read",
             _ => "no readable manifest",
         };

@@ -172,7 +172,12 @@ impl<'r> Receiver<'r> {
         let is_plain = order.level.is_none() && !order.options.compact && !order.options.read_back;
         let file = match output.file.filter(|_| is_plain) {
             Some(_) => Landing::Output(Stage::file(&output.path)?),
-            None => Landing::Temporary(Spool::new().map_err(of_archive(&output.path))?),
+            None => {
+                let spool = order.options.reading.unpacking.spool();
+                let spool =
+                    spool.and_then(|mut spool| spool.reserve(sender.db_bytes).map(|()| spool));
+                Landing::Temporary(spool.map_err(of_archive(&output.path))?)
+            }
         };
         order.progress.begin("receive", sender.db_bytes);
         Ok(Transfer { order, sender, file, hasher: Sha256::new(), last: Vec::new(), bytes: 0 })

@@ -102,7 +102,7 @@ pub fn redact(
             redact_input(input, out, &target, options, progress)
         })
     };
-    file_or_object(out, &options.unpacking, progress, write, |done| {
+    file_or_object((path, out), &options.unpacking, progress, write, |done| {
         (&mut done.output, Some(&mut done.planned))
     })
 }

@@ -13,7 +13,6 @@ use super::{
     },
 };
 use crate::{
-    archive::Spool,
     bolt::Db,
     bulk::ReadBack,
     container::Contents,
@@ -127,6 +126,9 @@ impl<'o> Order<'o> {
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
         let level = options.packing.level_for(out)?;
+        if options.packing.recipients.is_some() {
+            options.reading.unpacking.plaintext.keep_secret();
+        }
         let mut outlet =
             Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
         if options.read_back {
@@ -269,7 +271,7 @@ impl Saving<'_> {
     /// Writes the live pages to a temporary snapshot, and returns it with its digest. The index needs the places of the records in it.
     fn compacted(&self) -> Result<(Input, Option<Digest>), Error> {
         let path = &self.input.located().path;
-        let mut spool = Spool::new().map_err(of_archive(path))?;
+        let mut spool = self.options.reading.unpacking.spool().map_err(of_archive(path))?;
         let written = snapshot::compact_stream(&Rewrite::new(self.db), &mut spool, self.progress)?;
         self.input.settle()?;
         let source = spool.source(path, self.options.reading.access).map_err(of_archive(path))?;

@@ -8,7 +8,9 @@ use super::{
     Answered, Input, Output,
     ask::{named, not_negative},
     input::{of_archive, refused},
-    writing::{file_or_object, file_target, new_object, require_plain_name, sources},
+    writing::{
+        file_or_object, file_target, new_object, require_plain_name, sources, unless_denied,
+    },
 };
 use crate::{
     api::{self, Served},
@@ -34,6 +36,8 @@ pub struct Options {
     pub auth: bool,
     /// Where [`save`] will write the result. Checked before clients write anything that would be lost.
     pub save: Option<PathBuf>,
+    /// The limit on the size of a write, like etcd's flag of this name. `None` is etcd's default.
+    pub max_request_bytes: Option<usize>,
 }
 
 /// The snapshot of what clients have made of a store.
@@ -88,6 +92,7 @@ pub fn serve(
     }
     let named = |error| Error::new(error).at(path);
     let served = if options.auth { served.with_users().map_err(named)? } else { served };
+    let served = served.limited(options.max_request_bytes);
     let answer = if options.scratch { served.writable().map_err(named)? } else { served };
     Ok(Answered { answer, committed, state })
 }
@@ -101,7 +106,7 @@ fn check_output(
     require_plain_name(out)?;
     match new_object(out, &reading.unpacking)? {
         // Only a list tells a missing bucket from a missing object.
-        Some(stores) => stores.list(out).map(drop).map_err(of_archive(out)),
+        Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(of_archive(out)),
         None => file_target(&sources(path, reading), out, progress).map(drop),
     }
 }
@@ -128,10 +133,16 @@ pub fn save(
         Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
     };
     let unpacking = &options.reading.unpacking;
-    let saved = file_or_object(out, unpacking, progress, write, |saved| (&mut saved.output, None));
+    let saved =
+        file_or_object((path, out), unpacking, progress, write, |saved| (&mut saved.output, None));
     saved.map_err(|error| {
-        // What clients have written exists nowhere else.
+        // What clients have written exists nowhere else. The upload was staged in the same directory.
         let rescue = || {
+            unpacking
+                .has_plaintext()
+                .then(|| unpacking.plaintext.require_disk())
+                .transpose()
+                .ok()?;
             let directory = tempfile::TempDir::with_prefix("etcdsnap-saved-").ok()?;
             let saved = write(&directory.path().join("snapshot.db")).ok()?;
             drop(directory.keep());

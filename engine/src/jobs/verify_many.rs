@@ -15,7 +15,7 @@ use super::{
     writing::{file_target, write_small},
 };
 use crate::{
-    archive::{is_local, is_url},
+    archive::{self, is_local, is_url},
     datadir::{self, locate},
     error::{Error, ErrorKind},
     member,
@@ -127,9 +127,9 @@ fn shelf(
         },
     };
     let shelf = match may_be_shelf.then(|| Shelf::of(path, Depth::All, reading, progress)) {
-        Some(Err(error)) if is_local(path) => return Err(error),
-        // A URL that cannot be listed is more likely the name of a missing object.
-        shelf => shelf.and_then(Result::ok),
+        // A URL whose list is denied may be the name of a missing object.
+        Some(Err(error)) if error.archive().is_some_and(archive::Error::is_denied) => None,
+        shelf => shelf.transpose()?,
     };
     Ok(shelf.filter(|shelf| shelf.items.iter().any(|item| item.role != Role::DataDir)))
 }

@@ -236,7 +236,8 @@ impl Opened {
     pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
         let path = &self.located.db;
         let unpack = |outline: &Outline| {
-            let (spool, checked, _) = archive::decompress(&outline.container, None, progress)?;
+            let (spool, checked, _) =
+                archive::decompress(&outline.container, &outline.plaintext, None, progress)?;
             match checked.findings.into_iter().next() {
                 Some(finding) => Err(archive::Error::Undecodable(finding.message)),
                 None => Ok(Self::alone(self.located.clone(), spool.source(path, outline.access)?)),

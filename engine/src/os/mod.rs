@@ -16,6 +16,6 @@ pub use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, Op
 
 pub use calls::*;
 #[cfg(target_os = "linux")]
-pub use memory::cache_bytes;
+pub use memory::{cache_bytes, free_memory};
 #[cfg(windows)]
 pub use windows::*;

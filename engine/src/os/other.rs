@@ -51,6 +51,10 @@ pub fn memory_file() -> io::Result<File> {
     Err(unsupported())
 }
 
+pub fn free_memory() -> Option<u64> {
+    None
+}
+
 pub fn unnamed_file(_: &Path) -> io::Result<File> {
     Err(unsupported())
 }

@@ -3,7 +3,6 @@
 use std::{
     io::Write as _,
     ops::Range,
-    path::Path,
     sync::{Mutex, PoisonError},
 };
 
@@ -45,6 +44,8 @@ pub(crate) struct Outline {
     pub used_bytes: u64,
     /// How to read the snapshot if it must be unpacked after all.
     pub access: Access,
+    /// Where the pages go if they are unpacked later.
+    pub plaintext: archive::Plaintext,
 }
 
 impl Outline {
@@ -59,30 +60,32 @@ impl Outline {
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
         let Some(container) = archive.container()? else { return Ok(None) };
-        Stop::optional(Self::of(container, archive.path(), access, progress))
+        Stop::optional(Self::of(container, archive, access, progress))
     }
 
     fn of(
         container: Container,
-        label: &Path,
+        archive: &Archive,
         access: Access,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
+        let (label, plaintext) = (archive.path(), archive.plaintext.clone());
         let facts = &container.manifest().ok_or(Stop::Doubt)?.facts;
         Stop::unless(container.check(progress)?.findings.is_empty())?;
         let pages = Pages::open(&container, facts.page_size, progress)?;
         let after = container.plain_bytes() - pages.meta.size_bytes();
         Stop::unless([0, TRAILER as u64].contains(&after))?;
-        let records = Records(Mutex::new((Buffer::new(), 0)));
+        let records = Records(Mutex::new((Buffer::new(&plaintext), 0)));
         let buckets = buckets(&pages, &records)?;
         let sum = status_hash(&buckets);
         Stop::unless((sum.crc.value(), sum.entries) == (facts.hash, facts.entries))?;
         let (records, _) = records.0.into_inner().unwrap_or_else(PoisonError::into_inner);
         let records = records.into_source(label, access)?;
-        let source = write(&buckets, records.bytes(), progress)?.into_source(label, access)?;
+        let source = write(&buckets, records.bytes(), Buffer::new(&plaintext), progress)?
+            .into_source(label, access)?;
         records.check()?;
         let (meta, used_bytes) = (pages.meta, pages.used_bytes());
-        Ok((source, Self { container, meta, used_bytes, access }))
+        Ok((source, Self { container, meta, used_bytes, access, plaintext }))
     }
 
     /// Whether a digest follows the snapshot's database.
@@ -173,8 +176,13 @@ fn status_hash(buckets: &[ReadBucket]) -> Sum {
 }
 
 /// Writes the database. The writer refuses keys that are out of order.
-fn write(buckets: &[ReadBucket], records: &[u8], progress: &dyn Progress) -> Result<Buffer, Stop> {
-    let mut writer = Writer::new(Buffer::new(), Options::default())?;
+fn write(
+    buckets: &[ReadBucket],
+    records: &[u8],
+    buffer: Buffer,
+    progress: &dyn Progress,
+) -> Result<Buffer, Stop> {
+    let mut writer = Writer::new(buffer, Options::default())?;
     for ReadBucket { name, leaves } in buckets {
         let mut bucket = writer.bucket(name, BucketOptions { fill: Fill::FULL, sequence: 0 })?;
         for leaf in leaves {

@@ -5,11 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::Options;
 use crate::{
     bolt::patch::Patched,
     error::Error,
     jobs::{
         Output, Planned,
+        input::of_archive,
         writing::{file_target, restore_plan, unnamed},
     },
     progress::Progress,
@@ -99,17 +101,24 @@ impl DbFile {
     pub(super) fn create(
         place: &Place<'_>,
         destination: &Destination,
-        dry_run: bool,
+        options: &Options,
+        size_bytes: u64,
     ) -> Result<Self, Error> {
-        let path = destination.path();
+        let (path, dry_run) = (destination.path(), options.dry_run);
         let unnamed = match place {
             Place::File(target, owner) if !dry_run => {
                 return Ok(DbFile::Staged(Stage::of(target)?, *owner));
             }
-            Place::DataDirs(..) if !dry_run => unnamed(path),
-            _ => tempfile::tempfile(),
+            Place::DataDirs(..) if !dry_run => {
+                unnamed(path).map_err(IoError::at("make a temporary file", path))?
+            }
+            _ => {
+                let mut spool = options.unpacking.spool().map_err(of_archive(path))?;
+                spool.reserve(size_bytes).map_err(of_archive(path))?;
+                spool.into_file()
+            }
         };
-        Ok(DbFile::Unnamed(unnamed.map_err(IoError::at("make a temporary file", path))?))
+        Ok(DbFile::Unnamed(unnamed))
     }
 
     pub(super) fn handle(&self) -> &File {

@@ -74,7 +74,7 @@ pub fn salvage(
     let write = |out: &Path| {
         salvage_here(path, &Destination::Db { path: out.into(), owner: *owner }, options, progress)
     };
-    file_or_object(out, &options.unpacking, progress, write, |done| {
+    file_or_object((path, out), &options.unpacking, progress, write, |done| {
         (&mut done.output, Some(&mut done.planned))
     })
 }
@@ -177,7 +177,7 @@ impl Salvaging<'_> {
         if !options.dry_run {
             place.planned(destination, plan.size_bytes()).check()?;
         }
-        let file = DbFile::create(place, destination, options.dry_run)?;
+        let file = DbFile::create(place, destination, options, plan.size_bytes())?;
         let report = self.write(plan, &file)?;
         let saved = file.read_back(destination, options.access)?;
         Ok((file, saved, report))

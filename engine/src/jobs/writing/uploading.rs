@@ -8,7 +8,7 @@ use std::{
 
 use super::{Output, Planned, report_remains, require_plain_name};
 use crate::{
-    archive::{Stores, Unpacking},
+    archive::{Stores, Unpacking, is_encrypted},
     error::{Cause, Error},
     jobs::input::of_archive,
     progress::Progress,
@@ -33,17 +33,25 @@ pub(crate) fn new_object<'u>(
         ))
         .at(out));
     }
-    if stores.find(out).map_err(of_archive(out))?.is_some() {
+    if unless_denied(stores.find(out)).map_err(of_archive(out))?.is_some() {
         let message = "the object exists, and objects are never replaced: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(Some(stores))
 }
 
+/// Treats a refused look as one that found nothing: credentials may be meant only to write, and the upload checks again.
+pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
+    found.or_else(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => Ok(T::default()),
+        _ => Err(error),
+    })
+}
+
 /// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then uploaded.
-/// `described` returns the parts of the answer that name the output.
+/// `write` reads `input`, and `described` returns the parts of the answer that name the output.
 pub(crate) fn file_or_object<T>(
-    out: &Path,
+    (input, out): (&Path, &Path),
     unpacking: &Unpacking,
     progress: &dyn Progress,
     write: impl FnOnce(&Path) -> Result<T, Error>,
@@ -51,6 +59,10 @@ pub(crate) fn file_or_object<T>(
 ) -> Result<T, Error> {
     require_plain_name(out)?;
     let Some(stores) = new_object(out, unpacking)? else { return write(out) };
+    let is_secret = || unpacking.head(input, 64, progress).is_some_and(|head| is_encrypted(&head));
+    if unpacking.has_plaintext() || is_secret() {
+        unpacking.plaintext.require_disk().map_err(of_archive(out))?;
+    }
     let name = std::env::temp_dir().join("etcdsnap-upload");
     report_remains(&name, progress);
     let directory = Stage::directory(&name)?;
