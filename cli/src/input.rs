@@ -1,6 +1,6 @@
 //! Converts the arguments about inputs to the engine's options.
 
-use std::path::Path;
+use std::{path::Path, sync::Once};
 
 use anyhow::Result;
 use etcdsnap_engine::{
@@ -14,8 +14,10 @@ use etcdsnap_engine::{
 use crate::{
     args::{At, Global, Reading},
     context::Context,
-    output::interval,
+    exit::say,
+    output::{escape, interval},
     secret,
+    ui::Ui,
 };
 
 /// Returns how to read the files of an input.
@@ -29,15 +31,40 @@ pub fn access(context: &Context) -> Result<Access> {
 }
 
 /// Reads the identities, and provides the passphrase and the object stores.
-pub fn unpacking(global: &Global) -> Result<Unpacking> {
+#[cfg_attr(
+    not(feature = "stores"),
+    expect(unused_variables, reason = "only stores wait for a signal")
+)]
+pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     let mut unpacking = Unpacking::default();
     global.identity.iter().try_for_each(|file| unpacking.identities.add_file(file))?;
     unpacking.identities.ask_passphrase(secret::passphrase);
     unpacking.choose_entry(global.entry.clone());
     unpacking.limit(global.max_unpacked);
+    unpacking.ask_before_disk(if global.no_plaintext_temp { |_| false } else { announce });
     #[cfg(feature = "stores")]
-    unpacking.stores.replace(std::sync::Arc::new(crate::stores::Buckets::default()));
+    {
+        let warn = if global.quiet { |_: &str| {} } else { say_escaped };
+        let user = crate::stores::User { has_stopped: ui.stop_of_transfers(), warn };
+        unpacking.stores = Some(std::sync::Arc::new(crate::stores::Buckets::new(user)));
+    }
     Ok(unpacking)
+}
+
+/// Says once that plaintext goes to `directory`, also with `--quiet`, and agrees.
+fn announce(directory: &Path) -> bool {
+    static SAID: Once = Once::new();
+    SAID.call_once(|| {
+        say_escaped(&format!(
+            "warning: the content of an encrypted backup cannot stay in memory, and goes to a temporary file in {} in clear; TMPDIR chooses another directory, and --no-plaintext-temp refuses instead",
+            directory.display()
+        ));
+    });
+    true
+}
+
+fn say_escaped(line: &str) {
+    say(&escape(line));
 }
 
 /// Returns the options for an input.

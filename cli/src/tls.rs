@@ -5,7 +5,7 @@ use std::{fs::File, io::Read as _, path::Path, sync::Arc};
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::edited;
 use tokio_rustls::rustls::{
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs},
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject as _},
@@ -13,12 +13,17 @@ use tokio_rustls::rustls::{
 };
 
 /// The ciphers.
-#[expect(
-    deprecated,
-    reason = "it has no post-quantum algorithms, but the other one needs a C compiler"
-)]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
+}
+
+/// A word that nobody can guess.
+#[cfg(any(feature = "serve", feature = "stores"))]
+pub fn random_word() -> Result<String> {
+    let mut bytes = [0; 24];
+    let filled = provider().secure_random.fill(&mut bytes);
+    filled.map_err(|_| anyhow::anyhow!("the system has no random numbers"))?;
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Reads the certificates in a file. There must be at least one.
@@ -39,6 +44,37 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
             anyhow::Error::new(error).context(format!("{}: no usable private key", path.display()))
         }
     })
+}
+
+/// Reads the key that signs for the first certificate of `chain`.
+#[cfg(feature = "live")]
+pub fn signing_key(
+    path: &Path,
+    chain: &[CertificateDer<'_>],
+) -> Result<Arc<dyn tokio_rustls::rustls::sign::SigningKey>> {
+    provider().key_provider.load_private_key(private_key(path)?).map_err(|_| {
+        let why = chain.first().and_then(|first| unusable_key(first));
+        let why = why.unwrap_or_else(|| "is damaged, or is not that of the certificate".to_owned());
+        anyhow::anyhow!("{}: no usable private key: it {why}", path.display())
+    })
+}
+
+/// Says why the key of a certificate cannot be used, or returns `None` if it can.
+#[cfg(feature = "live")]
+pub fn unusable_key(certificate: &[u8]) -> Option<String> {
+    let key = etcdsnap_engine::kube::certs::Certificate::from_der(certificate)?.key;
+    let bits = key.strip_prefix("RSA ").and_then(|bits| bits.parse::<u32>().ok());
+    let why = match (bits, key.as_str()) {
+        (Some(..2048), _) => "too short",
+        (Some(8193..), _) => "too long",
+        (Some(_), _) | (_, "ECDSA P-256" | "ECDSA P-384" | "ECDSA P-521" | "Ed25519") => {
+            return None;
+        }
+        _ => "not supported",
+    };
+    Some(format!(
+        "has a key that is {why} ({key}): issue a certificate for RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+    ))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {

@@ -26,6 +26,8 @@ pub struct Ui {
     quiet: bool,
     started: Instant,
     interrupt: Arc<AtomicBool>,
+    /// The same for object stores, which `serve` still needs after the signal that ends it.
+    stops_transfers: Arc<AtomicBool>,
     /// Bytes done in the current stage.
     done: AtomicU64,
     /// Time of the next update, in milliseconds since the start.
@@ -83,6 +85,7 @@ impl Ui {
             quiet,
             started: Instant::now(),
             interrupt: Arc::default(),
+            stops_transfers: Arc::default(),
             done: AtomicU64::new(0),
             next_ms: AtomicU64::new(0),
             shown: Mutex::new(Shown { how, stage: None }),
@@ -98,10 +101,25 @@ impl Ui {
         for signal in [SIGINT, SIGTERM] {
             // The order matters: the first signal must find the flag unset and then set it.
             signal_hook::flag::register_conditional_default(signal, Arc::clone(&self.interrupt))
+                .and_then(|_| {
+                    signal_hook::flag::register(signal, Arc::clone(&self.stops_transfers))
+                })
                 .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&self.interrupt)))
                 .context("install the handlers of SIGINT and SIGTERM")?;
         }
         Ok(())
+    }
+
+    /// The flag that a signal sets to end the requests to object stores.
+    #[cfg(feature = "stores")]
+    pub fn stop_of_transfers(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.stops_transfers)
+    }
+
+    /// Lets requests to object stores go on after a signal.
+    #[cfg(feature = "serve")]
+    pub fn resume_transfers(&self) {
+        self.stops_transfers.store(false, Ordering::Relaxed);
     }
 
     /// Treats a closed terminal like Ctrl-C, unless `nohup` has started the program.

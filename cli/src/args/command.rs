@@ -292,3 +292,29 @@ pub enum Snapshot {
     #[command(after_help = RESTORE_HELP)]
     Restore(Box<Restore>),
 }
+
+impl Command {
+    /// Whether the command writes what it reads to an output that is not encrypted.
+    pub fn writes_in_clear(&self) -> bool {
+        let is_plain = |packing: &super::Packing| packing.encrypt.is_empty() && !packing.passphrase;
+        match self {
+            Self::Save(args) | Self::Snapshot(Snapshot::Save(args)) => {
+                !args.dry_run && is_plain(&args.packing)
+            }
+            Self::Convert(args) => !args.dry_run && is_plain(&args.packing),
+            Self::Recover(args) => !args.dry_run && is_plain(&args.packing),
+            Self::Restore(args) | Self::Snapshot(Snapshot::Restore(args)) => !args.dry_run,
+            Self::Compact(args) => !args.dry_run,
+            Self::Salvage(args) => !args.dry_run,
+            Self::Redact(args) => !args.dry_run,
+            Self::Report(args) => !args.dry_run,
+            Self::RepairMembership(args) => !args.dry_run,
+            Self::Kube(Kube::Export(args)) => !args.dry_run,
+            #[cfg(feature = "serve")]
+            Self::Kube(Kube::Up(args)) => args.clients.save.is_some(),
+            #[cfg(feature = "serve")]
+            Self::Serve(args) => args.clients.save.is_some(),
+            _ => false,
+        }
+    }
+}

@@ -32,6 +32,9 @@ pub struct Global {
     /// An age identity that decrypts the input. Can be repeated.
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     pub identity: Vec<PathBuf>,
+    /// Fail rather than put the content of an encrypted backup into a temporary file on a disk.
+    #[arg(long, global = true, help_heading = HEADING)]
+    pub no_plaintext_temp: bool,
     /// The backup to read in a tar or zip archive that has several.
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME")]
     pub entry: Option<String>,
@@ -50,7 +53,8 @@ impl Global {
             .as_ref()
             .map(|name| ("--entry", shell::operand(Path::new(name)).into_owned()));
         let limit = self.max_unpacked.map(|bytes| ("--max-unpacked", bytes.to_string().into()));
-        keys.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]).collect()
+        let values = keys.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]);
+        values.chain(self.no_plaintext_temp.then(|| "--no-plaintext-temp".into())).collect()
     }
 }
 

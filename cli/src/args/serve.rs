@@ -22,6 +22,9 @@ pub struct Clients {
     /// Let leases expire, which deletes their keys in memory. Their time begins when the server starts.
     #[arg(long, requires = "scratch")]
     pub expire_leases: bool,
+    /// Refuse larger writes, as etcd does with --max-request-bytes. [default: 1572864]
+    #[arg(long, value_name = "N", requires = "scratch")]
+    pub max_write_bytes: Option<usize>,
     /// Append a line of JSON to this file for each request: time, peer, user, method, keys, revision.
     #[arg(long, value_name = "FILE")]
     pub access_log: Option<PathBuf>,

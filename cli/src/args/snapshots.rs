@@ -30,6 +30,9 @@ pub struct Save {
     /// Write the result to this file for Prometheus' textfile collector, also after a failure.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
+    /// Add this label to the metrics, so that several backups on one node have their own series. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = label)]
+    pub metrics_label: Vec<(String, String)>,
     /// Re-read the whole output from disk and compare it. Without this, only the meta pages and the end are re-read, unless an
     /// existing file is replaced.
     #[arg(long)]
@@ -139,4 +142,10 @@ pub struct Redact {
     /// Accepted for compatibility; has no effect, because only the db file is copied.
     #[arg(long, hide = true)]
     pub no_wal: bool,
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) =
+        text.split_once('=').ok_or("expected NAME=VALUE, such as cluster=events")?;
+    Ok((name.to_owned(), value.to_owned()))
 }

@@ -20,11 +20,16 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     let ui = Ui::new(arguments.global.progress, arguments.global.quiet);
     ui.catch_signals()?;
     let note = arguments.connection.decide(&arguments.command)?;
-    let unpacking = input::unpacking(&arguments.global)?;
+    let unpacking = input::unpacking(&arguments.global, &ui)?;
+    output::spool_with(unpacking.clone());
     let context = Context::new(arguments.global, ui, unpacking);
     note.iter().for_each(|note| context.warn(note));
+    let writes_in_clear = arguments.command.writes_in_clear();
     let mut answer = answer(&context, arguments.command, &arguments.connection)?;
     context.ui.complete();
+    if writes_in_clear && context.unpacking.has_plaintext() {
+        context.warn("note: the input is encrypted, and the output is not");
+    }
     answer.exit = context.exit(answer.exit);
     Ok(answer)
 }

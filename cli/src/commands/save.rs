@@ -37,8 +37,11 @@ pub fn run(
         (args.compact, args.read_back, args.dry_run);
     let sources = path.map(|path| sources(path, &options.reading)).unwrap_or_default();
     let metrics = args.metrics.as_ref().filter(|_| !args.dry_run);
-    let metrics =
+    let mut metrics =
         metrics.map(|file| Metrics::begin(file, &sources, out, &context.ui)).transpose()?;
+    if let Some(metrics) = &mut metrics {
+        args.metrics_label.iter().try_for_each(|(name, value)| metrics.label(name, value))?;
+    }
     let mut kept = None;
     let answer = packing(&args.packing).and_then(|packing| {
         options.packing = packing;

@@ -86,6 +86,7 @@ pub fn start(
     let settings =
         Settings { listen, tls, log: log.transpose()?, expires_leases: clients.expire_leases };
     (options.scratch, options.save) = (clients.scratch, clients.save.clone());
+    options.max_request_bytes = clients.max_write_bytes;
     let served = context.told(serve(path, options, &context.ui)?).answer;
     context.ui.complete();
     let revision = served.revision();
@@ -102,6 +103,7 @@ pub fn finish(
     let served = running.stop()?;
     let Some(out) = &options.save else { return Ok(Answer::sound("")) };
     // The signal that ended the server must not end this too.
+    context.ui.resume_transfers();
     let saved = save(path, options, &served, out, &Silent)?;
     context.say_replaced(&saved.output);
     let Saved { output, bytes, digest, revision, .. } = &saved;

@@ -40,7 +40,7 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
         _ => table.render(),
     };
     say_skipped(context, &listed.companions);
-    Ok(Answer::new(text, say_problems(context, backups.iter(), Exit::Sound)))
+    Ok(Answer::new(text, say_problems(context, backups.iter(), |_| Exit::Sound)))
 }
 
 /// Removes backups, and says why the others stay.
@@ -77,11 +77,13 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
             "warning: no backup in the series of {path} could be verified without its key, so the ones that stay may be damaged"
         ));
     }
-    // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read.
-    Ok(Answer::new(
-        text,
-        say_problems(context, pruned.backups.iter().map(|one| &one.backup), Exit::CouldNot),
-    ))
+    // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read. But a bucket may
+    // archive some for good.
+    let backups = pruned.backups.iter().map(|one| &one.backup);
+    let reads_any = backups.clone().any(|one| one.problem.is_none());
+    let unreadable =
+        |one: &Backup| if one.withheld && reads_any { Exit::Sound } else { Exit::CouldNot };
+    Ok(Answer::new(text, say_problems(context, backups, unreadable)))
 }
 
 /// Counts the files of a shelf that are no backups, and names the first.
@@ -119,14 +121,14 @@ fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
 fn say_problems<'b>(
     context: &Context,
     backups: impl Iterator<Item = &'b Backup>,
-    unreadable: Exit,
+    unreadable: impl Fn(&Backup) -> Exit,
 ) -> Exit {
     backups.fold(Exit::Sound, |exit, backup| {
         backup
             .problem
             .iter()
             .for_each(|why| context.warn(&with_hint(format!("warning: {why}"), None)));
-        let own = backup.problem.as_ref().map_or(Exit::Sound, |_| unreadable);
+        let own = backup.problem.as_ref().map_or(Exit::Sound, |_| unreadable(backup));
         exit.max(if backup.damaged { Exit::Damage } else { own })
     })
 }

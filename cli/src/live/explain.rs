@@ -3,9 +3,10 @@
 use std::{io, time::SystemTime};
 
 use etcdsnap_engine::{kube::certs::Certificate, time::Time};
-use tokio_rustls::rustls::{CertificateError, Error};
+use tokio_rustls::rustls::{CertificateError, Error, pki_types::CertificateDer};
 
-use super::{settings::Settings, trust::Trust};
+use super::{settings::Settings, traits::Traits, trust::Trust};
+use crate::tls::unusable_key;
 
 /// Explains a failed handshake, or returns `None` if no certificate is the reason. `name` is the one that the server's
 /// certificate must have.
@@ -27,16 +28,9 @@ pub fn of_tls(
 
 fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) -> Option<String> {
     use CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
-    let chain = trust.presented.get()?;
-    let (first, others) = chain.split_first()?;
+    let presented = trust.presented.get()?;
+    let first = presented.first()?;
     let server = Certificate::from_der(first)?;
-    let is_issuer = |one: &Certificate| one.subject == server.issuer;
-    let issuer = trust
-        .authorities
-        .iter()
-        .chain(others)
-        .filter_map(|one| Certificate::from_der(one))
-        .find(is_issuer);
     let wrong_ca = || match (&settings.ca, trust.authorities.first()) {
         (Some(file), Some(ca)) => {
             format!(
@@ -47,12 +41,24 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
         }
         _ => "was signed by an unknown CA: give that CA with --cacert".to_owned(),
     };
-    let of_issuer = || Some(format!("comes from a CA that {}", outdated(issuer.as_ref()?)?));
-    let reason = outdated(&server).or_else(of_issuer).unwrap_or_else(|| match refusal {
-        _ if server.key.ends_with("P-521") => {
-            "has a P-521 key, as with etcd's --auto-tls; this program cannot verify such a key, and --insecure-skip-tls-verify connects without verifying".to_owned()
-        }
-        _ if issuer.is_none() => wrong_ca(),
+    let (issuers, is_trusted) = issuers(trust, presented, &server);
+    let of_issuer = |(der, is_root): &(&[u8], bool)| {
+        let (issuer, traits) = (Certificate::from_der(der)?, Traits::of(der));
+        let reason = outdated(&issuer).or_else(|| unusable_key(der));
+        let reason = reason.or_else(|| {
+            (!traits.may_sign).then(|| "lacks CA:TRUE or the usage keyCertSign".to_owned())
+        });
+        // Nobody checks the signature and the extensions of a trusted certificate.
+        let reason = reason.or_else(|| refused_form(&traits).filter(|_| !is_root))?;
+        Some(format!("comes from a CA that {reason}; that CA is {}", issuer.subject))
+    };
+    let reason = outdated(&server)
+        .or_else(|| unusable_key(first))
+        .or_else(|| issuers.iter().find_map(of_issuer));
+    let reason = reason
+        .or_else(|| (!is_trusted).then(wrong_ca))
+        .or_else(|| refused_form(&Traits::of(first)));
+    let reason = reason.unwrap_or_else(|| match refusal {
         Error::InvalidCertificate(UnknownIssuer | BadSignature) => wrong_ca(),
         _ if server.names.is_empty() => {
             format!("has a CN but no SAN, and clients ignore the CN: issue a certificate with {name} as a SAN")
@@ -60,10 +66,65 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
         Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
             format!("does not have the name {name} in its SANs: use one of them in the endpoint")
         }
-        _ if server.is_ca => "is that of a CA: give this certificate itself with --cacert".to_owned(),
-        other => format!("is refused: {other}"),
+        _ if server.is_ca => {
+            "has CA:TRUE, so this program only accepts it if it is trusted itself: give this certificate with --cacert, or issue it with CA:FALSE".to_owned()
+        }
+        other => format!("is refused ({}): `openssl verify` may say more", in_words(other)),
     });
     Some(format!("the server's certificate {reason}; the server presented: {}", described(first)))
+}
+
+/// Follows the names of the issuers of `server`. Returns each with whether it is trusted, and whether the last one is.
+fn issuers<'t>(
+    trust: &'t Trust,
+    presented: &'t [CertificateDer<'static>],
+    server: &Certificate,
+) -> (Vec<(&'t [u8], bool)>, bool) {
+    let trusted = trust.authorities.iter().map(|der| (der.as_ref(), true));
+    let all = trusted.chain(presented.iter().skip(1).map(|der| (der.as_ref(), false)));
+    let mut all: Vec<_> =
+        all.filter_map(|one| Some((one, Certificate::from_der(one.0)?))).collect();
+    let (mut found, mut wanted) = (Vec::new(), server.issuer.clone());
+    let is_pinned = presented.first().is_some_and(|first| trust.authorities.contains(first));
+    while !is_pinned && let Some(at) = all.iter().position(|(_, one)| one.subject == wanted) {
+        let (one @ (_, is_root), issuer) = all.remove(at);
+        found.push(one);
+        if is_root {
+            return (found, true);
+        }
+        wanted = issuer.issuer;
+    }
+    (found, is_pinned)
+}
+
+/// Says what rustls refuses in a certificate of a server's chain, whoever has signed it.
+fn refused_form(traits: &Traits) -> Option<String> {
+    Some(match traits {
+        Traits { critical: Some(name), .. } => {
+            format!(
+                "has the critical extension {name}, which this program cannot check: issue it without the mark `critical`"
+            )
+        }
+        Traits { has_weak_signature: true, .. } => {
+            "is signed with SHA-1 or MD5: issue it with SHA-256".to_owned()
+        }
+        Traits { is_not_for_servers: true, .. } => {
+            "lacks the usage serverAuth: issue it with that usage".to_owned()
+        }
+        _ => return None,
+    })
+}
+
+/// rustls prints most reasons as the names of its variants, with their fields. This returns the innermost name as words.
+fn in_words(refusal: &Error) -> String {
+    let text = format!("{refusal:?}");
+    let wrappers = ["InvalidCertificate", "PeerMisbehaved", "Other", "OtherError"];
+    let name =
+        text.split(|one: char| !one.is_ascii_alphanumeric()).find(|name| !wrappers.contains(name));
+    let letters = name.unwrap_or_default().trim_end_matches("Context").chars();
+    let spaced = letters
+        .flat_map(|one| one.is_uppercase().then_some(' ').into_iter().chain(one.to_lowercase()));
+    spaced.collect::<String>().trim_start().to_owned()
 }
 
 /// A server does not say reliably why it refuses a client, so this looks for the reason in the certificate.

@@ -10,6 +10,7 @@ mod save;
 mod settings;
 mod srv;
 mod suggest;
+mod traits;
 mod trust;
 
 pub use save::save;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use tokio_rustls::{
     TlsConnector,
     rustls::{
@@ -19,8 +19,8 @@ use tokio_rustls::{
     },
 };
 
-use super::{explain, settings::Settings};
-use crate::tls::{certificates, private_key, provider};
+use super::{explain, settings::Settings, traits::Traits};
+use crate::tls::{certificates, provider, signing_key};
 
 /// The certificates of one connection.
 #[derive(Debug)]
@@ -71,9 +71,7 @@ impl Trust {
 fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
     let Some((certificate_file, key_file)) = &settings.client else { return Ok(None) };
     let chain = certificates(certificate_file)?;
-    let unusable = || format!("{}: no usable private key", key_file.display());
-    let key = private_key(key_file)?;
-    let key = provider().key_provider.load_private_key(key).with_context(unusable)?;
+    let key = signing_key(key_file, &chain)?;
     if let (Some(first), Some(public)) = (chain.first(), key.public_key())
         && !explain::contains(first, &public)
     {
@@ -104,10 +102,11 @@ impl ServerCertVerifier for Trust {
         // Like Go, accept a server whose own certificate is trusted. rustls refuses it if it is a CA.
         if !(self.authorities.contains(server) && explain::is_current(server)) {
             let mut roots = RootCertStore::empty();
-            // rustls ignores the dates of a CA; Go does not.
-            roots.add_parsable_certificates(
-                self.authorities.iter().filter(|one| explain::is_current(one)).cloned(),
-            );
+            // rustls ignores the dates and the usage of a CA; Go does not.
+            let signs =
+                |one: &&CertificateDer<'_>| explain::is_current(one) && Traits::of(one).may_sign;
+            roots.add_parsable_certificates(self.authorities.iter().filter(signs).cloned());
+            let others = &Vec::from_iter(others.iter().filter(signs).cloned());
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &roots,
@@ -138,8 +137,7 @@ impl ServerCertVerifier for Trust {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        // etcd's `--auto-tls` uses P-521, which ring cannot verify. If we did not offer it, we would see no certificate.
-        [self.algorithms.supported_schemes(), vec![SignatureScheme::ECDSA_NISTP521_SHA512]].concat()
+        self.algorithms.supported_schemes()
     }
 }
 

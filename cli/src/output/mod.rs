@@ -12,7 +12,7 @@ mod wrap;
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{coded, explanation, finding, findings, unnamed};
 pub use planned::{DRY_RUN, planned};
-pub use spool::{LongText, Piece, Spool};
+pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};
 pub use table::Table;
 pub use terminal::{Tone, coloured, columns, escape};

@@ -1,24 +1,35 @@
 //! Holds back an answer that may be as long as the input, so that nothing is printed before all of it is verified.
 
-use std::io::{self, Seek as _, Write};
+use std::{
+    io::{self, Seek as _, Write},
+    sync::OnceLock,
+};
 
-use etcdsnap_engine::jobs::Sink;
+use etcdsnap_engine::{
+    archive::{self, Unpacking},
+    jobs::Sink,
+};
 use serde::Serialize;
-use tempfile::SpooledTempFile;
 
 use super::{Table, json};
 
-/// Maximum number of bytes to keep in memory. A longer answer goes to an unnamed file in the temporary directory.
+/// Maximum number of bytes to keep in memory. The beginning of a longer answer goes to an unnamed temporary file.
 const IN_MEMORY: usize = 64 << 20;
 
-/// Collects an answer piece by piece.
-#[derive(Debug)]
-pub struct Spool(SpooledTempFile);
+/// Creates the temporary files. An answer from an encrypted backup must stay off the disk like the backup's content.
+static UNPACKING: OnceLock<Unpacking> = OnceLock::new();
 
-impl Default for Spool {
-    fn default() -> Self {
-        Self(SpooledTempFile::new(IN_MEMORY))
-    }
+/// Sets the options with which this run reads its inputs.
+pub fn spool_with(unpacking: Unpacking) {
+    UNPACKING.get_or_init(|| unpacking);
+}
+
+/// Collects an answer piece by piece.
+#[derive(Debug, Default)]
+pub struct Spool {
+    file: Option<archive::Spool>,
+    /// What follows the bytes in the file.
+    rest: Vec<u8>,
 }
 
 impl Spool {
@@ -27,23 +38,38 @@ impl Spool {
     /// # Errors
     /// If the temporary directory is full.
     pub fn push(&mut self, text: &[u8]) -> io::Result<()> {
-        self.0.write_all(text).map_err(|error| {
-            let place = std::env::temp_dir();
-            let place = place.display();
-            let what = format!(
-                "write a long answer to {place} (set TMPDIR to use another directory): {error}"
-            );
-            io::Error::new(error.kind(), what)
-        })
+        if self.rest.len() + text.len() > IN_MEMORY {
+            self.move_to_file().map_err(|error| match error.downcast() {
+                Ok(archive::Error::Spool { directory, source }) => {
+                    let place = directory.display();
+                    let what = format!("write a long answer to {place} (set TMPDIR to use another directory): {source}");
+                    io::Error::new(source.kind(), what)
+                }
+                Ok(error) => error.into(),
+                Err(error) => error,
+            })?;
+        }
+        self.rest.write_all(text)
+    }
+
+    fn move_to_file(&mut self) -> io::Result<()> {
+        let file = self
+            .file
+            .take()
+            .map_or_else(|| UNPACKING.get_or_init(Unpacking::default).spool(), Ok)?;
+        self.file.insert(file).write_all(&self.rest).map(|()| self.rest.clear())
     }
 
     /// Copies the whole answer to `out`.
     ///
     /// # Errors
     /// If reading or writing fails.
-    pub fn copy_to(mut self, out: &mut impl Write) -> io::Result<()> {
-        self.0.rewind()?;
-        io::copy(&mut self.0, out).map(|_| ())
+    pub fn copy_to(self, out: &mut impl Write) -> io::Result<()> {
+        if let Some(mut file) = self.file {
+            file.rewind()?;
+            io::copy(&mut io::BufReader::with_capacity(1 << 20, file), out)?;
+        }
+        out.write_all(&self.rest)
     }
 }
 

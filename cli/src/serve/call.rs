@@ -30,7 +30,7 @@ use super::{
     cluster,
     connections::Ends,
     health, kv, lease, maintenance,
-    status::status,
+    status::{status, too_long},
     tokens::Tokens,
     watch,
 };
@@ -209,8 +209,17 @@ impl Call {
         Q: prost::Message + Default + Logged + 'static,
         A: prost::Message + Default + 'static,
     {
+        /// How much longer than its largest write a message to etcd may be.
+        const OVERHEAD: usize = 512 << 10;
+        let served = &self.client.api.served;
+        let limit =
+            served.is_writable().then(|| served.max_request_bytes().saturating_add(OVERHEAD));
         let method = Read { client: self.client, check, answer: Arc::new(answer) };
-        Grpc::new(ProstCodec::default()).unary(method, self.request).await
+        let mut grpc = Grpc::new(ProstCodec::default()).apply_max_message_size_config(limit, None);
+        let reply = grpc.unary(method, self.request).await;
+        let refusal =
+            limit.and_then(|limit| too_long(&Status::from_header_map(reply.headers())?, limit));
+        refusal.map_or(reply, Status::into_http)
     }
 
     /// Answers a request that `check` permits with a stream, which holds about `buffered` bytes if the client does not read.

@@ -24,8 +24,8 @@ mod tls;
 mod tokens;
 mod watch;
 
+pub use crate::tls::random_word;
 pub use access_log::AccessLog;
 pub use https::https_status;
 pub use run::{Running, Settings};
 pub use tls::Tls;
-pub use tokens::random_word;

@@ -13,6 +13,7 @@ pub fn status(error: &Error) -> Status {
         | Error::DuplicateKey
         | Error::SortOption
         | Error::TooManyOperations
+        | Error::TooLarge
         | Error::UserEmpty
         | Error::Password => Code::InvalidArgument,
         Error::Compacted | Error::Future | Error::LeaseTtl => Code::OutOfRange,
@@ -30,6 +31,15 @@ pub fn status(error: &Error) -> Status {
         _ => Code::Internal,
     };
     Status::new(code, error.to_string())
+}
+
+/// Returns etcd's status for a message above the `limit` of gRPC, if `status` is tonic's for that.
+pub fn too_long(status: &Status, limit: usize) -> Option<Status> {
+    let (_, rest) = status.message().split_once("message length too large: found ")?;
+    let (bytes, _) = rest.split_once(' ')?;
+    Some(Status::resource_exhausted(format!(
+        "grpc: received message larger than max ({bytes} vs. {limit})"
+    )))
 }
 
 /// Returns the status of a server that ends.

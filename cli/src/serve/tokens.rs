@@ -5,8 +5,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use anyhow::{Result, anyhow};
-use ring::rand::{SecureRandom as _, SystemRandom};
+use anyhow::Result;
+
+use crate::tls::random_word;
 
 /// The users who have signed in, by their tokens. Users and passwords never change, so a token is valid until the server
 /// ends, and each user has only one.
@@ -29,15 +30,6 @@ impl Tokens {
     pub fn user(&self, token: &str) -> Option<Arc<str>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(token).cloned()
     }
-}
-
-/// A word that nobody can guess.
-pub fn random_word() -> Result<String> {
-    let mut bytes = [0; 24];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .map_err(|_| anyhow!("the system has no random numbers"))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 #[cfg(test)]

@@ -1,12 +1,21 @@
-//! Gives the engine access to S3, Google Cloud Storage and Azure. Their usual variables configure them.
+//! Gives the engine access to S3, Google Cloud Storage and Azure.
+//!
+//! `aws` and `azure` read the settings, `bucket` sends requests and waits for them, and `upload` writes an object. `link` lies
+//! between the library and the network, and adds what the library lacks. Start at `bucket`.
 
-mod create_only;
+mod aws;
+mod azure;
+mod bucket;
+mod link;
+mod listing;
+mod refusal;
+mod upload;
 
 use std::{
     collections::HashMap,
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::SystemTime,
 };
 
@@ -14,70 +23,48 @@ use etcdsnap_engine::{
     archive::{Stored, Stores, Upload},
     container::ReadAt,
 };
-use object_store::{
-    GetOptions, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode,
-    aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
-    local::LocalFileSystem, path::Path as Key,
-};
-use tokio::{runtime::Runtime, task::JoinHandle};
+use object_store::{GetOptions, ListResult, ObjectMeta, ObjectStoreExt as _, path::Path as Key};
 
-use self::create_only::CreateOnly;
+use self::{bucket::Bucket, upload::Writing};
 
-/// Length of the parts of an upload in bytes. S3 allows 10,000 parts.
-const PART: usize = 16 << 20;
+/// How the stores reach the user.
+#[derive(Clone, Debug)]
+pub struct User {
+    /// Whether a signal has asked the program to end.
+    pub has_stopped: Arc<AtomicBool>,
+    pub warn: fn(&str),
+}
 
 /// The buckets that were used so far, by their URLs.
-#[derive(Debug, Default)]
-pub struct Buckets(Mutex<HashMap<String, Object>>);
-
-/// The name of an object, and the connection to its bucket.
-#[derive(Clone, Debug)]
-struct Object {
-    runtime: Arc<Runtime>,
-    store: Arc<dyn ObjectStore>,
-    key: Key,
+#[derive(Debug)]
+pub struct Buckets {
+    user: User,
+    known: Mutex<HashMap<String, Arc<Bucket>>>,
 }
 
 impl Buckets {
-    fn object(&self, url: &Path) -> io::Result<Object> {
+    pub fn new(user: User) -> Self {
+        Self { user, known: Mutex::default() }
+    }
+
+    /// Returns the bucket of `url`, and the name of the object or prefix in it.
+    fn object(&self, url: &Path) -> io::Result<(Arc<Bucket>, Key)> {
         let (scheme, rest) = url.to_str().and_then(|url| url.split_once("://")).unwrap_or_default();
-        let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-        let (url, key) =
-            (format!("{scheme}://{bucket}"), Key::parse(key).map_err(io::Error::other)?);
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(other) = known.get(&url) {
-            return Ok(Object { key, ..other.clone() });
+        let (name, key) = rest.split_once('/').unwrap_or((rest, ""));
+        let key = Key::parse(key).map_err(|_| io::Error::other(listing::UNUSABLE))?;
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let url = format!("{scheme}://{name}");
+        if let Some(bucket) = known.get(&url) {
+            return Ok((Arc::clone(bucket), key));
         }
-        // This only fails if the ciphers are installed already.
-        let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
-        let store: Arc<dyn ObjectStore> = match scheme {
-            "s3" => {
-                let builder =
-                    AmazonS3Builder::from_env().with_http_connector(CreateOnly::default());
-                Arc::new(builder.with_url(&url).build()?)
-            }
-            "gs" => Arc::new(GoogleCloudStorageBuilder::from_env().with_url(&url).build()?),
-            "az" => Arc::new(MicrosoftAzureBuilder::from_env().with_url(&url).build()?),
-            _ if bucket.is_empty() => Arc::new(LocalFileSystem::new().with_fsync(true)),
-            _ => return Err(io::Error::other("expected an absolute path: file:///…")),
-        };
-        Ok(known
-            .entry(url)
-            .or_insert(Object { runtime: Arc::new(Runtime::new()?), store, key })
-            .clone())
-    }
-}
-
-impl Object {
-    fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-        // The text of the error already has all its causes.
-        self.runtime.block_on(request).map_err(|error| io::Error::other(error.to_string()))
+        let bucket = Arc::new(Bucket::open(&url, self.user.clone())?);
+        known.insert(url, Arc::clone(&bucket));
+        Ok((bucket, key))
     }
 
-    fn head(&self) -> io::Result<Option<ObjectMeta>> {
-        let head = self.key.filename().map(|_| self.runtime.block_on(self.store.head(&self.key)));
-        let head = head.filter(|head| !matches!(head, Err(object_store::Error::NotFound { .. })));
-        self.wait(async { head.transpose() })
+    fn below(&self, url: &Path) -> io::Result<(ListResult, Key)> {
+        let (bucket, prefix) = self.object(url)?;
+        Ok((bucket.wait(bucket.store.list_with_delimiter(Some(&prefix)))?, prefix))
     }
 }
 
@@ -91,123 +78,66 @@ fn stored(url: &Path, meta: &ObjectMeta) -> Stored {
 
 impl Stores for Buckets {
     fn find(&self, url: &Path) -> io::Result<Option<Stored>> {
-        Ok(self.object(url)?.head()?.map(|meta| stored(url, &meta)))
+        let (bucket, key) = self.object(url)?;
+        Ok(bucket.look(&key)?.map(|found| stored(url, &found.meta)))
     }
 
     fn open(&self, url: &Path) -> io::Result<Arc<dyn ReadAt>> {
-        let object = self.object(url)?;
-        let meta = object
-            .head()?
-            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such object"))?;
-        Ok(Arc::new(Reading(object, meta)))
+        let (bucket, key) = self.object(url)?;
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "no such object");
+        let meta = bucket.look(&key)?.ok_or_else(missing)?.meta;
+        Ok(Arc::new(Reading { bucket, key, meta }))
     }
 
     fn list(&self, url: &Path) -> io::Result<Vec<Stored>> {
-        let prefix = self.object(url)?;
-        let listed = prefix.wait(prefix.store.list_with_delimiter(Some(&prefix.key)))?.objects;
+        let (listed, prefix) = self.below(url)?;
         // Web consoles create an empty object with the name of the prefix.
-        let listed = listed.iter().filter(|meta| meta.location != prefix.key);
+        let listed = listed.objects.iter().filter(|meta| meta.location != prefix);
         Ok(listed
             .filter_map(|meta| Some(stored(&url.join(meta.location.filename()?), meta)))
             .collect())
     }
 
     fn folders(&self, url: &Path) -> io::Result<Vec<PathBuf>> {
-        let prefix = self.object(url)?;
-        let listed =
-            prefix.wait(prefix.store.list_with_delimiter(Some(&prefix.key)))?.common_prefixes;
+        let listed = self.below(url)?.0.common_prefixes;
         Ok(listed.iter().filter_map(|folder| Some(url.join(folder.filename()?))).collect())
     }
 
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>> {
         // The library has no other way to keep the backups of file:// private.
         rustix::process::umask(0o077.into());
-        Ok(Box::new(Writing {
-            object: self.object(url)?,
-            part: Vec::new(),
-            parts: None,
-            sending: None,
-        }))
+        let (bucket, key) = self.object(url)?;
+        Ok(Box::new(Writing::new(bucket, key)?))
     }
 
     fn delete(&self, url: &Path) -> io::Result<()> {
-        self.object(url).and_then(|object| object.wait(object.store.delete(&object.key)))
+        self.object(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
     }
 }
 
 /// One version of an object.
-struct Reading(Object, ObjectMeta);
+struct Reading {
+    bucket: Arc<Bucket>,
+    key: Key,
+    meta: ObjectMeta,
+}
 
 impl ReadAt for Reading {
     fn size(&self) -> u64 {
-        self.1.size
+        self.meta.size
     }
 
     fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let Self(object @ Object { store, key, .. }, meta) = self;
+        let Self { bucket, key, meta } = self;
         let range = Some(offset..offset + buffer.len() as u64);
         let options = GetOptions::new().with_range(range).with_if_match(meta.e_tag.clone());
-        let bytes = object.wait(async { store.get_opts(key, options).await?.bytes().await })?;
+        let bytes =
+            bucket.wait(async { bucket.store.get_opts(key, options).await?.bytes().await })?;
         io::Read::read_exact(&mut &*bytes, buffer)
     }
 }
 
-/// An upload. One part is sent while the next one is filled.
-struct Writing {
-    object: Object,
-    part: Vec<u8>,
-    /// `None` as long as everything fits into one request.
-    parts: Option<Box<dyn MultipartUpload>>,
-    sending: Option<JoinHandle<object_store::Result<()>>>,
-}
-
-impl Writing {
-    fn send(&mut self) -> io::Result<()> {
-        self.flush()?;
-        let object @ Object { runtime, store, key } = &self.object;
-        let parts = self.parts.take().map_or_else(|| object.wait(store.put_multipart(key)), Ok)?;
-        let part = std::mem::take(&mut self.part).into();
-        self.sending = Some(runtime.spawn(self.parts.insert(parts).put_part(part)));
-        Ok(())
-    }
-}
-
-impl Write for Writing {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.part.len() == PART {
-            self.send()?;
-        }
-        self.part.write(bytes.get(..PART - self.part.len()).unwrap_or(bytes))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.sending.take().map_or(Ok(()), |sending| self.object.wait(async { sending.await? }))
-    }
-}
-
-impl Upload for Writing {
-    fn finish(mut self: Box<Self>) -> io::Result<()> {
-        let object = self.object.clone();
-        if self.parts.is_none() {
-            let whole = std::mem::take(&mut self.part).into();
-            return object
-                .wait(object.store.put_opts(&object.key, whole, PutMode::Create.into()))
-                .map(drop);
-        }
-        self.send().and_then(|()| self.flush())?;
-        // Only S3 itself refuses a name that is taken. For the other stores, look as late as possible.
-        if object.head()?.is_some() {
-            return Err(io::Error::other("somebody else has created the object meanwhile"));
-        }
-        self.parts.as_mut().map(|parts| object.wait(parts.complete())).transpose()?;
-        self.parts = None;
-        Ok(())
-    }
-}
-
-impl Drop for Writing {
-    /// Removes the parts of a failed upload. If that fails too, they stay until a rule of the bucket removes them.
-    fn drop(&mut self) {
-        let _ = (self.flush(), self.parts.as_mut().map(|parts| self.object.wait(parts.abort())));
-    }
+/// The value of a variable. Like the tools of the providers, this takes an empty one for none.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }

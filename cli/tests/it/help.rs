@@ -43,6 +43,7 @@ fn own_flags_come_before_the_global_ones() {
         "--progress",
         "--no-mmap",
         "--identity",
+        "--no-plaintext-temp",
         "--entry",
         "--max-unpacked",
     ];

@@ -1,0 +1,67 @@
+//! The properties of a certificate that Go and rustls judge differently.
+
+use der::{
+    Decode as _,
+    asn1::ObjectIdentifier,
+    oid::db::{rfc5280, rfc5912},
+};
+use x509_cert::{
+    certificate::{CertificateInner, Raw, Version},
+    ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage},
+};
+
+/// The extensions that rustls allows to be critical.
+const UNDERSTOOD: [ObjectIdentifier; 6] = [
+    rfc5280::ID_CE_KEY_USAGE,
+    rfc5280::ID_CE_SUBJECT_ALT_NAME,
+    rfc5280::ID_CE_BASIC_CONSTRAINTS,
+    rfc5280::ID_CE_NAME_CONSTRAINTS,
+    rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS,
+    rfc5280::ID_CE_EXT_KEY_USAGE,
+];
+
+/// Signature algorithms whose hash is broken: RSA with MD5, RSA with SHA-1, and ECDSA with SHA-1.
+const WEAK: [ObjectIdentifier; 3] = [
+    rfc5912::MD_5_WITH_RSA_ENCRYPTION,
+    rfc5912::SHA_1_WITH_RSA_ENCRYPTION,
+    ObjectIdentifier::new_unwrap("1.2.840.10045.4.1"),
+];
+
+/// The properties. A certificate that cannot be decoded has none.
+#[derive(Debug, Default)]
+pub struct Traits {
+    /// Whether Go lets it sign certificates.
+    pub may_sign: bool,
+    /// Whether it has an extended key usage without `serverAuth`.
+    pub is_not_for_servers: bool,
+    pub has_weak_signature: bool,
+    /// The name of a critical extension that rustls does not understand.
+    pub critical: Option<String>,
+}
+
+impl Traits {
+    pub fn of(der: &[u8]) -> Self {
+        let Ok(certificate) = CertificateInner::<Raw>::from_der(der) else {
+            return Self::default();
+        };
+        let body = certificate.tbs_certificate();
+        let constraints = body.get_extension::<BasicConstraints>().ok().flatten();
+        let usage = body.get_extension::<KeyUsage>().ok().flatten();
+        let purposes = body.get_extension::<ExtendedKeyUsage>().ok().flatten();
+        let mut extensions = body.extensions().into_iter().flatten();
+        let critical = extensions.find(|one| one.critical && !UNDERSTOOD.contains(&one.extn_id));
+        Self {
+            // Source: `CheckSignatureFrom` in Go's `crypto/x509`.
+            may_sign: constraints
+                .map_or(body.version() != Version::V3, |(_, constraints)| constraints.ca)
+                && usage.is_none_or(|(_, usage)| usage.key_cert_sign()),
+            is_not_for_servers: purposes
+                .is_some_and(|(_, all)| !all.0.contains(&rfc5280::ID_KP_SERVER_AUTH)),
+            has_weak_signature: WEAK.contains(&certificate.signature_algorithm().oid),
+            critical: critical.map(|one| match one.extn_id {
+                rfc5280::ID_CE_CERTIFICATE_POLICIES => "certificatePolicies".to_owned(),
+                other => other.to_string(),
+            }),
+        }
+    }
+}

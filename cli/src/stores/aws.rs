@@ -1,0 +1,218 @@
+//! The settings for S3: the library's variables, and where those are silent, the variables and files of the AWS CLI.
+//!
+//! Source: "Configuration and credential file settings" in the user guide of the AWS CLI.
+
+use std::{
+    collections::HashMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use configparser::ini::Ini;
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use object_store::{
+    Certificate, ClientConfigKey, ClientOptions,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum},
+};
+
+use super::{link::Link, variable};
+
+/// What to add to the error of the last source of credentials.
+pub const NO_CREDENTIALS: &str = "; there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with AWS_PROFILE";
+
+/// The keys of a profile that hold credentials.
+const CREDENTIALS: [(&str, Setting); 6] = [
+    ("aws_access_key_id", Setting::AccessKeyId),
+    ("aws_secret_access_key", Setting::SecretAccessKey),
+    ("aws_session_token", Setting::Token),
+    ("web_identity_token_file", Setting::WebIdentityTokenFile),
+    ("role_arn", Setting::RoleArn),
+    ("role_session_name", Setting::RoleSessionName),
+];
+/// The keys of a profile whose credentials only the AWS CLI can get.
+const FETCHED: [&str; 6] = [
+    "source_profile",
+    "credential_source",
+    "sso_session",
+    "sso_start_url",
+    "login_session",
+    "credential_process",
+];
+
+/// Reads the settings.
+pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
+    let mut builder = AmazonS3Builder::from_env();
+    let given = |builder: &AmazonS3Builder, settings: &[Setting]| {
+        settings
+            .iter()
+            .find_map(|one| builder.get_config_value(one).filter(|value| !value.is_empty()))
+    };
+    let has_credentials =
+        given(&builder, &[Setting::AccessKeyId, Setting::WebIdentityTokenFile]).is_some();
+    let profile = match Profile::read() {
+        // A run that has its credentials does not depend on the files.
+        Err(_) if has_credentials => Profile::default(),
+        profile => profile?,
+    };
+    if !has_credentials {
+        builder = profile
+            .credentials()?
+            .into_iter()
+            .fold(builder, |builder, (setting, value)| builder.with_config(setting, value));
+    }
+    if let (None, Some(region)) = (given(&builder, &[Setting::Region]), profile.get("region")) {
+        builder = builder.with_region(region);
+    }
+    let endpoint = given(&builder, &[Setting::S3Endpoint, Setting::Endpoint]);
+    let endpoint = endpoint.map_or_else(|| profile.endpoint(), |given| Ok(Some(given)))?;
+    if let Some(endpoint) = endpoint {
+        let allows_http = given(&builder, &[Setting::Client(ClientConfigKey::AllowHttp)])
+            .is_some_and(|value| value != "false");
+        if endpoint.starts_with("http://") && !allows_http {
+            return Err(io::Error::other(format!(
+                "the endpoint {endpoint} has no TLS: set AWS_ALLOW_HTTP=true to use it"
+            )));
+        } else if !endpoint.contains("://") {
+            return Err(io::Error::other(format!(
+                "the endpoint {endpoint} has no scheme: begin it with https://"
+            )));
+        }
+        builder = builder.with_endpoint(endpoint);
+    }
+    if let Some(bundle) = variable("AWS_CA_BUNDLE").or_else(|| profile.get("ca_bundle")) {
+        let read = crate::tls::certificates(Path::new(&bundle));
+        let read = read
+            .map_err(|error| io::Error::other(format!("AWS_CA_BUNDLE or ca_bundle: {error:#}")))?;
+        link.authorities =
+            read.iter().map(|one| Certificate::from_der(one)).collect::<Result<_, _>>()?;
+    }
+    let sources = [
+        Setting::AccessKeyId,
+        Setting::WebIdentityTokenFile,
+        Setting::ContainerCredentialsRelativeUri,
+        Setting::ContainerCredentialsFullUri,
+    ];
+    let may_ask_machine = variable("AWS_EC2_METADATA_DISABLED")
+        .is_none_or(|value| !value.eq_ignore_ascii_case("true"));
+    if given(&builder, &sources).or_else(|| variable("AWS_SKIP_SIGNATURE")).is_none()
+        && !may_ask_machine
+    {
+        return Err(io::Error::other(format!("AWS_EC2_METADATA_DISABLED is set{NO_CREDENTIALS}")));
+    }
+    Ok(builder.with_http_connector(link))
+}
+
+/// The same settings with a checksum in each upload.
+pub fn with_checksums(builder: &AmazonS3Builder, has_parts: bool) -> AmazonS3Builder {
+    let builder = builder.clone().with_checksum_algorithm(Checksum::SHA256);
+    if has_parts {
+        return builder;
+    }
+    // Some stores only see the checksum of a single request if this header names it. The library signs only the headers in
+    // its client options, and has no way to add to those that it has read from the variables.
+    let names = HeaderMap::from_iter([(
+        HeaderName::from_static("x-amz-sdk-checksum-algorithm"),
+        HeaderValue::from_static("SHA256"),
+    )]);
+    let given = std::env::vars_os().filter_map(|(name, value)| {
+        Some((
+            name.to_str()?.strip_prefix("AWS_")?.to_lowercase().parse().ok()?,
+            value.into_string().ok()?,
+        ))
+    });
+    let options =
+        given.fold(ClientOptions::new(), |options, (key, value)| options.with_config(key, value));
+    builder.with_client_options(options.with_default_headers(names))
+}
+
+/// A profile of the AWS CLI.
+#[derive(Default)]
+struct Profile {
+    /// `None` if no variable chooses one.
+    name: Option<String>,
+    keys: HashMap<String, Option<String>>,
+}
+
+impl Profile {
+    /// Reads the chosen profile, or else the default one, which need not exist.
+    fn read() -> io::Result<Self> {
+        let chosen = variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE"));
+        let name = chosen.as_deref().unwrap_or("default");
+        let path = |variable_name, file| {
+            let home = || Some(PathBuf::from(variable("HOME")?).join(".aws").join(file));
+            variable(variable_name).map(PathBuf::from).or_else(home).unwrap_or_default()
+        };
+        let (config, credentials) =
+            (path("AWS_CONFIG_FILE", "config"), path("AWS_SHARED_CREDENTIALS_FILE", "credentials"));
+        // Later sections win.
+        let mut found = sections(&config, |title| {
+            title == ["profile", name] || (title == [name] && name == "default")
+        })?;
+        found.extend(sections(&credentials, |title| title.join(" ") == name)?);
+        if found.is_empty() && name != "default" {
+            let (config, credentials) = (config.display(), credentials.display());
+            return Err(io::Error::other(format!(
+                "AWS_PROFILE names the profile {name}, which is neither in {config} nor in {credentials}"
+            )));
+        }
+        Ok(Self { keys: found.into_iter().flatten().collect(), name: chosen })
+    }
+
+    fn get(&self, key: &str) -> Option<String> {
+        self.keys.get(key)?.clone().filter(|value| !value.is_empty())
+    }
+
+    fn credentials(&self) -> io::Result<Vec<(Setting, String)>> {
+        // The AWS CLI prefers these sources to the keys beside them, apart from a process.
+        let has_keys = self.get("aws_access_key_id").is_some();
+        let is_used =
+            |key: &&str| self.get(key).is_some() && !(has_keys && *key == "credential_process");
+        let name = self.name.as_deref().unwrap_or("default");
+        if let Some(key) = FETCHED.into_iter().find(is_used) {
+            return Err(io::Error::other(format!(
+                "the profile {name} (AWS_PROFILE) uses {key}, which this program does not support: run `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first"
+            )));
+        }
+        Ok(CREDENTIALS
+            .into_iter()
+            .filter_map(|(key, setting)| Some((setting, self.get(key)?)))
+            .collect())
+    }
+
+    fn endpoint(&self) -> io::Result<Option<String>> {
+        match self.get("services") {
+            // Without its endpoint, the request would go to Amazon.
+            Some(_) => Err(io::Error::other(
+                "the profile (AWS_PROFILE) uses `services`, which this program does not read: set AWS_ENDPOINT_URL",
+            )),
+            None => Ok(self.get("endpoint_url")),
+        }
+    }
+}
+
+/// Reads the sections of a file whose titles have the wanted words. A missing file has none.
+fn sections(
+    path: &Path,
+    is_wanted: impl Fn(&[&str]) -> bool,
+) -> io::Result<Vec<HashMap<String, Option<String>>>> {
+    let named =
+        |why: &dyn std::fmt::Display| io::Error::other(format!("{}: {why}", path.display()));
+    let text = match fs::read_to_string(path) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
+        {
+            return Ok(Vec::new());
+        }
+        text => text.map_err(|error| named(&error))?,
+    };
+    let mut ini = Ini::new_cs();
+    // A secret may contain `#` and `;`.
+    ini.set_inline_comment_symbols(Some(&[]));
+    let all =
+        ini.read(text.trim_start_matches('\u{feff}').to_owned()).map_err(|why| named(&why))?;
+    let wanted =
+        all.into_iter().filter(|(title, _)| is_wanted(&Vec::from_iter(title.split_whitespace())));
+    Ok(wanted
+        .map(|(_, keys)| keys.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect())
+        .collect())
+}

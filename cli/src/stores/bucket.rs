@@ -1,0 +1,134 @@
+//! The connection to one bucket.
+
+use std::{
+    error::Error as _,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use etcdsnap_engine::progress::Interrupted;
+use object_store::{
+    GetOptions, GetResult, ObjectStore, aws::AmazonS3Builder, gcp::GoogleCloudStorageBuilder,
+    local::LocalFileSystem, path::Path as Key,
+};
+use tokio::runtime::Runtime;
+
+use super::{User, aws, azure, link::Link, refusal::Refusal};
+
+/// How often a request that waits looks for a signal.
+const POLL: Duration = Duration::from_millis(50);
+
+/// The kinds of stores.
+#[derive(Debug)]
+pub enum Kind {
+    /// It has the settings, for a second connection.
+    S3(Box<AmazonS3Builder>),
+    Google,
+    Azure,
+    Files,
+}
+
+/// A bucket, or the file system.
+#[derive(Debug)]
+pub struct Bucket {
+    pub kind: Kind,
+    pub store: Arc<dyn ObjectStore>,
+    pub runtime: Runtime,
+    pub user: User,
+}
+
+impl Bucket {
+    /// Reads the settings for `url`, which has no key. This sends no request.
+    pub fn open(url: &str, user: User) -> io::Result<Self> {
+        // This only fails if the ciphers are installed already.
+        let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
+        let link = Link::new(url, user.warn);
+        let (kind, store): (_, Arc<dyn ObjectStore>) =
+            match url.split_once("://").unwrap_or_default() {
+                ("s3", _) => {
+                    let builder = aws::builder(link)?.with_url(url);
+                    (Kind::S3(Box::new(builder.clone())), Arc::new(builder.build()?))
+                }
+                ("gs", _) => {
+                    let builder = GoogleCloudStorageBuilder::from_env().with_http_connector(link);
+                    (Kind::Google, Arc::new(builder.with_url(url).build()?))
+                }
+                ("az", _) => (
+                    Kind::Azure,
+                    Arc::new(azure::builder()?.with_http_connector(link).with_url(url).build()?),
+                ),
+                (_, "") => (Kind::Files, Arc::new(LocalFileSystem::new().with_fsync(true))),
+                _ => return Err(io::Error::other("expected an absolute path: file:///…")),
+            };
+        Ok(Self { kind, store, runtime: Runtime::new()?, user })
+    }
+
+    /// The same store with a checksum in each upload, which a bucket with Object Lock demands and some others refuse.
+    pub fn with_checksums(&self, has_parts: bool) -> Option<Arc<dyn ObjectStore>> {
+        let Kind::S3(builder) = &self.kind else { return None };
+        Some(Arc::new(aws::with_checksums(builder, has_parts).build().ok()?))
+    }
+
+    pub fn has_stopped(&self) -> bool {
+        self.user.has_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Waits for `request`, or for a signal.
+    pub fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+        self.runtime.block_on(async {
+            let stopped = async {
+                while !self.has_stopped() {
+                    tokio::time::sleep(POLL).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = stopped => Err(io::Error::other(Interrupted)),
+                answer = request => answer.map_err(|error| self.explained(&error)),
+            }
+        })
+    }
+
+    /// Describes an object, or returns `None` if it does not exist.
+    pub fn look(&self, key: &Key) -> io::Result<Option<GetResult>> {
+        if key.filename().is_none() {
+            return Ok(None);
+        }
+        let ask = |options| match self.wait(self.store.get_opts(key, options)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            found => found.map(Some),
+        };
+        match ask(GetOptions::new().with_head(true)) {
+            // The answer to HEAD has no body, and so no reason. That to GET tells a wrong key from a missing permission.
+            Err(error) if Refusal::of(&error).is_some() => {
+                ask(GetOptions::new().with_range(Some(0..1)))
+            }
+            found => found,
+        }
+    }
+
+    fn explained(&self, error: &object_store::Error) -> io::Error {
+        let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
+        if let Some(refusal) = causes().find_map(|cause| cause.downcast_ref::<Refusal>()) {
+            return io::Error::new(refusal.kind(), refusal.clone());
+        }
+        // The text of the library has all its own causes, but not those of the HTTP client.
+        let (mut text, root) =
+            (error.to_string(), causes().last().map(ToString::to_string).unwrap_or_default());
+        if !text.contains(&root) {
+            text = format!("{text}: {root}");
+        }
+        let advice = match &self.kind {
+            Kind::S3(_) if root.contains("UnknownIssuer") => {
+                "; give the CA of the store with AWS_CA_BUNDLE"
+            }
+            _ if root.contains("UnknownIssuer") => "; give the CA of the store with SSL_CERT_FILE",
+            Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
+            _ => "",
+        };
+        let is_missing = matches!(error, object_store::Error::NotFound { .. });
+        let kind = if is_missing { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+        io::Error::new(kind, text.replace("UnknownIssuer", "unknown issuer") + advice)
+    }
+}

@@ -1,0 +1,193 @@
+//! Sends the requests of the library. It ends one after a silence instead of after a duration, gives refusals a type, makes S3
+//! refuse to complete an upload over an existing object, and takes unusable keys out of listings.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use http_body_util::BodyExt as _;
+use hyper::{
+    Method,
+    body::Bytes,
+    header::{AUTHORIZATION, HeaderValue, IF_NONE_MATCH},
+};
+use object_store::{
+    Certificate, ClientConfigKey, PutPayload,
+    client::{
+        ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
+        HttpResponse, HttpResponseBody, HttpService, ReqwestConnector,
+    },
+};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
+
+use super::{listing, refusal::Refusal, upload::UNGUARDED};
+
+/// How long a store may be silent, unless a variable such as `AWS_TIMEOUT` says otherwise.
+const SILENCE: Duration = Duration::from_secs(30);
+/// How many times as long it may be silent after the bytes of an object. Buffers of some megabytes may still hold them.
+const DRAINING: u32 = 3;
+
+/// Creates the clients of one bucket.
+#[derive(Clone, Debug)]
+pub struct Link {
+    /// The URL of the bucket.
+    url: String,
+    warn: fn(&str),
+    /// The CAs to trust instead of those of the system.
+    pub authorities: Vec<Certificate>,
+    /// The keys that a warning has named.
+    skipped: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl Link {
+    pub fn new(url: &str, warn: fn(&str)) -> Self {
+        Self { url: url.to_owned(), warn, authorities: Vec::new(), skipped: Arc::default() }
+    }
+
+    fn without_unusable_keys(&self, body: &Bytes) -> Bytes {
+        let (kept, skipped) = listing::usable(&String::from_utf8_lossy(body));
+        let mut named = self.skipped.lock().unwrap_or_else(PoisonError::into_inner);
+        for key in skipped.into_iter().filter(|key| named.insert(key.clone())) {
+            let what = if key.ends_with('/') { "the objects that begin with " } else { "" };
+            (self.warn)(&format!(
+                "warning: skipped {what}{}/{key}: {}",
+                self.url,
+                listing::UNUSABLE
+            ));
+        }
+        kept.into()
+    }
+}
+
+impl HttpConnector for Link {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let given = options.get_config_value(&ClientConfigKey::Timeout);
+        let silence =
+            given.and_then(|text| humantime::parse_duration(&text).ok()).unwrap_or(SILENCE);
+        let mut options = options.clone().with_timeout_disabled();
+        for authority in &self.authorities {
+            options =
+                options.with_root_certificate(authority.clone()).with_no_system_certificates(true);
+        }
+        let inner = ReqwestConnector::default().connect(&options)?;
+        Ok(HttpClient::new(Client { link: self.clone(), inner, silence }))
+    }
+}
+
+#[derive(Debug)]
+struct Client {
+    link: Link,
+    inner: HttpClient,
+    silence: Duration,
+}
+
+#[tonic::async_trait]
+impl HttpService for Client {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let query = request.uri().query().unwrap_or_default();
+        let is_listing = query.split('&').any(|pair| ["list-type=2", "comp=list"].contains(&pair));
+        // The library needs the status from the metadata service, to choose the version of its protocol.
+        if request.headers().contains_key("x-aws-ec2-metadata-token-ttl-seconds") {
+            return timeout(self.silence, self.inner.execute(request))
+                .await
+                .map_err(|_| silent(self.silence))?;
+        }
+        let completes = request.method() == Method::POST && query.starts_with("uploadId=");
+        let answer = match completes && self.link.url.starts_with("s3:") {
+            true => self.create_only(request).await?,
+            false => self.exchange(request).await?,
+        };
+        let (head, body) =
+            answer.map_err(|refusal| HttpError::new(HttpErrorKind::Unknown, refusal))?.into_parts();
+        let body = if is_listing { self.link.without_unusable_keys(&body) } else { body };
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+/// What a store has answered.
+type Answer = Result<hyper::Response<Bytes>, Refusal>;
+
+impl Client {
+    /// Source: "Conditional writes" in the user guide of Amazon S3.
+    async fn create_only(&self, request: HttpRequest) -> Result<Answer, HttpError> {
+        let mut conditional = request.clone();
+        conditional.headers_mut().insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        match self.exchange(conditional).await? {
+            Err(refusal) if refusal.is_not_implemented() => {
+                (self.link.warn)(UNGUARDED);
+                self.exchange(request).await
+            }
+            answer => Ok(answer),
+        }
+    }
+
+    /// Sends a request, and reads the whole answer.
+    ///
+    /// While a body is being sent, the kernel ends a connection that makes no progress for 30 seconds: reqwest sets
+    /// `TCP_USER_TIMEOUT`. So our own clock only starts when the client lets go of the body.
+    async fn exchange(&self, mut request: HttpRequest) -> Result<Answer, HttpError> {
+        let signature = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let signature = signature.unwrap_or_default().to_owned();
+        let (sending, sent) = oneshot::channel();
+        let (mut patience, sending) = (self.silence, Arc::new(sending));
+        if request.body().as_bytes().is_none() {
+            let mut pieces = Vec::new();
+            while let Some(frame) = request.body_mut().frame().await {
+                pieces.extend(frame?.into_data().map(|bytes| {
+                    Bytes::from_owner(Held { bytes, _sending: Arc::clone(&sending) })
+                }));
+            }
+            (*request.body_mut(), patience) =
+                (PutPayload::from_iter(pieces).into(), patience.saturating_mul(DRAINING));
+        }
+        drop(sending);
+        let silence = async {
+            let _dropped = sent.await;
+            sleep(patience).await;
+        };
+        let (head, body) = tokio::select! {
+            answer = self.inner.execute(request) => answer?.into_parts(),
+            () = silence => return Err(silent(patience)),
+        };
+        let body = self.read(body).await?;
+        Ok(match Refusal::is_final(head.status) {
+            true => Err(Refusal::new(head.status, &head.headers, &body, &signature)),
+            false => Ok(hyper::Response::from_parts(head, body)),
+        })
+    }
+
+    async fn read(&self, mut body: HttpResponseBody) -> Result<Bytes, HttpError> {
+        let mut bytes = Vec::new();
+        while let Some(frame) =
+            timeout(self.silence, body.frame()).await.map_err(|_| silent(self.silence))?
+        {
+            // The library only repeats a request after errors of some kinds.
+            let frame = frame.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
+            bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+        }
+        Ok(bytes.into())
+    }
+}
+
+/// A piece of a body. The channel closes when the last piece is dropped.
+struct Held {
+    bytes: Bytes,
+    _sending: Arc<oneshot::Sender<()>>,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+fn silent(patience: Duration) -> HttpError {
+    let text = format!("the store was silent for {}", humantime::format_duration(patience));
+    HttpError::new(HttpErrorKind::Timeout, io::Error::other(text))
+}

@@ -1,0 +1,118 @@
+//! A final answer of a store that is no success, with what the user can do about it.
+//!
+//! Source: the lists of error codes of Amazon S3, Google Cloud Storage and Azure Blob Storage.
+
+use std::{fmt, io};
+
+use hyper::{HeaderMap, StatusCode};
+
+use super::listing::text_of;
+
+/// The codes that say that the store does not know the caller, as opposed to refusing it one request.
+const STRANGER: [&str; 9] = [
+    "AuthenticationFailed",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidSecurity",
+    "InvalidToken",
+    "NoAuthenticationInformation",
+    "RequestTimeTooSkewed",
+    "SignatureDoesNotMatch",
+    "TokenRefreshRequired",
+];
+/// The codes for an object in an archive class.
+const ARCHIVED: [&str; 3] = ["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"];
+
+/// The answer.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    pub status: StatusCode,
+    code: String,
+    message: String,
+    /// The region of the bucket, if the request was signed for another one.
+    region: Option<String>,
+}
+
+impl Refusal {
+    /// Whether another attempt would get the same status.
+    pub fn is_final(status: StatusCode) -> bool {
+        let passes = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+        (status.is_client_error() && !passes)
+            || [StatusCode::MOVED_PERMANENTLY, StatusCode::NOT_IMPLEMENTED].contains(&status)
+    }
+
+    /// Reads an answer. `signature` is the request's header `Authorization`.
+    pub fn new(status: StatusCode, headers: &HeaderMap, body: &[u8], signature: &str) -> Self {
+        let body = String::from_utf8_lossy(body);
+        let header = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
+        let region = header("x-amz-bucket-region").or_else(|| text_of(&body, "Region"));
+        let message =
+            text_of(&body, "Message").unwrap_or_else(|| body.trim().chars().take(200).collect());
+        Self {
+            status,
+            code: text_of(&body, "Code").or_else(|| header("x-ms-error-code")).unwrap_or_default(),
+            // Azure appends the id and the time of the request.
+            message: message.lines().next().unwrap_or_default().trim_end_matches('.').to_owned(),
+            region: region.filter(|region| {
+                matches!(status.as_u16(), 301 | 400) && !signature.contains(&format!("/{region}/"))
+            }),
+        }
+    }
+
+    /// Returns the refusal that `error` stands for.
+    pub fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+
+    /// Whether the store lacks a feature that the request uses.
+    pub fn is_not_implemented(&self) -> bool {
+        self.status == StatusCode::NOT_IMPLEMENTED || self.code == "NotImplemented"
+    }
+
+    /// The kind of error that the engine expects.
+    pub fn kind(&self) -> io::ErrorKind {
+        let code = self.code.as_str();
+        match self.status {
+            _ if STRANGER.contains(&code)
+                || ["NoSuchBucket", "ContainerNotFound"].contains(&code) =>
+            {
+                io::ErrorKind::Other
+            }
+            _ if ARCHIVED.contains(&code) => io::ErrorKind::PermissionDenied,
+            StatusCode::FORBIDDEN => io::ErrorKind::PermissionDenied,
+            StatusCode::NOT_FOUND => io::ErrorKind::NotFound,
+            _ => io::ErrorKind::Other,
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { status, code, message, region } = self;
+        write!(f, "the store answers {status}")?;
+        let said =
+            Vec::from_iter([code.as_str(), message].into_iter().filter(|text| !text.is_empty()));
+        if !said.is_empty() {
+            write!(f, " ({})", said.join(": "))?;
+        }
+        match (region, code.as_str()) {
+            (Some(region), _) => {
+                write!(f, "; the bucket is in the region {region}: set AWS_REGION={region}")
+            }
+            _ if *status == StatusCode::MOVED_PERMANENTLY => {
+                f.write_str("; set AWS_REGION to the region of the bucket")
+            }
+            (_, "RequestTimeTooSkewed") => f.write_str("; set this machine's clock"),
+            (_, code) if STRANGER.contains(&code) => f.write_str("; check the credentials"),
+            (_, code) if ARCHIVED.contains(&code) => {
+                f.write_str("; the object is archived: restore it in the store to read it")
+            }
+            _ if *status == StatusCode::FORBIDDEN => {
+                f.write_str("; stores.md in the manual lists the permissions of each command")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
