@@ -34,6 +34,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("backups::every_command_reads_every_form", needs(), every_form);
     suite.add("backups::wrong_keys_tampering_and_damage_are_told_apart", needs(), told_apart);
     suite.add("backups::a_full_disk_leaves_the_old_backup", needs(), full_disk);
+    suite.add("backups::metrics_with_labels_have_their_own_series", needs(), labelled);
 }
 
 fn standard_tools(line: Line, dir: &Path) -> Result<()> {
@@ -201,6 +202,31 @@ fn salvaged(desk: &Desk) -> Result<()> {
     desk.expect("etcdsnap salvage raw.age --identity key --output saved.db", 1, &["tampered"])?;
     desk.expect("etcdsnap salvage good.age --identity key --output key", 2, &["never changed"])?;
     desk.expect("etcdsnap redact good.age key --identity key", 2, &["never changed"]).map(drop)
+}
+
+/// The node exporter drops a series that two files have.
+fn labelled(dir: &Path) -> Result<()> {
+    let desk = with_snapshot(dir)?;
+    let main = "--metrics main.prom --metrics-label cluster=main";
+    desk.ok(&format!(
+        r#"etcdsnap save s.db a.db {main}; etcdsnap save s.db b.db --metrics none.prom
+        etcdsnap save s.db c.db --metrics events.prom --metrics-label 'to=C:\ "x"' --metrics-label cluster=events
+        test -z "$(grep -hv '^#' *.prom | sed 's/ [^ ]*$//' | sort | uniq -d)"
+        grep -Fx 'etcdsnap_save_success{{cluster="events",to="C:\\ \"x\""}} 1' events.prom; grep -Fx 'etcdsnap_save_success 1' none.prom"#
+    ))?;
+    let last = desk.ok("grep '^etcdsnap_save_last_success' main.prom")?;
+    desk.expect(&format!("etcdsnap save missing.db a.db {main}"), 2, &[])?;
+    desk.expect("cat main.prom", 0, &[r#"etcdsnap_save_success{cluster="main"} 0"#, &last])?;
+    for (label, why) in [
+        ("a-b=c", "letters"),
+        ("__a=c", "letters"),
+        ("cluster=x", "twice"),
+        ("a=", "value"),
+        ("a", "NAME=VALUE"),
+    ] {
+        desk.expect(&format!("etcdsnap save s.db d.db {main} --metrics-label {label}"), 2, &[why])?;
+    }
+    desk.ok("test ! -e d.db").map(drop)
 }
 
 /// A limit on the size of files makes writes fail as a full disk does.

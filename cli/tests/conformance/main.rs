@@ -32,8 +32,10 @@ mod boot;
 #[path = "../../../engine/tests/it/broken.rs"]
 #[expect(clippy::unwrap_used, reason = "it breaks files known to be sound")]
 mod broken;
+mod buckets;
 mod bumped;
 mod carved;
+mod certificates;
 mod chronicle;
 mod clients;
 mod clock;
@@ -94,6 +96,7 @@ mod logged;
 mod machine;
 mod manifests;
 mod markdown;
+mod meddler;
 mod memberships;
 mod mended;
 mod night;
@@ -106,6 +109,7 @@ mod packings;
 mod partial_logs;
 mod peers;
 mod places;
+mod plaintext;
 mod planned;
 mod point_in_time;
 mod power_cut;
@@ -138,6 +142,7 @@ mod shelf;
 mod sparse;
 mod starts;
 mod steward;
+mod store_servers;
 mod stores;
 mod story;
 mod suite;
@@ -234,6 +239,9 @@ fn main() {
     shelf::trials(&mut suite);
     live::trials(&mut suite);
     live_flags::trials(&mut suite);
+    certificates::trials(&mut suite);
+    buckets::trials(&mut suite);
+    plaintext::trials(&mut suite);
     documented::trials(&mut suite);
     stores::trials(&mut suite);
     if !arguments.list {

@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::dataset::{Dataset, loaded, seed};
+use crate::desk::Desk;
 use crate::facts::latest_hashkv;
 use crate::files::{copy_tree, traces};
 use crate::fixtures::Fixture;
@@ -41,6 +42,78 @@ pub fn trials(suite: &mut Suite) {
         Needs::lines(&[Line::V36]).and_fixtures().and_kube(),
         repairs,
     );
+    suite.add(
+        "scratch::a_client_that_syncs_never_reaches_the_live_cluster",
+        Needs::lines(&[Line::V37]),
+        stays,
+    );
+    suite.add(
+        "scratch::large_requests_are_refused_as_by_a_server",
+        Needs::lines(&[Line::V37]),
+        large,
+    );
+}
+
+/// The file is a snapshot of a member that still runs.
+fn stays(dir: &Path) -> Result<()> {
+    let (live, desk) =
+        (Member::start(Spec::single(Line::V37, &dir.join("data"), &free_url()?))?, Desk::new(dir));
+    desk.ok(&format!("etcdsnap save --endpoints {} --dial-timeout 30s a.db", live.client_url))?;
+    desk.expect("etcdsnap members a.db", 0, &[&live.client_url])?;
+    let calls = || -> Result<Vec<String>> {
+        let metrics = ureq::get(format!("{}/metrics", live.client_url))
+            .call()?
+            .body_mut()
+            .read_to_string()?;
+        Ok(metrics
+            .lines()
+            .filter(|line| line.starts_with("grpc_server_started_total"))
+            .map(Into::into)
+            .collect())
+    };
+    let (before, serving) = (calls()?, Serving::start(&dir.join("a.db"), &["--scratch"])?);
+    let (url, etcdctl) = (&serving.url, &programs(Line::V37)?.etcdctl);
+    let endpoints = desk.ok(&format!("{} {url}", etcdctl.with_file_name("synced").display()))?;
+    ensure!(endpoints.trim() == url, "the client now has {endpoints}");
+    let etcdctl = format!("{} --endpoints {url}", etcdctl.display());
+    desk.ok(&format!("{etcdctl} defrag --cluster || true; {etcdctl} get synced/19 | grep value"))?;
+    ensure!(!before.is_empty() && calls()? == before, "the live member got a call");
+    Ok(())
+}
+
+fn large(dir: &Path) -> Result<()> {
+    let (desk, etcdctl) = (Desk::new(dir), &programs(Line::V37)?.etcdctl);
+    desk.ok("etcdsnap bench --make a.db --size 1MiB")?;
+    for (limit, flags) in [(3 << 19, vec![]), (100_000, vec!["--max-write-bytes=100000"])] {
+        let mut spec = Spec::single(Line::V37, &dir.join(limit.to_string()), &free_url()?);
+        spec.extra = flags.iter().map(|flag| flag.replace("write", "request")).collect();
+        let server = Member::start(spec)?;
+        let serving =
+            Serving::start(&dir.join("a.db"), &[&["--scratch"], flags.as_slice()].concat())?;
+        // A put adds 25 bytes to its value, or 24 if the id of the request is short.
+        let puts =
+            [limit - 25, limit - 23, limit + 600_000, 5 << 20].map(|bytes| (bytes, "%s", "put k"));
+        let transactions =
+            [r"\nput k %s\n\n\n", r"\nget %s\n\n\n"].map(|format| (limit, format, "txn"));
+        let mut refused = 0;
+        for (bytes, format, command) in puts.into_iter().chain(transactions) {
+            let error = |url: &str| -> Result<Option<String>> {
+                let ran = desk.run(&format!(
+                    "printf '{format}' $(head -c {bytes} /dev/zero | tr '\\0' x) | {} --endpoints {url} --max-request-bytes 9000000 --command-timeout 60s {command}",
+                    etcdctl.display()
+                ))?;
+                Ok(ran.stderr_text().lines().last().filter(|_| ran.code != Some(0)).map(Into::into))
+            };
+            let (ours, theirs) = (error(&serving.url)?, error(&server.client_url)?);
+            ensure!(
+                ours == theirs,
+                "{command} of {bytes} bytes: {ours:?}, and a server says {theirs:?}"
+            );
+            refused += usize::from(ours.is_some());
+        }
+        ensure!(refused == 4, "{refused} requests were refused");
+    }
+    Ok(())
 }
 
 /// Sends the same random requests to both. etcdutl restores the result, and a server has the same keys.

@@ -1,29 +1,24 @@
-//! Backups in real S3 servers. Guards against half an object, a replaced one, and downloads that nobody needs.
+//! Backups in real object stores. Guards against half an object, a replaced one, and downloads that nobody needs.
 
-use std::fs::File;
 use std::path::Path;
-use std::process::Child;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use anyhow::{Result, ensure};
 
 use crate::desk::Desk;
-use crate::peers::{Needs, tool};
+use crate::peers::Needs;
 use crate::proxy;
-use crate::server::{free_url, tied};
-use crate::suite::{Suite, is_long};
-
-const SECRET: &str = "conformance";
+use crate::store_servers::{SECRET, Store, s3_servers};
+use crate::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
-    // versitygw takes minutes to build.
-    let second = is_long().then_some(&["versitygw", "curl"]);
-    for tools in std::iter::once(&["moto_server", "curl"]).chain(second) {
-        let needs = Needs { stores: true, ..Needs::default() }.and_tools(tools);
-        suite
-            .add(format!("stores::a_shelf_in_{}", tools[0]), needs, |dir| in_server(tools[0], dir));
+    for (name, needs) in s3_servers() {
+        suite.add(format!("stores::a_shelf_in_{name}"), needs, move |dir| in_server(name, dir));
     }
+    let needs =
+        Needs { stores: true, ..Needs::default() }.and_tools(&["azurite", "curl", "openssl"]);
+    suite.add("stores::a_shelf_in_azurite", needs, in_azure);
     suite.add("stores::a_shelf_in_files", Needs { stores: true, ..Needs::default() }, |dir| {
         let desk = Desk::new(dir);
         shelf(&desk, "file://$PWD/shelf")?;
@@ -31,53 +26,45 @@ pub fn trials(suite: &mut Suite) {
     });
 }
 
-/// A running server.
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // An error means that it has already ended.
-        let _ = (self.0.kill(), self.0.wait());
+fn in_azure(dir: &Path) -> Result<()> {
+    const KEY: &str = "YSBrZXkgb2YgYSB0ZXN0";
+    let (store, mut desk) = Store::azure(dir, KEY)?;
+    let (url, list) = (&store.url, "etcdsnap list az://bucket/shelf");
+    let connection = format!(
+        "DefaultEndpointsProtocol=http;AccountName={SECRET};AccountKey={KEY};BlobEndpoint={url};"
+    );
+    desk.variables.push(("AZURE_STORAGE_CONNECTION_STRING", connection));
+    shelf(&desk, "az://bucket/shelf")?;
+    desk.variables.pop();
+    for variables in [
+        format!(
+            "AZURE_STORAGE_ACCOUNT={SECRET} AZURE_STORAGE_KEY={KEY} AZURE_STORAGE_SERVICE_ENDPOINT={url}"
+        ),
+        format!(
+            "AZURE_STORAGE_ACCOUNT_NAME={SECRET} AZURE_STORAGE_ACCOUNT_KEY={KEY} AZURE_STORAGE_ENDPOINT={url} AZURE_ALLOW_HTTP=true"
+        ),
+    ] {
+        desk.expect(&format!("{variables} {list}"), 0, &["3.zst"])?;
+        desk.expect(&format!("{} {list}", variables.replace(KEY, "b3RoZXI=")), 2, &["403"])?;
     }
+    desk.expect(
+        &format!("AZURE_STORAGE_KEY={KEY} AZURE_STORAGE_SERVICE_ENDPOINT={url} {list}"),
+        2,
+        &["set AZURE_STORAGE_ACCOUNT"],
+    )
+    .map(drop)
 }
 
 fn in_server(name: &str, dir: &Path) -> Result<()> {
-    let (url, mut desk) = (free_url()?, Desk::new(dir));
-    let address = url.trim_start_matches("http://");
-    let words = match name {
-        "versitygw" => {
-            format!("--access {SECRET} --secret {SECRET} --port {address} posix objects")
-        }
-        _ => format!("--host {}", address.replace(':', " --port ")),
-    };
-    std::fs::create_dir(dir.join("objects"))?;
-    let log = File::create(dir.join("server.log"))?;
-    let _server = Server(
-        tied(&tool(name)?)
-            .args(words.split(' '))
-            .current_dir(dir)
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?,
-    );
-    let curl = format!(
-        "curl -sSf --retry 60 --retry-delay 1 --retry-connrefused --aws-sigv4 aws:amz:us-east-1:s3 -u {SECRET}:{SECRET} \
-         -H x-amz-content-sha256:UNSIGNED-PAYLOAD {url}/bucket"
-    );
-    desk.ok(&format!("{curl} -X PUT"))?;
+    let (store, mut desk) = Store::s3(name, dir, false)?;
+    let url = store.url.clone();
     let read = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&read);
     let counting = proxy::start(&url, move |piece| {
         counter.fetch_add(piece.bytes.len(), SeqCst);
         true
     })?;
-    let variables = [
-        ("AWS_ACCESS_KEY_ID", SECRET),
-        ("AWS_SECRET_ACCESS_KEY", SECRET),
-        ("AWS_ALLOW_HTTP", "true"),
-        ("AWS_ENDPOINT_URL", &counting),
-    ];
-    desk.variables.extend(variables.map(|(name, value)| (name, value.to_owned())));
+    desk.variables.push(("AWS_ENDPOINT_URL", counting));
     shelf(&desk, "s3://bucket/shelf")?;
     for (command, most) in
         [("status", 30 << 10), ("keys --limit 1", 3 << 20), ("verify --subset 5%", 12 << 20)]
@@ -89,7 +76,7 @@ fn in_server(name: &str, dir: &Path) -> Result<()> {
     failing(&desk, &url)?;
     overtaken(&desk, &url)?;
     served(&desk)?;
-    let unfinished = desk.ok(&format!("{curl}?uploads="))?;
+    let unfinished = desk.ok(&store.curl("bucket?uploads="))?;
     ensure!(!unfinished.contains("refused.zst"), "the parts of a failed upload stay: {unfinished}");
     Ok(())
 }
