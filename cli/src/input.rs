@@ -56,7 +56,7 @@ fn announce(directory: &Path) -> bool {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         say_escaped(&format!(
-            "warning: the content of an encrypted backup cannot stay in memory, and goes to a temporary file in {} in clear; TMPDIR chooses another directory, and --no-plaintext-temp refuses instead",
+            "warning: the content of an encrypted backup goes to a temporary file in {} in clear; TMPDIR chooses another directory, and --no-plaintext-temp refuses instead",
             directory.display()
         ));
     });

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use etcdsnap_engine::{
+    archive::is_url,
     finding::counted,
     jobs::{
         list::{self, Backup, Companion},
@@ -40,6 +41,7 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
         _ => table.render(),
     };
     say_skipped(context, &listed.companions);
+    say_if_none(context, &args.dir, backups.len());
     Ok(Answer::new(text, say_problems(context, backups.iter(), |_| Exit::Sound)))
 }
 
@@ -71,6 +73,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
         Format::Json => output::json(&pruned)?,
         _ => format!("{}{removed}: {count} of {}\n", table.render(), pruned.backups.len()),
     };
+    say_if_none(context, &args.dir, pruned.backups.len());
     for path in &pruned.unverified {
         let path = escape(&path.display().to_string());
         say(&format!(
@@ -84,6 +87,16 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let unreadable =
         |one: &Backup| if one.withheld && reads_any { Exit::Sound } else { Exit::CouldNot };
     Ok(Answer::new(text, say_problems(context, backups, unreadable)))
+}
+
+/// A store has no error for a mistyped prefix.
+fn say_if_none(context: &Context, dir: &Path, backups: usize) {
+    if backups == 0 && is_url(dir) {
+        context.warn(&format!(
+            "warning: there is no backup below {}: check the prefix",
+            dir.display()
+        ));
+    }
 }
 
 /// Counts the files of a shelf that are no backups, and names the first.

@@ -9,8 +9,8 @@ use std::{
 
 use etcdsnap_engine::progress::Interrupted;
 use object_store::{
-    GetOptions, GetResult, ObjectStore, aws::AmazonS3Builder, gcp::GoogleCloudStorageBuilder,
-    local::LocalFileSystem, path::Path as Key,
+    GetOptions, GetResult, ObjectStore, aws::AmazonS3Builder, client::HttpError,
+    gcp::GoogleCloudStorageBuilder, local::LocalFileSystem, path::Path as Key,
 };
 use tokio::runtime::Runtime;
 
@@ -95,16 +95,18 @@ impl Bucket {
         if key.filename().is_none() {
             return Ok(None);
         }
-        let ask = |options| match self.wait(self.store.get_opts(key, options)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            found => found.map(Some),
-        };
-        match ask(GetOptions::new().with_head(true)) {
-            // The answer to HEAD has no body, and so no reason. That to GET tells a wrong key from a missing permission.
+        let ask = |options| self.wait(self.store.get_opts(key, options));
+        let found = match ask(GetOptions::new().with_head(true)) {
+            // The answer to HEAD has no body, and so no reason. That to GET tells a wrong key from a missing permission, and a
+            // missing bucket from a missing object.
             Err(error) if Refusal::of(&error).is_some() => {
                 ask(GetOptions::new().with_range(Some(0..1)))
             }
             found => found,
+        };
+        match found {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            found => found.map(Some),
         }
     }
 
@@ -116,7 +118,12 @@ impl Bucket {
         // The text of the library has all its own causes, but not those of the HTTP client.
         let (mut text, root) =
             (error.to_string(), causes().last().map(ToString::to_string).unwrap_or_default());
-        if !text.contains(&root) {
+        let request =
+            text.split_once("Error performing ").and_then(|(_, rest)| rest.split_once(" in "));
+        let is_unanswered = causes().any(|cause| cause.is::<HttpError>());
+        if let Some((request, _)) = request.filter(|_| is_unanswered) {
+            text = format!("{request} failed: {root}");
+        } else if !text.contains(&root) {
             text = format!("{text}: {root}");
         }
         let advice = match &self.kind {
@@ -125,6 +132,7 @@ impl Bucket {
             }
             _ if root.contains("UnknownIssuer") => "; give the CA of the store with SSL_CERT_FILE",
             Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
+            _ if is_unanswered => "; check the endpoint, and that this machine reaches it",
             _ => "",
         };
         let is_missing = matches!(error, object_store::Error::NotFound { .. });

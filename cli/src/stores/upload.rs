@@ -132,6 +132,13 @@ impl Writing {
         match self.bucket.look(&self.key) {
             Ok(Some(found)) if own(&found.attributes) => Ok(()),
             Ok(Some(_)) => Err(taken("")),
+            Err(_) if self.bucket.has_stopped() => {
+                (self.bucket.user.warn)(&format!(
+                    "warning: the store may still complete {}",
+                    self.key
+                ));
+                Err(error)
+            }
             Err(_) if is_taken => Err(taken(
                 "; these credentials cannot tell whether a repeated request of this run created it",
             )),

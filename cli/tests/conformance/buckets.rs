@@ -14,6 +14,7 @@ use crate::desk::Desk;
 use crate::live_flags::CERTIFICATES;
 use crate::meddler::{self, Request};
 use crate::proxy;
+use crate::server::free_url;
 use crate::store_servers::{SECRET, Store, s3_servers};
 use crate::suite::Suite;
 
@@ -23,7 +24,7 @@ const BOTH: [&str; 2] = ["small.db", "big.db"];
 type Night = fn(&Bucket) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let nights: [(&str, Night); 11] = [
+    let nights: [(&str, Night); 12] = [
         ("a_link_of_3_mbit_finishes", slow),
         ("a_silent_store_is_asked_again", silent),
         ("a_signal_ends_and_aborts_an_upload", terminated),
@@ -35,6 +36,7 @@ pub fn trials(suite: &mut Suite) {
         ("prune_goes_on_after_an_archived_object", archived),
         ("profiles_work_or_are_refused_by_name", profiles),
         ("another_region_is_named", region),
+        ("mistakes_are_named_before_any_work", mistakes),
     ];
     for (server, needs) in s3_servers() {
         for (name, night) in nights {
@@ -329,6 +331,25 @@ fn region(bucket: &Bucket) -> Result<()> {
         {
             bucket.desk.expect(&format!("{program} {command}"), 2, &["AWS_REGION=eu-north-1"])?;
         }
+    }
+    Ok(())
+}
+
+fn mistakes(bucket: &Bucket) -> Result<()> {
+    let desk = &bucket.desk;
+    desk.expect("etcdsnap save small.db s3://missing/a.db --dry-run", 2, &["NoSuchBucket"])?;
+    desk.expect("etcdsnap prune s3://bucket/typo --keep-last 1", 0, &["check the prefix"])?;
+    desk.expect(
+        &format!("AWS_ENDPOINT_URL={} etcdsnap status s3://bucket/a.db", free_url()?),
+        2,
+        &["refused", "check the endpoint"],
+    )?;
+    desk.ok("export ETCDSNAP_PASSPHRASE=word; etcdsnap save small.db a.age --passphrase")?;
+    for words in ["compact a.age", "serve a.age --listen 127.0.0.1:0 --scratch --save"] {
+        let command = format!(
+            "ETCDSNAP_PASSPHRASE=word timeout 120 $PROGRAM {words} s3://bucket/a.db --no-plaintext-temp"
+        );
+        desk.expect(&command, 2, &["always passes through a temporary file"])?;
     }
     Ok(())
 }

@@ -9,7 +9,8 @@ use super::{
     ask::{named, not_negative},
     input::{of_archive, refused},
     writing::{
-        file_or_object, file_target, new_object, require_plain_name, sources, unless_denied,
+        file_or_object, file_target, new_object, require_plain_name, require_staging, sources,
+        unless_denied,
     },
 };
 use crate::{
@@ -83,6 +84,12 @@ pub fn serve(
     let unpack = if options.save.is_some() { Unpack::Pages(None) } else { Unpack::Records };
     let indexed = member::with(path, &options.reading.needing(unpack), progress, index);
     let (input, indexed) = indexed.map_err(|error| refused(path, error))?;
+    let unpacking = &options.reading.unpacking;
+    // A refusal at the end would lose what clients have written.
+    if let Some(out) = options.save.as_ref().filter(|out| is_url(out) && unpacking.has_plaintext())
+    {
+        require_staging(out, unpacking)?;
+    }
     let (versions, shown, newest) = indexed.map_err(|error| named(&input, error))?;
     let Answered { committed, state, .. } = Answered::of(&input, ());
     let served = Served::new(input.into_opened(), versions, shown, newest);

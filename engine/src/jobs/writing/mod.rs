@@ -32,5 +32,5 @@ pub use source::{findings, sources, verified};
 pub use target::{
     directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,
 };
-pub(super) use uploading::{file_or_object, new_object, unless_denied};
+pub(super) use uploading::{file_or_object, new_object, require_staging, unless_denied};
 pub use while_verifying::write_while_verifying;

@@ -48,6 +48,14 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
     })
 }
 
+/// Asks whether the plain output of an encrypted input may be staged for the object `out`.
+pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
+    unpacking.plaintext.require_disk().map_err(|_| {
+        let message = "an output for an object store always passes through a temporary file, in clear: write it to a file that you trust, and `convert` that";
+        Error::new(Cause::Option(message.into())).at(out)
+    })
+}
+
 /// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then uploaded.
 /// `write` reads `input`, and `described` returns the parts of the answer that name the output.
 pub(crate) fn file_or_object<T>(
@@ -61,7 +69,7 @@ pub(crate) fn file_or_object<T>(
     let Some(stores) = new_object(out, unpacking)? else { return write(out) };
     let is_secret = || unpacking.head(input, 64, progress).is_some_and(|head| is_encrypted(&head));
     if unpacking.has_plaintext() || is_secret() {
-        unpacking.plaintext.require_disk().map_err(of_archive(out))?;
+        require_staging(out, unpacking)?;
     }
     let name = std::env::temp_dir().join("etcdsnap-upload");
     report_remains(&name, progress);
