@@ -117,7 +117,13 @@ fn compare(line: Line, dir: &Path, change: &str, end: End) -> Result<()> {
     desk.ok(&format!("{ISSUE}\n{change}"))?;
     let demands =
         "--cert-file server.crt --key-file server.key --client-cert-auth --trusted-ca-file ca.crt";
-    let server = Server::start(line, &desk, "data", demands)?;
+    let (server, etcdctl) = (
+        Server::spawn(line, &desk, "data", demands)?,
+        programs(Line::V37)?.etcdctl.display().to_string(),
+    );
+    // The server's HTTP gateway connects to any of its listeners with the server's certificate, which it may refuse itself.
+    let ask = format!("{etcdctl} --endpoints {} get key", server.member.client_url);
+    desk.ok(&format!("for attempt in $(seq 60); do {ask} && exit; sleep 0.2; done; false"))?;
     let save = |program: &str, seconds: u32| {
         desk.run(&format!(
             "{program} snapshot save out.db --endpoints https://{} --cacert ca.crt --cert client.crt --key client.key \
@@ -127,8 +133,7 @@ fn compare(line: Line, dir: &Path, change: &str, end: End) -> Result<()> {
     };
     let (ours, fails) = (save("etcdsnap", 60)?, matches!(end, End::Fails(_)));
     // etcdctl notices most failures only when its time is over.
-    let theirs =
-        save(&programs(Line::V37)?.etcdctl.display().to_string(), if fails { 3 } else { 60 })?;
+    let theirs = save(&etcdctl, if fails { 3 } else { 60 })?;
     ensure!((theirs.code == Some(0)) != fails, "{theirs}");
     let said = ours.stderr_text();
     match end {

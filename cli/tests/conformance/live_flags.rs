@@ -51,6 +51,14 @@ pub struct Server {
 
 impl Server {
     pub fn start(line: Line, desk: &Desk, name: &str, flags: &str) -> Result<Self> {
+        let mut server = Self::spawn(line, desk, name, flags)?;
+        server.member.wait_until_healthy()?;
+        server.member.gateway().call("kv/put", &json!({"key": key(name.as_bytes())}))?;
+        Ok(server)
+    }
+
+    /// Starts the member without its key, and does not wait for it.
+    pub fn spawn(line: Line, desk: &Desk, name: &str, flags: &str) -> Result<Self> {
         let (plain, peer, secure) = (free_url()?, free_url()?, free_url()?.replace("http://", ""));
         let urls = format!(
             "{plain},https://{secure},unix://{},unixs://{}",
@@ -63,10 +71,8 @@ impl Server {
         );
         let mut command = crate::server::tied(&programs(line)?.etcd);
         command.current_dir(&desk.dir).args(flags.split_whitespace());
-        let mut member =
+        let member =
             Member::spawn_command(Spec::single(line, &desk.dir.join(name), &peer), plain, command)?;
-        member.wait_until_healthy()?;
-        member.gateway().call("kv/put", &json!({"key": key(name.as_bytes())}))?;
         Ok(Self { member, secure })
     }
 }
