@@ -52,7 +52,8 @@ fn confined(writing: Writing, dir: &Path) -> Result<()> {
     );
     ensure!(!changes.is_empty(), "the tracer saw nothing");
     for call in changes {
-        let is_inside = call.path.starts_with(&out) || call.path.starts_with(&tmp);
+        let is_in_memory = call.path.to_string_lossy().starts_with("/memfd:");
+        let is_inside = call.path.starts_with(&out) || call.path.starts_with(&tmp) || is_in_memory;
         ensure!(
             is_inside && call.path.components().all(|part| part != Component::ParentDir),
             "{call:?}"
