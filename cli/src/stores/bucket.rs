@@ -97,7 +97,7 @@ impl Bucket {
         }
         let ask = |options| self.wait(self.store.get_opts(key, options));
         let found = match ask(GetOptions::new().with_head(true)) {
-            // The answer to HEAD has no body, and so no reason. That to GET tells a wrong key from a missing permission, and a
+            // The answer to HEAD has no error code. The answer to GET tells wrong credentials from a missing permission, and a
             // missing bucket from a missing object.
             Err(error) if Refusal::of(&error).is_some() => {
                 ask(GetOptions::new().with_range(Some(0..1)))

@@ -30,7 +30,7 @@ use super::{listing, refusal::Refusal, upload::UNGUARDED};
 
 /// How long a store may be silent, unless a variable such as `AWS_TIMEOUT` says otherwise.
 const SILENCE: Duration = Duration::from_secs(30);
-/// How many times as long it may be silent after the bytes of an object. Buffers of some megabytes may still hold them.
+/// Multiplies the allowed silence after an upload, because socket buffers may still hold some megabytes of its body.
 const DRAINING: u32 = 3;
 
 /// Creates the clients of one bucket.

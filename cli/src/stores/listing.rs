@@ -9,7 +9,7 @@ pub const UNUSABLE: &str = "the name has `//`, `/./`, `/../` or a control charac
 const ENTRIES: [(&str, &str); 4] =
     [("Contents", "Key"), ("CommonPrefixes", "Prefix"), ("Blob", "Name"), ("BlobPrefix", "Name")];
 
-/// Returns the listing without unusable keys and prefixes, and those.
+/// Returns the filtered listing, and the keys and prefixes that the filter removed.
 pub fn usable(listing: &str) -> (String, Vec<String>) {
     let (mut kept, mut skipped) = (listing.to_owned(), Vec::new());
     for (entry, name) in ENTRIES {

@@ -1,4 +1,4 @@
-//! A final answer of a store that is no success, with what the user can do about it.
+//! An error from a store that a retry would not change, with advice for the user.
 //!
 //! Source: the lists of error codes of Amazon S3, Google Cloud Storage and Azure Blob Storage.
 
@@ -8,7 +8,7 @@ use hyper::{HeaderMap, StatusCode};
 
 use super::listing::text_of;
 
-/// The codes that say that the store does not know the caller, as opposed to refusing it one request.
+/// The codes for failed authentication, as opposed to a missing permission.
 const STRANGER: [&str; 9] = [
     "AuthenticationFailed",
     "ExpiredToken",

@@ -11,7 +11,7 @@ use std::{
 
 use super::{Error, Spool};
 
-/// Whether a job handles the content of an encrypted backup, and who decides if that may go to a disk. Clones share the former.
+/// Decides where temporary files go. Clones share the flag that keeps the files in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Plaintext {
     is_secret: Arc<AtomicBool>,

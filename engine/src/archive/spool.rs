@@ -21,7 +21,7 @@ pub struct Spool {
     pub(super) file: File,
     /// The directory, if the caller chose it because the file will become its output.
     chosen: Option<PathBuf>,
-    /// For plaintext in memory: the length that is known to fit, and whom to ask before it moves to a disk.
+    /// For plaintext in memory: the length that is known to fit, and the policy for a move to a disk.
     memory: Option<(u64, Plaintext)>,
 }
 

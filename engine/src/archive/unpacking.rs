@@ -58,10 +58,10 @@ impl Unpacking {
         self.most_bytes = most_bytes;
     }
 
-    /// Sets who decides whether the content of an encrypted backup may go to the temporary directory, which `ask` gets.
+    /// Sets the callback that lets plaintext go to a disk. `ask` gets the temporary directory, and returns false to refuse.
     ///
-    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. It asks if one does not
-    /// fit, and before it stages a plain output for an object store. By default, the answer is yes.
+    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. The job calls `ask` if
+    /// a file does not fit, and before it stages a plain output for an object store. Without a callback, the job goes on.
     pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
         self.plaintext.ask = Some(ask);
     }
