@@ -133,6 +133,7 @@ impl JobAnswer {
     /// Combines the measurements of this program with those of the others. `limit` describes the theoretical limit,
     /// with its median in seconds. Returns `None` if the first round has not finished.
     pub(super) fn new(
+        name: &'static str,
         job: &Job,
         cache: Cache,
         bytes: u64,
@@ -160,7 +161,7 @@ impl JobAnswer {
             })
         });
         Some(Self {
-            name: job.name,
+            name,
             cache,
             etcd: job.etcd().map(str::to_owned),
             scaling: scaling.collect(),

@@ -10,7 +10,13 @@ use std::{
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::progress::Progress;
 
-use super::{cache::Cache, command::run, measured::Measured, peers::Peer, server::Server};
+use super::{
+    cache::Cache,
+    command::run,
+    measured::Measured,
+    peers::Peer,
+    server::{Member, Server},
+};
 
 /// The name of this program.
 pub const OURS: &str = "etcdsnap";
@@ -41,8 +47,17 @@ pub struct Contender {
 pub enum Finish {
     /// Syncs this file, as etcdsnap does with its own output.
     Sync(PathBuf),
-    /// Starts this server on this data dir, and waits until it serves.
-    Serve(Peer, PathBuf),
+    /// Starts this server for each member, and waits until they serve.
+    Serve(Peer, Vec<Member>, Until),
+}
+
+/// What to wait for after the start of the servers.
+#[derive(Clone, Copy, Debug)]
+pub enum Until {
+    /// `/health` of the first member.
+    Healthy,
+    /// A write through the first member. Then, timed apart, until all members serve and have no compaction left.
+    Written,
 }
 
 impl Contender {
@@ -135,13 +150,31 @@ impl Contender {
             anonymous = anonymous.max(peak);
         }
         let start = Instant::now();
-        // The server stops after the time was taken.
-        let _server = match &self.finish {
-            Some(Finish::Sync(path)) => fs::File::open(path)?.sync_all().map(|()| None)?,
-            Some(Finish::Serve(etcd, data)) => Some(Server::start(etcd, data, progress)?),
-            None => None,
-        };
-        measured.seconds.push(seconds + start.elapsed().as_secs_f64());
+        let took = || start.elapsed().as_secs_f64();
+        // The servers stop after the times were taken.
+        let mut servers = Vec::new();
+        match &self.finish {
+            Some(Finish::Sync(path)) => fs::File::open(path)?.sync_all()?,
+            Some(Finish::Serve(etcd, members, until)) => {
+                servers =
+                    members.iter().map(|one| Server::spawn(etcd, one)).collect::<Result<_>>()?;
+                servers.first_mut().map_or(Ok(()), |first| match until {
+                    Until::Healthy => first.wait_for_health(progress),
+                    Until::Written => first.wait_for_write(progress),
+                })?;
+            }
+            None => {}
+        }
+        let finished = took();
+        if let Some(Finish::Serve(.., Until::Written)) = self.finish {
+            for server in &mut servers {
+                server.wait_for_health(progress)?;
+                server.wait_for_compaction(progress)?;
+            }
+        }
+        measured.seconds.push(seconds + finished);
+        measured.starts.push(finished);
+        measured.ends.push(seconds + took());
         measured.anonymous.push(anonymous);
         Ok(())
     }

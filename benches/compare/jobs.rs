@@ -8,7 +8,7 @@ use std::{
 use super::{
     contender::{Contender, Finish, OURS},
     peers::{Peer, Peers},
-    server::Server,
+    server::Member,
 };
 
 /// A job with all programs that can do it.
@@ -19,14 +19,28 @@ pub struct Job {
     pub ours: Contender,
     /// The other programs.
     pub peers: Vec<Contender>,
+    /// The names of the job's further rows; see `Measured::row`.
+    pub more: &'static [&'static str],
+    /// A server that runs during the job, and the command that gives it its data.
+    pub beside: Option<(Peer, Member, Vec<OsString>)>,
 }
 
 impl Job {
+    /// A job with one row, and without a server beside it.
+    pub fn new(name: &'static str, ours: Contender, peers: Vec<Contender>) -> Self {
+        Self { name, ours, peers, more: &[], beside: None }
+    }
+
+    /// The names of its rows.
+    pub fn rows(&self) -> impl Iterator<Item = &'static str> {
+        [self.name].into_iter().chain(self.more.iter().copied())
+    }
+
     /// Returns the version of the server that the job starts, if it starts one.
     pub fn etcd(&self) -> Option<&str> {
         match &self.ours.finish {
-            Some(Finish::Serve(etcd, _)) => Some(etcd.version()),
-            _ => None,
+            Some(Finish::Serve(etcd, ..)) => Some(etcd.version()),
+            _ => self.beside.as_ref().map(|(etcd, ..)| etcd.version()),
         }
     }
 }
@@ -40,7 +54,7 @@ pub struct Input<'i> {
     pub db: &'i Path,
 }
 
-/// The names of all jobs, in the order in which they run.
+/// The names of the jobs on files, and `restore-serve`. [`names`](super::names) has all.
 pub const NAMES: [&str; 15] = [
     "status",
     "hashkv",
@@ -49,12 +63,12 @@ pub const NAMES: [&str; 15] = [
     "top",
     "carve",
     "diff",
-    SAVE,
+    "save",
     "restore",
     "restore-all",
     "compact",
     "compress",
-    RESTORE_SERVE,
+    "restore-serve",
     KUBE[0],
     KUBE[1],
 ];
@@ -62,29 +76,10 @@ pub const NAMES: [&str; 15] = [
 /// The jobs for files of Kubernetes clusters. They only run if they are requested.
 pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
 
-/// The job that is also compared with a running server.
-pub const SAVE: &str = "save";
-
-/// The job that ends when a server serves the restored data. It runs once for each installation of etcd.
-const RESTORE_SERVE: &str = "restore-serve";
-
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
-/// Returns a contender that saves a snapshot of `server` to `work` with `etcdctl`.
-pub fn live(etcdctl: &Peer, server: &Server, work: &Path) -> Contender {
-    let out = work.join("out.db");
-    let words = ["snapshot", "save", "--endpoints", &server.endpoint, "--command-timeout", "1h"];
-    other(etcdctl, &words, &[&out]).making(vec![out, work.join("out.db.part")])
-}
-
-/// Returns the command that restores `input` to `data`, for the server that [`live`] asks.
-pub fn restore_for_server(program: &Path, input: Input<'_>, data: &Path) -> Vec<OsString> {
-    words_of(program, &["restore", "-q", "--skip-hash-check", "--data-dir"], &[data, input.given])
-}
-
-/// Returns all jobs for `input`. They write to `work`. `program` is the path of this program, and [`live`] is an
-/// additional contender for [`SAVE`].
+/// Returns all jobs for `input` that need no server. They write to `work`. `program` is the path of this program.
 pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec<Job> {
     let all = Commands { program, peers, input, work };
     let Input { given, db } = input;
@@ -97,7 +92,7 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
     };
     let status = || tools(&|tool| other(tool, &["snapshot", "status"], &[given]));
     let cat = || named("cat", &[], &[given]);
-    let job = |name, ours, peers: &[Vec<Contender>]| Job { name, ours, peers: peers.concat() };
+    let job = |name, ours, peers: &[Vec<Contender>]| Job::new(name, ours, peers.concat());
     let bbolt_compact = named("bbolt", &["compact", "-o"], &[&out, db]).into_iter().map(writing);
     let mut jobs = vec![
         job("status", ours("status"), &[status(), cat()]),
@@ -108,7 +103,7 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         job("carve", ours("carve"), &[cat()]),
         // Both files have the same keys, so every record is compared with another one.
         job("diff", all.ours("diff", &[given, db]), &[named("cat", &[], &[given, db])]),
-        job(SAVE, writing(all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out])), &[]),
+        job("save", writing(all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out])), &[]),
         job("restore", all.restored(ours("restore")), &[tools(&|tool| all.restore(tool))]),
         job("restore-all", all.restore_all(), &[tools(&|tool| all.three_restores(tool))]),
         job(
@@ -118,7 +113,6 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         ),
         all.compress(),
     ];
-    jobs.extend(all.restore_serve());
     jobs.push(job(KUBE[0], all.kube("get").with(["pods", "-A"]), &[cat()]));
     jobs.push(job(KUBE[1], writing(all.kube("export").with([&out])), &[]));
     jobs
@@ -152,17 +146,7 @@ impl Commands<'_> {
                 .finishing(Finish::Sync(out.clone()))
         });
         let ours = self.ours("save", &[given, &out]).with(["--compress=1"]).making(vec![out]);
-        Job { name: "compress", ours, peers: zstd.into_iter().collect() }
-    }
-
-    /// The same server starts after both restores, so that only the restore differs.
-    fn restore_serve(&self) -> impl Iterator<Item = Job> {
-        self.peers.installations.iter().filter_map(|one| {
-            let serve = Finish::Serve(one.etcd.clone()?, self.work.join("data"));
-            let peers = one.tool.iter().map(|tool| self.restore(tool).finishing(serve.clone()));
-            let ours = self.restored(self.ours("restore", &[self.input.given]));
-            Some(Job { name: RESTORE_SERVE, peers: peers.collect(), ours: ours.finishing(serve) })
-        })
+        Job::new("compress", ours, zstd.into_iter().collect())
     }
 
     fn restore(&self, tool: &Peer) -> Contender {
@@ -229,12 +213,12 @@ impl Commands<'_> {
     }
 }
 
-fn other(peer: &Peer, args: &[&str], paths: &[&Path]) -> Contender {
+pub fn other(peer: &Peer, args: &[&str], paths: &[&Path]) -> Contender {
     let contender = Contender::new(peer.name, words_of(&peer.path, args, paths));
     Contender { version: peer.version().to_owned(), ..contender }
 }
 
-fn words_of(program: &Path, args: &[&str], paths: &[&Path]) -> Vec<OsString> {
+pub fn words_of(program: &Path, args: &[&str], paths: &[&Path]) -> Vec<OsString> {
     let args = args.iter().map(OsStr::new).chain(paths.iter().map(|path| path.as_os_str()));
     [program.as_os_str()].into_iter().chain(args).map(OsStr::to_owned).collect()
 }

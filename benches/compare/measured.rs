@@ -5,6 +5,10 @@
 pub struct Measured {
     /// The times in seconds.
     pub seconds: Vec<f64>,
+    /// The part of each time that came after the commands.
+    pub starts: Vec<f64>,
+    /// The times until the servers had no compaction left.
+    pub ends: Vec<f64>,
     /// The peaks of `RssAnon`, which is the memory without mapped files, in bytes.
     pub anonymous: Vec<u64>,
     /// Why the contender failed. It then takes no further part.
@@ -12,6 +16,12 @@ pub struct Measured {
 }
 
 impl Measured {
+    /// The measurements for the rows of a job: its times, the starts of its servers, and the ends of their compactions.
+    pub fn row(&self, number: usize) -> Self {
+        let seconds = [&self.seconds, &self.starts, &self.ends].get(number).copied().cloned();
+        Self { seconds: seconds.unwrap_or_default(), ..self.clone() }
+    }
+
     /// Returns the median time, or `None` if the first round has not finished.
     pub fn median(&self) -> Option<f64> {
         median(&self.seconds)

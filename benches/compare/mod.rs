@@ -1,10 +1,10 @@
-//! Compares the speed of the program with etcd's tools and servers, bbolt, zstd, sha256sum and cat.
+//! Compares the speed of the program with etcd's tools and servers, bbolt, zstd, sha256sum, cat and curl.
 //!
 //! Every job runs as a separate command, as users run it, because the other programs cannot be measured in any other
 //! way. [`compare`] runs the contenders of each job in turn for several rounds. If a job fails or the caller cancels,
 //! it returns the results so far.
 //!
-//! Start reading at [`compare`]. `jobs` lists the jobs and programs, `contender` runs one of them once, `command`
+//! Start reading at [`compare`]. `jobs` and `serving` list the jobs and programs, `contender` runs one of them once, `command`
 //! measures time and memory, and `limits` measures the theoretical limits of the machine. [`Changes`] compares the
 //! results of two runs.
 
@@ -21,6 +21,7 @@ mod peers;
 mod recorded;
 mod rounds;
 mod server;
+mod serving;
 mod synthetic;
 mod tables;
 
@@ -34,5 +35,6 @@ pub use jobs::NAMES;
 pub use machine::Machine;
 pub use peers::on_path;
 pub use rounds::{Options, Subject, compare};
+pub use serving::names;
 pub use synthetic::Synthetic;
 pub use tables::Block;

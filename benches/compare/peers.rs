@@ -22,6 +22,8 @@ impl Peer {
     fn at(name: &'static str, path: PathBuf) -> Self {
         let has_subcommand = ["etcdutl", "etcdctl", "bbolt"].contains(&name);
         let banner = first_line(&path, if has_subcommand { "version" } else { "--version" });
+        // curl goes on to list its libraries.
+        let banner = banner.split(" libcurl").next().unwrap_or_default().to_owned();
         Self { name, path, banner }
     }
 
@@ -65,7 +67,7 @@ pub struct Peers {
 }
 
 /// The programs that do not come with etcd.
-const OTHERS: [&str; 4] = ["bbolt", "zstd", "sha256sum", "cat"];
+const OTHERS: [&str; 5] = ["bbolt", "zstd", "sha256sum", "cat", "curl"];
 
 impl Peers {
     /// Takes each of `dirs` as an installation of etcd, or `PATH` if there are none. Looks for the other programs on

@@ -15,12 +15,13 @@ use super::{
     cache::Cache,
     command,
     contender::Contender,
-    jobs::{Input, Job, KUBE, NAMES, SAVE, jobs, live, restore_for_server},
+    jobs::{Input, Job, KUBE, jobs},
     limits::Limits,
     machine::{Machine, load_average},
     measured::Measured,
-    peers::{Peer, Peers},
+    peers::Peers,
     server::{NotServing, Server},
+    serving::{self, names},
     synthetic::Synthetic,
     tables::label,
 };
@@ -50,7 +51,7 @@ pub struct Options {
     pub scaling: bool,
     /// Number of times to run each job.
     pub rounds: usize,
-    /// Names of the jobs to run, from [`NAMES`]; empty for all.
+    /// Names of the jobs to run, from [`names`]; empty for all.
     pub jobs: Vec<String>,
     /// Where to create the working directory. It needs two to five times the size of the file.
     pub dir: PathBuf,
@@ -69,8 +70,8 @@ pub fn compare(
     progress: &dyn Progress,
     tell: &dyn Fn(&str),
 ) -> Result<Answer> {
-    if let Some(job) = options.jobs.iter().find(|job| !NAMES.contains(&job.as_str())) {
-        return Err(anyhow!("no job {job}; there are {}", NAMES.join(", ")));
+    if let Some(job) = options.jobs.iter().find(|job| !names().contains(&job.as_str())) {
+        return Err(anyhow!("no job {job}; there are {}", names().join(", ")));
     }
     let work = tempfile::TempDir::with_prefix_in("etcdsnap-bench-", &options.dir)
         .with_context(|| format!("work in {}", options.dir.display()))?;
@@ -149,36 +150,50 @@ impl Bench<'_> {
     /// Runs all requested jobs with the file at `path`, which is the last one in `files`.
     fn file(&self, path: &Path, files: &mut [FileAnswer]) -> Result<()> {
         let Some(file) = files.last_mut() else { return Ok(()) };
-        let Options { program, cold, jobs: names, .. } = self.options;
+        let Options { program, cold, .. } = self.options;
         // No program takes an absolute path for a flag or a subcommand.
         let path = &std::path::absolute(path)?;
-        let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
+        let is_wanted = |name| self.is_wanted(name);
         // A copy takes time and space, and not every job needs one.
         let copied = ["hashkv", "diff", "save", "compact"].into_iter().any(is_wanted);
         let bare = self.work.join("bare.db");
         let db = if copied { without_digest(path, file.bytes, &bare)? } else { path };
         let input = Input { given: path, db };
         let mut jobs = jobs(program, &self.peers, input, self.work);
-        jobs.retain(|job| is_wanted(job.name) && !(names.is_empty() && KUBE.contains(&job.name)));
+        jobs.extend(serving::jobs(program, &self.peers, path, self.work)?);
+        jobs.retain(|job| job.rows().any(is_wanted));
         for job in &jobs {
             self.job(job, Cache::Warm, input, file)?;
-            if *cold {
+            // A running server maps its db, so that cannot be cold.
+            if *cold && job.beside.is_none() {
                 self.job(job, Cache::Cold, input, file)?;
             }
         }
         Ok(())
     }
 
+    fn is_wanted(&self, name: &str) -> bool {
+        match self.options.jobs.as_slice() {
+            [] => !KUBE.contains(&name),
+            names => names.iter().any(|wanted| wanted == name),
+        }
+    }
+
     fn job(&self, job: &Job, cache: Cache, input: Input<'_>, file: &mut FileAnswer) -> Result<()> {
         let is_warm = cache == Cache::Warm;
-        // Servers only run while they are measured, so that they do not slow down other jobs. They map their db, so it
-        // cannot be cold.
-        let servers =
-            if job.name == SAVE && is_warm { self.serve(input, file)? } else { Vec::new() };
-        let live = servers.iter().map(|(server, etcdctl)| live(etcdctl, server, self.work));
+        // A server only runs while it is measured, so that it does not slow down other jobs.
+        let _server = match self.serve(job) {
+            Ok(server) => server,
+            Err(error) => {
+                let (who, why) =
+                    (format!("etcd {}", job.etcd().unwrap_or_default()), self.excuse(&error)?);
+                file.failures.push(Failure { job: job.name.to_owned(), who, why });
+                return Ok(());
+            }
+        };
         let threads = self.threads.iter().filter(|_| is_warm && job.etcd().is_none());
         let ours = [job.ours.clone()].into_iter().chain(threads.map(|n| job.ours.with_threads(*n)));
-        let contenders = ours.chain(job.peers.clone()).chain(live);
+        let contenders = ours.chain(job.peers.clone());
         let mut measured: Vec<_> = contenders.map(|one| (one, Measured::default())).collect();
         let mut limits = Limits::default();
         let ended = self.rounds(job, cache, input, &mut measured, &mut limits);
@@ -186,7 +201,17 @@ impl Bench<'_> {
             let why = measured.failure.clone()?;
             Some(Failure { job: label(job.name, job.etcd(), cache), who: one.label(), why })
         }));
-        file.jobs.extend(JobAnswer::new(job, cache, file.bytes, measured, limits.of(job.name)));
+        for (number, name) in job.rows().enumerate().filter(|(_, name)| self.is_wanted(name)) {
+            let row = measured.iter().map(|(one, measured)| (one.clone(), measured.row(number)));
+            file.jobs.extend(JobAnswer::new(
+                name,
+                job,
+                cache,
+                file.bytes,
+                row.collect(),
+                limits.of(name),
+            ));
+        }
         ended
     }
 
@@ -230,25 +255,15 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Starts a server of each installation with `input`, and returns those that serve, with their etcdctl.
-    fn serve(&self, input: Input<'_>, file: &mut FileAnswer) -> Result<Vec<(Server, &Peer)>> {
-        let mut servers = Vec::new();
-        for (at, one) in self.peers.installations.iter().enumerate() {
-            let (Some(etcd), Some(etcdctl)) = (&one.etcd, &one.etcdctl) else { continue };
-            let who = format!("etcd {}", etcd.version());
-            (self.tell)(&format!("starting {who} with the data"));
-            let data = self.work.join(format!("served-{at}"));
-            let restore = restore_for_server(&self.options.program, input, &data);
-            let restored = command::run(&restore, false, self.progress);
-            match restored.and_then(|_| Server::start(etcd, &data, self.progress)) {
-                Ok(server) => servers.push((server, etcdctl)),
-                Err(error) => {
-                    let why = self.excuse(&error)?;
-                    file.failures.push(Failure { job: SAVE.to_owned(), who, why });
-                }
-            }
-        }
-        Ok(servers)
+    /// Starts the server that runs beside `job`, if it has one.
+    fn serve(&self, job: &Job) -> Result<Option<Server>> {
+        let Some((etcd, member, restore)) = &job.beside else { return Ok(None) };
+        (self.tell)(&format!("starting etcd {} with the data", etcd.version()));
+        command::run(restore, false, self.progress)?;
+        let mut server = Server::spawn(etcd, member)?;
+        // A server that refuses a write without a password refuses a snapshot too.
+        server.wait_for_write(self.progress)?;
+        server.wait_for_compaction(self.progress).map(|()| Some(server))
     }
 
     /// Reports the error of another program, and returns its first line. Fails if the caller has cancelled.

@@ -18,7 +18,7 @@ use crate::peers::{Line, Needs, bbolt, programs};
 use crate::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
-    let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd"]);
+    let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd", "curl"]);
     suite.add("benched::every_release_and_tool_is_in_one_table", all, releases);
     suite.add("benched::a_program_that_fails_gets_no_time", Needs::default(), failing);
     let counted = Needs::default().and_abilities(&[Ability::CountingReads]);
@@ -59,12 +59,18 @@ fn releases(dir: &Path) -> Result<()> {
     let file = &answer["files"][0];
     ensure!(file["sha256"] == digest[..64] && list(&file["failures"]).is_empty(), "{file}");
     let tools = "etcdctl-3.4 etcdutl-3.5 etcdutl-3.6 etcdutl-3.7";
+    let bumping = "etcdutl-3.5 etcdutl-3.5 etcdutl-3.6 etcdutl-3.7";
     for (job, wanted) in [
         ("status", format!("{tools} cat").as_str()),
         ("hashkv", "etcdutl-3.6 etcdutl-3.7"),
         ("check", "bbolt"),
         ("verify", &format!("{tools} sha256sum")),
-        ("save", "etcdctl-3.4 etcdctl-3.5 etcdctl-3.6 etcdctl-3.7"),
+        ("save-live", "etcdctl-3.4 curl etcdctl-3.5 curl etcdctl-3.6 curl etcdctl-3.7 curl"),
+        ("first-write", bumping),
+        ("compacted", bumping),
+        ("first-write-3", bumping),
+        ("compacted-3", bumping),
+        ("etcd-start-plain", tools),
         ("restore", tools),
         ("restore-all", tools),
         ("restore-serve", tools),
