@@ -35,8 +35,8 @@ mod pieces;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
 pub(crate) use guard::{
-    evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks, read_single_pages,
-    will_need,
+    begin_writeback, evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks,
+    read_single_pages, will_need,
 };
 pub(crate) use pieces::Pieces;
 
@@ -506,10 +506,19 @@ mod guard {
         advise(memory, Advice::LinuxHugepage);
     }
 
-    /// Whether the page cache may be too small to keep all of `bytes`, which can be a map.
-    pub fn exceeds_cache(bytes: &[u8]) -> bool {
+    /// Asks the kernel to begin writing the dirty pages in a range of `file`, and to keep them.
+    /// The next sync reports any error.
+    pub fn begin_writeback(file: &File, offset: u64, len_bytes: u64) {
+        let file = std::os::fd::AsRawFd::as_raw_fd(file);
+        let (offset, len) = (offset.cast_signed(), len_bytes.cast_signed());
+        // SAFETY: the call takes no memory of ours, and the caller's borrow keeps the descriptor open.
+        unsafe { libc::sync_file_range(file, offset, len, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
+    /// Whether the page cache may be too small to keep this many bytes.
+    pub fn exceeds_cache(len_bytes: u64) -> bool {
         // The index and other processes need memory too.
-        os::cache_bytes().is_some_and(|it| bytes.len() as u64 > it / 4 * 3)
+        os::cache_bytes().is_some_and(|it| len_bytes > it / 4 * 3)
     }
 
     /// Asks the kernel to begin reading `bytes` from the disk, if they are part of a map. This is only a hint.

@@ -46,7 +46,7 @@ pub struct Restore {
     /// Raise the revision by this much, so that clients never see a revision twice.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub bump_revision: u64,
-    /// Mark the raised revision as compacted, so that watches end instead of missing events. Required with --bump-revision.
+    /// Mark the raised revision as compacted, so that watches end instead of missing events, and omit the history. Required with --bump-revision.
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub mark_compacted: bool,
@@ -82,6 +82,9 @@ pub struct Parts {
     /// Omit keys with this prefix. Can be repeated, and overrides --keep-prefix.
     #[arg(long, value_name = "PREFIX")]
     pub drop_prefix: Vec<OsString>,
+    /// With a raised revision, write the compacted history too, as etcdutl does. etcd then starts more slowly, and deletes it.
+    #[arg(long)]
+    pub keep_history: bool,
     /// Omit free pages. Keys and history stay the same.
     #[arg(long)]
     pub compact: bool,

@@ -13,9 +13,7 @@ use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
     jobs::receive::Sender,
-    pb::rpcpb::{
-        AuthenticateResponse, MemberListResponse, Nothing, SnapshotResponse, StatusResponse,
-    },
+    pb::rpcpb::{AuthenticateResponse, MemberListResponse, Nothing, StatusResponse},
 };
 use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -67,6 +65,13 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+/// The bytes in a `SnapshotResponse`. Unlike a `Vec`, they stay in the buffer of the connection.
+#[derive(Message)]
+struct Part {
+    #[prost(bytes = "bytes", tag = "3")]
+    blob: prost::bytes::Bytes,
+}
 
 /// A member that has answered.
 pub struct Client {
@@ -192,7 +197,7 @@ impl Client {
     /// Passes each part of a snapshot to `take`.
     pub async fn snapshot(&mut self, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let parts = within(PART, self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {})).await;
-        let mut parts: Streaming<SnapshotResponse> = parts.map_err(|status| failure(&status))?;
+        let mut parts: Streaming<Part> = parts.map_err(|status| failure(&status))?;
         // A refusal takes the place of the first part. Any later error is worth another attempt.
         let mut next = within(PART, parts.message()).await.map_err(|status| failure(&status))?;
         while let Some(part) = next {

@@ -119,6 +119,7 @@ mod proxy;
 mod read_faults;
 mod reader;
 mod reading_commands;
+mod ready;
 mod real_disks;
 mod rebuilt;
 mod recorder;
@@ -169,6 +170,7 @@ fn main() {
     saving::trials(&mut suite);
     restoring::trials(&mut suite);
     bumped::trials(&mut suite);
+    ready::trials(&mut suite);
     point_in_time::trials(&mut suite);
     filtered::trials(&mut suite);
     foreign::trials(&mut suite);

@@ -55,6 +55,8 @@ pub const ALL: &[Writing] = &[
     row("recover", "recover in/data in/s.db --all-members out/all", ""),
     row("restore, into an empty dir", "restore in/s.db --data-dir out/data --compact", "mkdir -m 700 out/data"),
     row("restore, compressed", "restore in/s.zst --data-dir out/data", "etcdsnap save in/s.db in/s.zst"),
+    row("restore --mark-compacted", "restore in/s.db --data-dir out/data --bump-revision 9 --mark-compacted", ""),
+    row("restore --mark-compacted, compressed", "restore in/s.zst --data-dir out/data --bump-revision 9 --mark-compacted", "etcdsnap save in/s.db in/s.zst"),
     row("restore --wal-dir", "restore in/s.db --data-dir out/data --wal-dir out/wal", ""),
     row("restore --wal-dir, into empty dirs", "restore in/s.db --data-dir out/data --wal-dir out/wal", "mkdir -m 700 out/data out/wal"),
     row("restore, with new parents", "restore in/s.db --data-dir out/parent-a/parent-b/data --wal-dir out/parent-c/wal", ""),

@@ -29,7 +29,12 @@ impl Freelist {
     /// If its page cannot be read, is not a freelist, or is too short for its number of ids.
     pub fn read(db: &Db<'_>) -> Result<Option<Freelist>, Error> {
         let Some(id) = db.meta().freelist else { return Ok(None) };
-        let page = db.page(id)?;
+        Self::of(&db.page(id)?).map(Some)
+    }
+
+    /// Reads the freelist on `page`.
+    pub(crate) fn of(page: &Page<'_>) -> Result<Freelist, Error> {
+        let id = page.id;
         if page.header.flags != PageFlags(layout::FLAG_FREELIST) {
             return Err(Error::WrongKind {
                 page: id,
@@ -37,12 +42,12 @@ impl Freelist {
                 expected: "freelist",
             });
         }
-        let ids = Self::ids(&page).ok_or(Error::Elements {
+        let ids = Self::ids(page).ok_or(Error::Elements {
             page: id,
-            count: Self::count(&page).map_or(0, |(count, _)| count),
+            count: Self::count(page).map_or(0, |(count, _)| count),
             len: page.bytes().len(),
         })?;
-        Ok(Some(Freelist { page: id, overflow: page.header.overflow, ids }))
+        Ok(Freelist { page: id, overflow: page.header.overflow, ids })
     }
 
     /// The number of ids, and the offset of the first one.

@@ -21,6 +21,14 @@ impl Clone for PageSet {
     }
 }
 
+impl PartialEq for PageSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.pages == other.pages && self.gaps().eq(other.gaps())
+    }
+}
+
+impl Eq for PageSet {}
+
 impl PageSet {
     /// An empty set of pages below `pages`.
     pub fn new(pages: u64) -> Self {

@@ -2,8 +2,10 @@
 //! new metas refer to the new root.
 //!
 //! A restore changes a few small buckets and appends a record or two to a large one. With a patch, it copies the file
-//! and writes a few pages instead of rewriting everything. As in bbolt's own commits, replaced pages become free. The
-//! freelist is not stored, so bbolt finds free pages by walking the trees.
+//! and writes a few pages instead of rewriting everything. As in bbolt's own commits, replaced pages become free. A patch
+//! stores no freelist, so bbolt finds free pages by walking the trees; `freed` adds one.
+
+mod freed;
 
 use std::{
     collections::BTreeMap,

@@ -39,7 +39,7 @@ pub(super) fn during<T>(db: &Db<'_>, others: &Others, scan: impl FnOnce(ReadAhea
     if bytes.len() <= SMALL {
         return scan(ReadAhead(None));
     }
-    if !exceeds_cache(bytes) {
+    if !exceeds_cache(bytes.len() as u64) {
         read_in_blocks(bytes, true);
         return scan(ReadAhead(None));
     }

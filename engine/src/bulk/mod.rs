@@ -2,7 +2,8 @@
 //! file system allows it.
 //!
 //! The page cache copies the data once more and evicts what other processes use, and the final sync then waits for
-//! gigabytes at once. Small files do use the page cache, because that is faster for them.
+//! gigabytes at once. Small files do use the page cache, because that is faster for them, and so does a file that
+//! a server reads next.
 //!
 //! Long pieces that are aligned, as those of a mapped file are, go to the disk without a copy.
 //!
@@ -20,7 +21,7 @@ use self::pipeline::{Piece, Pipeline, Reading};
 
 use crate::{
     os::{self, FileExt as _, set_direct},
-    source::prefer_huge_pages,
+    source::{begin_writeback, exceeds_cache, prefer_huge_pages},
 };
 
 /// How many bytes one system call writes.
@@ -43,6 +44,22 @@ pub enum ReadBack {
     Ends,
     /// Every byte. If the disk is the bottleneck, writing takes twice as long.
     All,
+}
+
+/// How the bytes of a large file reach the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// Past the page cache.
+    Direct,
+    /// Through the page cache, which keeps them. The disk gets each piece at once, so the final sync is short.
+    Cached,
+}
+
+impl Route {
+    /// The route for files with this many bytes in all, which another program reads next.
+    pub fn to_reader(size_bytes: u64) -> Self {
+        if size_bytes >= LARGE && exceeds_cache(size_bytes) { Self::Direct } else { Self::Cached }
+    }
 }
 
 /// Receives the content of the file piece by piece, in the order of writing: offset and bytes.
@@ -91,6 +108,8 @@ pub struct Bulk<'f> {
     /// The file may not become longer than this.
     most: u64,
     direct: bool,
+    /// Whether the file is large and takes [`Route::Cached`].
+    cached: bool,
     /// Whether data that bypasses the page cache is read back.
     all: bool,
     /// Whether a reader receives the data.
@@ -114,7 +133,12 @@ impl<'f> Bulk<'f> {
     /// # Errors
     /// If the file descriptor cannot be duplicated.
     pub fn new(file: &'f File, size_bytes: u64) -> io::Result<Self> {
-        Self::begin(file, size_bytes, None)
+        Self::routed(Route::Direct, file, size_bytes)
+    }
+
+    /// Like [`Bulk::new`], on the given route.
+    pub(crate) fn routed(route: Route, file: &'f File, size_bytes: u64) -> io::Result<Self> {
+        Self::begin(route, file, size_bytes, None)
     }
 
     /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of writing. It refuses to write more
@@ -131,25 +155,39 @@ impl<'f> Bulk<'f> {
         read_back: ReadBack,
         reader: Option<Reader>,
     ) -> io::Result<Self> {
+        Self::routed_back(Route::Direct, file, path, size_bytes, read_back, reader)
+    }
+
+    /// Like [`Bulk::reading_back`], on the given route.
+    pub(crate) fn routed_back(
+        route: Route,
+        file: &'f File,
+        path: &Path,
+        size_bytes: u64,
+        read_back: ReadBack,
+        reader: Option<Reader>,
+    ) -> io::Result<Self> {
         let is_followed = reader.is_some();
         let reader = reader.unwrap_or_else(|| Box::new(|_, _| Ok(())));
         // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
         // page cache, the second will not.
         let back = (File::open(path)?, File::open(path)?, reader);
-        let mut bulk = Self::begin(file, size_bytes, Some(back))?;
+        let mut bulk = Self::begin(route, file, size_bytes, Some(back))?;
         bulk.all = read_back == ReadBack::All;
         bulk.is_followed = is_followed;
         Ok(bulk)
     }
 
     fn begin(
+        route: Route,
         file: &'f File,
         size_bytes: u64,
         back: Option<(File, File, Reader)>,
     ) -> io::Result<Self> {
         let large = size_bytes >= LARGE;
+        let cached = large && route == Route::Cached;
         // Some file systems refuse this here, others refuse the first write.
-        let direct = large && set_direct(file, true).is_ok();
+        let direct = large && !cached && set_direct(file, true).is_ok();
         let (reading, back) = match back {
             None => (None, None),
             Some((now, later, reader)) => (
@@ -168,6 +206,7 @@ impl<'f> Bulk<'f> {
             offset: 0,
             most,
             direct,
+            cached,
             all: false,
             is_followed: false,
             large: direct,
@@ -193,7 +232,7 @@ impl<'f> Bulk<'f> {
         Ok(())
     }
 
-    /// Writes the first [`STEP`] bytes straight from the caller's memory, if direct I/O can. Returns whether it did.
+    /// Writes the first [`STEP`] bytes straight from the caller's memory, if the route allows it. Returns whether it did.
     fn write_uncopied(&mut self, bytes: &[u8]) -> io::Result<bool> {
         let Some(piece) = bytes.get(..STEP) else { return Ok(false) };
         let offset = self.offset.saturating_add(self.filled as u64);
@@ -201,7 +240,12 @@ impl<'f> Bulk<'f> {
         let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset]
             .iter()
             .all(|at| at.is_multiple_of(ALIGNMENT as u64));
-        if !self.direct || self.all || self.is_followed || !is_aligned || end > self.most {
+        if !(self.direct || self.cached)
+            || self.all
+            || self.is_followed
+            || !is_aligned
+            || end > self.most
+        {
             return Ok(false);
         }
         if self.filled > 0 {
@@ -213,7 +257,15 @@ impl<'f> Bulk<'f> {
             Err(error) if os::is_bad_buffer(&error) => return Ok(false),
             Err(error) => return Err(error),
         }
+        if self.cached {
+            begin_writeback(self.file, offset, STEP as u64);
+        }
         Ok(true)
+    }
+
+    /// The length of the current piece when it is full. The page cache only gives huge pages to aligned writes.
+    fn piece_bytes(&self) -> usize {
+        STEP - if self.cached { (self.offset % HUGE_PAGE as u64) as usize } else { 0 }
     }
 
     /// Queues the current buffer for writing, and decides how it is read back.
@@ -229,9 +281,10 @@ impl<'f> Bulk<'f> {
             // This happens, for example, if pages of the source overlap. The caller reports that damage.
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        let mut now = self.direct && self.all;
+        let is_body = self.direct || self.cached && len == self.piece_bytes();
+        let mut now = is_body && self.all;
         if let Some(back) = &mut self.back
-            && !self.direct
+            && !is_body
         {
             // If this is too much to keep in memory, read it back now, from the page cache. This happens on file
             // systems without direct I/O.
@@ -250,7 +303,7 @@ impl<'f> Bulk<'f> {
         self.offset = offset.saturating_add(len as u64);
         let next = self.pipeline.free_buffer()?;
         let buffer = std::mem::replace(&mut self.buffer, next);
-        self.pipeline.send(Piece { buffer, len, offset, read_back })
+        self.pipeline.send(Piece { buffer, len, offset, read_back, write_back: self.cached })
     }
 }
 
@@ -259,14 +312,14 @@ impl Write for Bulk<'_> {
         if self.write_uncopied(bytes)? {
             return Ok(STEP);
         }
-        let filled = self.filled;
-        let room = self.buffer.bytes().get_mut(filled..).unwrap_or_default();
+        let (filled, full) = (self.filled, self.piece_bytes());
+        let room = self.buffer.bytes().get_mut(filled..full).unwrap_or_default();
         let len = room.len().min(bytes.len());
         if let (Some(room), Some(bytes)) = (room.get_mut(..len), bytes.get(..len)) {
             room.copy_from_slice(bytes);
         }
         self.filled += len;
-        if self.filled == STEP {
+        if self.filled == full {
             self.emit()?;
         }
         Ok(len)
@@ -319,11 +372,13 @@ mod tests {
             (8192, STEP * 4),
             (0, LARGE as usize + 999),
         ] {
-            for hint in [len as u64, LARGE] {
+            for (route, hint) in
+                [(Route::Direct, len as u64), (Route::Direct, LARGE), (Route::Cached, LARGE)]
+            {
                 let file = File::create(&path).unwrap();
                 let mut expected = vec![0; start];
                 expected.extend((0..len).map(|at| (at / 7 % 251) as u8));
-                let mut bulk = Bulk::new(&file, hint).unwrap();
+                let mut bulk = Bulk::routed(route, &file, hint).unwrap();
                 bulk.seek(SeekFrom::Start(start as u64)).unwrap();
                 for piece in expected.get(start..).unwrap().chunks(100_003) {
                     bulk.write_all(piece).unwrap();

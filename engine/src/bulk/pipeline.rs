@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{AHEAD, Buffer, Reader, set_direct};
-use crate::os::FileExt as _;
+use crate::{os::FileExt as _, source::begin_writeback};
 
 /// A piece of the file: a buffer, how much of it is used, and its offset in the file.
 pub(super) struct Piece {
@@ -19,6 +19,8 @@ pub(super) struct Piece {
     /// Whether to read the piece from the file again before passing it to the reader; otherwise the written buffer is
     /// passed.
     pub(super) read_back: bool,
+    /// Whether the kernel should pass the piece on to the disk at once.
+    pub(super) write_back: bool,
 }
 
 impl Piece {
@@ -226,8 +228,12 @@ fn write_at(file: &File, piece: &mut Piece) -> io::Result<()> {
     match file.write_all_at(piece.bytes(), offset) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             set_direct(file, false)?;
-            file.write_all_at(piece.bytes(), offset)
+            file.write_all_at(piece.bytes(), offset)?;
         }
-        other => other,
+        other => other?,
     }
+    if piece.write_back {
+        begin_writeback(file, offset, piece.len as u64);
+    }
+    Ok(())
 }

@@ -1,8 +1,11 @@
 //! The manifest and the key index of a compressed snapshot: computed from its database, and compared with it.
 
-use std::time::SystemTime;
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    time::SystemTime,
+};
 
-use super::{Input, input::of_archive};
+use super::{Input, input::of_archive, writing::scratch_for};
 use crate::{
     bolt::Db,
     clock::Clock,
@@ -11,7 +14,7 @@ use crate::{
     finding::{Code, Finding, Place},
     ids::{ClusterId, MemberId},
     member,
-    mvcc::{KeySpace, is_readable},
+    mvcc::{KeySpace, is_readable, sum_live},
     progress::Progress,
     schema::{MetaRecords, Store, members},
     snapshot::{self, Digest},
@@ -63,32 +66,45 @@ pub(super) fn describe<'a>(
     origin: Origin,
     progress: &dyn Progress,
 ) -> Result<(Facts, Vec<Entry<'a>>), Error> {
-    let store = Store::new(*db);
-    let (meta, _) = MetaRecords::read(&store)?;
     let (status, index) = snapshot::status_and_index(db, progress)?;
-    let keys = index.sorted_records()?.filter(|(key, _)| is_readable(key)).map(|(key, record)| {
+    let keys = index.sorted_records()?.filter_map(|(key, record)| entry(db, key, record));
+    Ok((facts(db, origin, (status.hash, status.entries), status.live_keys)?, keys.collect()))
+}
+
+/// What the index says about a live key, if it lists the key.
+fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
+    is_readable(key).then(|| {
         let start = (record.as_ptr().addr() - db.bytes().as_ptr().addr()) as u64;
         Entry { key, record: start..start + record.len() as u64 }
-    });
-    let facts = Facts {
+    })
+}
+
+fn facts(
+    db: &Db<'_>,
+    origin: Origin,
+    (hash, entries): (u32, u64),
+    live_keys: u64,
+) -> Result<Facts, Error> {
+    let store = Store::new(*db);
+    let ((meta, _), space) = (MetaRecords::read(&store)?, KeySpace::open(&store)?);
+    Ok(Facts {
         created: origin.created,
         cluster_id: origin.cluster_id,
         member_id: origin.member_id,
         etcd_version: origin.etcd_version.or(meta.cluster_version),
         last_write: origin.last_write,
         members: members::members(&store)?.records.iter().map(|member| member.id).collect(),
-        storage_version: status.version,
-        revision: KeySpace::open(&store)?.current_revision(),
-        last_record: status.revision,
-        compact_revision: status.compact_revision,
+        storage_version: meta.storage_version.unwrap_or_default(),
+        revision: space.current_revision(),
+        last_record: space.last_record(),
+        compact_revision: space.compact_revision(),
         consistent_index: meta.consistent_index,
-        hash: status.hash,
-        total_key: status.live_keys,
-        entries: status.entries,
-        total_size: status.size_bytes,
+        hash,
+        total_key: live_keys,
+        entries,
+        total_size: db.size_bytes(),
         page_size: db.meta().page_size,
-    };
-    Ok((facts, keys.collect()))
+    })
 }
 
 /// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. `sha256`
@@ -103,18 +119,30 @@ pub(super) fn compare(
         return Ok(Vec::new());
     };
     let path = &input.located().path;
-    let (facts, keys) = describe(&input.db()?, Origin::stated(&manifest.facts), progress)?;
-    let (mut keys, mut are_equal) = (keys.iter(), true);
+    // Two lists of the keys would need memory for each key. Sums of hashes with a secret key compare them as well.
+    let (db, random) = (input.db()?, RandomState::new());
+    let hash = |entry: &Entry<'_>| random.hash_one((entry.key, &entry.record));
+    let space = KeySpace::open(&Store::new(db))?;
+    progress.begin("status", 2 * db.bytes_in_file());
+    let (live_keys, live) =
+        sum_live(space.bucket(), scratch_for(input).as_ref(), progress, |key, record| {
+            entry(&db, key, record).as_ref().map_or(0, hash)
+        })?;
+    let status = snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?;
+    let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
+    let (mut listed, mut previous, mut is_sorted) = (0, Vec::new(), true);
     let Some(container) = unpacked.archive.container().map_err(of_archive(path))? else {
         return Ok(vec![Finding::unreadable("the file changed while it was verified")]);
     };
     let is_whole = container.keys(b"", |entry| {
-        are_equal = keys.next() == Some(entry);
-        are_equal
+        is_sorted = *previous < *entry.key;
+        entry.key.clone_into(&mut previous);
+        listed += u128::from(hash(entry));
+        is_sorted
     });
     let has_sums = container.has_sums_of(input.bytes()).map_err(of_archive(path))?;
     unpacked.archive.check().map_err(of_archive(path))?;
-    let has_index = is_whole.map_err(of_archive(path))? && are_equal && keys.next().is_none();
+    let has_index = is_whole.map_err(of_archive(path))? && is_sorted && listed == live;
     let sha256 = sha256.unwrap_or_else(|| Digest::of(input.bytes())).to_string();
     let checks = [
         (has_index, "the key index does not list the live keys of the snapshot"),

@@ -25,12 +25,13 @@ use crate::{
     progress::Progress,
     schema::{Store, members},
     snapshot::{self, Digest, Image, TRAILER},
-    source::Source,
+    source::{Source, begin_writeback},
     staging::{IoError, Stage},
 };
 
-/// The file is synced after this many bytes. One long sync at the end would delay the log of a member on the same disk.
-const SYNC_BYTES: u64 = 32 << 20;
+/// The file is written in pieces of this size, and the disk gets each at once. One long sync at the end would delay the log of a
+/// member on the same disk, and a sync on the way would stall the stream.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// What a running member says about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -171,7 +172,7 @@ impl<'r> Receiver<'r> {
         let (order, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
         let is_plain = order.level.is_none() && !order.options.compact && !order.options.read_back;
         let file = match output.file.filter(|_| is_plain) {
-            Some(_) => Landing::Output(Stage::file(&output.path)?),
+            Some(_) => Landing::Output(Stage::file(&output.path)?, Vec::new()),
             None => {
                 let spool = order.options.reading.unpacking.spool();
                 let spool =
@@ -186,9 +187,17 @@ impl<'r> Receiver<'r> {
 
 /// The file into which a snapshot is received.
 enum Landing {
-    /// The output itself, under a temporary name.
-    Output(Stage),
+    /// The output itself, under a temporary name, and the bytes that it still lacks.
+    Output(Stage, Vec<u8>),
     Temporary(Spool),
+}
+
+/// Writes and empties a `piece` that ends at the offset `end`.
+fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoError> {
+    stage.handle().write_all(piece).map_err(IoError::at("write", stage.path()))?;
+    begin_writeback(stage.handle(), end - piece.len() as u64, piece.len() as u64);
+    piece.clear();
+    Ok(())
 }
 
 /// One attempt to receive a snapshot.
@@ -210,22 +219,22 @@ impl Transfer<'_> {
     /// If they cannot be written, or the work was interrupted.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.order.progress.go_on()?;
-        let before = self.bytes;
         self.bytes += bytes.len() as u64;
         match &mut self.file {
-            Landing::Output(stage) => {
-                stage.handle().write_all(bytes).map_err(IoError::at("write", stage.path()))?;
-                if self.bytes / SYNC_BYTES > before / SYNC_BYTES {
-                    stage.handle().sync_data().map_err(IoError::at("sync", stage.path()))?;
+            Landing::Output(stage, piece) => {
+                piece.extend_from_slice(bytes);
+                if piece.len() >= PIECE_BYTES {
+                    write_piece(stage, piece, self.bytes)?;
                 }
             }
             Landing::Temporary(spool) => {
                 spool.write_all(bytes).map_err(of_archive(&self.order.outlet.output.path))?;
             }
         }
-        self.last.extend_from_slice(bytes);
-        let hashed = self.last.drain(..self.last.len().saturating_sub(TRAILER));
-        self.hasher.update(hashed.as_slice());
+        let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
+        self.last.extend_from_slice(end);
+        self.hasher.update(self.last.drain(..self.last.len().saturating_sub(TRAILER)));
+        self.hasher.update(body);
         self.order.progress.advance(bytes.len() as u64);
         Ok(())
     }
@@ -241,7 +250,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, sender, file, hasher, last, bytes } = self;
+        let Self { order, sender, mut file, hasher, last, bytes } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -251,8 +260,9 @@ impl Transfer<'_> {
                 .at(label)
                 .while_doing("nothing was written"));
         }
-        let source = match &file {
-            Landing::Output(stage) => {
+        let source = match &mut file {
+            Landing::Output(stage, piece) => {
+                write_piece(stage, piece, bytes)?;
                 let file = File::open(stage.path()).map_err(IoError::at("open", stage.path()))?;
                 Source::open_file(&file, label, access)?
             }
@@ -271,7 +281,7 @@ impl Transfer<'_> {
             })
         };
         let mut saved = match file {
-            Landing::Output(stage) => {
+            Landing::Output(stage, _) => {
                 let (synced, verification) =
                     write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
                 synced.map_err(IoError::at("sync", stage.path()))?;

@@ -1,16 +1,16 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
+mod running;
+
 use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
+use self::running::Restoring;
 use super::{
     Input, Planned, Removed, StateRead, json,
     shelved::name_newest,
-    writing::{
-        existing_above, restore_error, restore_plan, scratch, sources, verified,
-        write_while_verifying,
-    },
+    writing::{existing_above, restore_plan, sources},
 };
 use crate::{
     error::{Cause, Error},
@@ -19,9 +19,9 @@ use crate::{
     member::{self, Committed, Unpack},
     mvcc::{LeaseOrphans, Orphan},
     progress::Progress,
-    restore::{self, Member, Outcome, Plan, Prepared, Target, warnings},
+    restore::{self, Member, Plan, Target, warnings},
     schema::{Store, members},
-    snapshot::{Image, Trailer, Verification},
+    snapshot::Verification,
     staging::Owner,
     v2store::Summary,
 };
@@ -134,10 +134,12 @@ pub struct OrphanLeases {
 /// lists what is damaged.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
     let plan = restore_plan(&sources(path, &options.reading), &options.plan, progress)?;
-    // An archive is unpacked next to the first db, and becomes that db.
-    let first_db = plan.first_db().filter(|_| plan.is_copy() && !options.dry_run);
+    // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are left out stay off that disk.
+    let first_db =
+        plan.first_db().filter(|_| !plan.selects() && !plan.contents.compact && !options.dry_run);
     let directory = first_db.map(|db| existing_above(&db).to_path_buf());
-    Input::work_on(path, &options.reading.needing(Unpack::Pages(directory)), progress, |input| {
+    let unpack = if plan.is_copy() { Unpack::Pages } else { Unpack::RecordsOrPages }(directory);
+    Input::work_on(path, &options.reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;
         restore_input(input, &plan, options, &Known::default(), progress)
     })
@@ -238,91 +240,6 @@ fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-/// Parameters of a running restore.
-struct Restoring<'r> {
-    input: &'r Input,
-    plan: &'r Plan,
-    options: &'r Options,
-    /// The verification of the input, if the caller has one.
-    known: Option<&'r Verification>,
-    progress: &'r dyn Progress,
-}
-
-impl Restoring<'_> {
-    /// `warn` reads the input, so it runs before the last check of the input and before anything gets its name.
-    fn run(
-        &self,
-        warn: impl Fn(&Outcome) -> Result<Vec<Finding>, Error>,
-    ) -> Result<(Outcome, Verification, Vec<Finding>), Error> {
-        let Self { input, plan, options, known, progress } = *self;
-        let db = input.db()?;
-        let data_dir = plan.targets().last().filter(|_| !options.dry_run);
-        let scratch = data_dir.and_then(|data_dir| scratch(Some(data_dir)));
-        let known = known.filter(|known| known.is_usable());
-        let verify = || {
-            known
-                .cloned()
-                .map_or_else(|| verified(input, &self.image(), scratch.as_ref(), progress), Ok)
-        };
-        let unpacked = input.unpacked().and_then(|unpacked| unpacked.linkable.as_ref());
-        // An unmodified copy can be written while the input is being verified. Changing the contents requires a
-        // verified input.
-        let before =
-            (!plan.is_copy() || options.dry_run || unpacked.is_some()).then(verify).transpose()?;
-        let prepared = match Prepared::new(plan, &db, progress) {
-            Ok(prepared) => prepared.adopting(unpacked),
-            Err(error) => {
-                // The verification describes the damage in more detail.
-                if before.is_none() {
-                    verify()?;
-                }
-                return Err(restore_error(error).while_doing("nothing was written"));
-            }
-        };
-        if let (Some(verification), true) = (&before, options.dry_run) {
-            let outcome = prepared.outcome(progress).map_err(restore_error)?;
-            Planned::new(Vec::new(), outcome.space.clone()).check()?;
-            let findings = warn(&outcome)?;
-            input.settle()?;
-            return Ok((outcome, verification.clone(), findings));
-        }
-        let leave_out_free = |mut verification: Verification| {
-            prepared.leave_out(std::mem::take(&mut verification.free));
-            verification
-        };
-        let write = |progress: &dyn Progress| prepared.write(progress);
-        let (written, verification) = match before.map(leave_out_free) {
-            Some(verification) => (write(progress), verification),
-            None => write_while_verifying(progress, write, || verify().map(leave_out_free))?,
-        };
-        let written = written?;
-        let findings = warn(written.outcome())?;
-        input.settle()?;
-        Ok((written.publish(progress)?, verification, findings))
-    }
-
-    /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.
-    fn image(&self) -> Image<'_> {
-        let image = self.input.image().with_hashed(self.input.unpacked().map(|one| &one.hashed));
-        if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
-    }
-
-    /// Describes in one sentence what was verified.
-    fn covered(&self) -> String {
-        match (self.image().trailer(), self.options.skip_hash_check) {
-            (Trailer::Present(digest), _) => {
-                format!("sha256 {digest} and structure: every byte is as it was saved")
-            }
-                        (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are sound; \
-                                      changed values would go unnoticed"
-                .to_owned(),
-            (_, false) => "structure only, there is no digest: pages, key space, records and members are sound; \
-                           changed values, or a copy made while a server was writing, would go unnoticed"
-                .to_owned(),
-        }
-    }
 }
 
 /// Describes the data dirs of `plan`. `start` has the command line of each member, in the same order.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{Answered, Input, ask, described, json};
+use super::{Answered, Input, ask, described, json, writing::scratch_for};
 use crate::{
     bolt::Passes,
     container::Checked,
@@ -162,8 +162,13 @@ fn of_content(
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
     input.file_db()?;
-    let verification =
-        snapshot::verify_in(passes, &input.image(), Limits::default(), None, progress);
+    let verification = snapshot::verify_in(
+        passes,
+        &input.image(),
+        Limits::default(),
+        scratch_for(input).as_ref(),
+        progress,
+    );
     let mut verification = verification.map_err(|error| input.explain(error))?;
     let is_usable = verification.is_usable();
     if let Some((detail, findings)) = log_check(input) {

@@ -70,6 +70,8 @@ pub(crate) enum Unpack {
     Pages(Option<PathBuf>),
     /// Only its records. The job must read every value of the key space through [`Opened::values`].
     Records,
+    /// Only the records of a compressed snapshot, and the pages of any other archive, in this directory.
+    RecordsOrPages(Option<PathBuf>),
 }
 
 impl Default for Options {
@@ -234,7 +236,7 @@ fn open_archive(
 ) -> Result<Option<Opened>, archive::Error> {
     let Options { unpacking, access, unpack, .. } = options;
     let directory = match unpack {
-        Unpack::Pages(directory) => directory.as_deref(),
+        Unpack::Pages(directory) | Unpack::RecordsOrPages(directory) => directory.as_deref(),
         Unpack::Records => None,
     };
     let unpacking = &unpacking.keeping(&located.db, directory, progress)?;
@@ -245,9 +247,11 @@ fn open_archive(
         outline,
         ..Opened::alone(located.clone(), source).out_of(unpacked)
     };
-    if matches!(unpack, Unpack::Records) {
+    if !matches!(unpack, Unpack::Pages(_)) {
         archive = archive.downloaded(unpacking, progress)?;
-        if let Some((source, outline)) = Outline::read(&archive, *access, progress)? {
+        // A job that only reads avoids temporary files up to some 400,000 records of Kubernetes.
+        let memory_bytes = if matches!(unpack, Unpack::Records) { 48 << 20 } else { 4 << 20 };
+        if let Some((source, outline)) = Outline::read(&archive, *access, memory_bytes, progress)? {
             let unpacked = Unpacked::in_place(archive, &outline.container);
             return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
         }

@@ -9,7 +9,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use prost::Message as _;
 use serde::{Serialize, Serializer};
 
-use super::{Error, KeyIndex, KeyName, KeySpace, Record};
+use super::{Error, KeyIndex, KeyName, KeySpace, Record, index::RecordRef, is_readable};
 use crate::{
     bolt::Item,
     pb::mvccpb::KeyValue,
@@ -100,6 +100,8 @@ pub struct Cut<'a> {
     revision: i64,
     /// The revision to which the history will be compacted.
     compaction: Option<i64>,
+    /// Whether the caller raises the revision, and compacts to the raised one.
+    is_raised: bool,
     keys: Prefixes,
     orphans: LeaseOrphans,
     /// The newest record of every key at `compaction` or at `revision`. `None` if it is not needed.
@@ -151,9 +153,10 @@ impl<'a> Cut<'a> {
         Ok(Self {
             revision: space.current_revision(),
             compaction: Some(space.compactable(to)?),
+            is_raised: false,
             keys: Prefixes::default(),
             orphans: LeaseOrphans::Keep,
-            index: Some(KeyIndex::build(space.bucket(), to, progress)?),
+            index: Some(KeyIndex::build_confirmed(space.bucket(), to, progress)?),
             leases: LeaseUse::new(),
             summary: CutSummary::default(),
         })
@@ -172,7 +175,7 @@ impl<'a> Cut<'a> {
         Self::of(store, space, (part, false), progress)
     }
 
-    /// Like [`Cut::part`], without the history.
+    /// Like [`Cut::part`], for a caller that raises the revision: keeps what a server's compaction to the raised one keeps.
     pub(crate) fn live(
         store: &Store<'a>,
         space: &KeySpace<'a>,
@@ -185,14 +188,15 @@ impl<'a> Cut<'a> {
     fn of(
         store: &Store<'a>,
         space: &KeySpace<'a>,
-        (part, drops_history): (&Part, bool),
+        (part, is_raised): (&Part, bool),
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let revision = space.readable(part.revision)?;
-        let index = KeyIndex::build(space.bucket(), revision, progress)?;
+        let index = KeyIndex::build_confirmed(space.bucket(), revision, progress)?;
         let mut cut = Self {
             revision,
             compaction: None,
+            is_raised,
             keys: part.keys.clone(),
             orphans: part.orphans,
             index: None,
@@ -202,9 +206,8 @@ impl<'a> Cut<'a> {
         cut.look_at_live(store, &index)?;
         let orphans = !cut.summary.orphans.is_empty();
         // Dropping keys requires a compaction; see the module.
-        let drops = drops_history
-            || !cut.keys.is_empty()
-            || (orphans && cut.orphans == LeaseOrphans::DropKeys);
+        let drops =
+            is_raised || !cut.keys.is_empty() || (orphans && cut.orphans == LeaseOrphans::DropKeys);
         cut.compaction = drops.then_some(revision);
         let detaches = orphans && cut.orphans == LeaseOrphans::Detach;
         cut.index = (drops || detaches).then_some(index);
@@ -216,12 +219,12 @@ impl<'a> Cut<'a> {
             small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect();
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
         let mut kept = vec![false; self.keys.keep.len()];
-        let mut live = 0_u64;
+        // The record that a bump leaves behind has no key.
+        let live = index.live_keys() - u64::from(index.get(b"")?.is_some());
         let (mut summary, mut leases) = (CutSummary::default(), std::mem::take(&mut self.leases));
-        index.for_each_live(|record| {
+        let matters = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
+        index.for_each(matters, &mut |record| {
             let (key, lease) = (record.kv.key, record.kv.lease);
-            // The record that a bump leaves behind has no key.
-            live += u64::from(!key.is_empty());
             let prefixes = self.keys.keep.iter().chain(&self.keys.drop);
             for (seen, prefix) in seen.iter_mut().zip(prefixes) {
                 *seen |= key.starts_with(prefix);
@@ -292,6 +295,10 @@ impl<'a> Cut<'a> {
             return Ok(Decision::Drop);
         }
         let newest = !key.tombstone && index.is_live(item, &record);
+        // The record of the new bump supersedes that of an earlier one.
+        if self.is_raised && !(newest && is_readable(record.kv.key)) {
+            return Ok(Decision::Drop);
+        }
         if self.compaction.is_some_and(|compaction| {
             // Like servers since 3.4.34 and 3.5.16, keep a deletion at the compacted revision itself.
             main < compaction && !newest || main == compaction && !newest && !key.tombstone

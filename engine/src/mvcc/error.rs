@@ -57,6 +57,9 @@ pub enum Error {
         /// The newest available revision.
         current_revision: i64,
     },
+    /// Two reads of the same record gave different keys.
+    #[error("the keys change while they are read: stop the program that writes to the file")]
+    Changing,
 }
 
 impl Error {
@@ -66,6 +69,7 @@ impl Error {
             Error::Bolt(error) => error.is_damage(),
             Error::Record { .. } => true,
             Error::Compacted { .. }
+            | Error::Changing
             | Error::Future { .. }
             | Error::Interrupted(_)
             | Error::Value { .. } => false,

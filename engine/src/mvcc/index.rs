@@ -10,10 +10,12 @@
 //! a billion keys, the probability of a collision is below 2^−36. Lookups compare the full key with the record.
 
 mod backwards;
+mod confirmed;
 mod spill;
 mod table;
 
 pub(super) use backwards::Marked;
+pub(crate) use spill::sum_live;
 pub(super) use spill::{AT_ONCE, Stopped, Words, watch_spilled};
 
 use std::hash::{BuildHasher as _, RandomState};
@@ -139,17 +141,27 @@ fn shard([first, ..]: Fingerprint) -> usize {
 
 /// Computes fingerprints, with a different hash key for every index.
 #[derive(Clone, Copy)]
-struct Fingerprints(SipHasher13);
+struct Fingerprints {
+    hasher: SipHasher13,
+    #[cfg(test)]
+    is_blind: bool,
+}
 
 impl Fingerprints {
     fn new() -> Self {
         let random = RandomState::new();
-        Self(SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)))
+        Self {
+            hasher: SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)),
+            #[cfg(test)]
+            is_blind: confirmed::tests::is_next_blind(),
+        }
     }
 
     #[inline]
     fn of(self, key: &[u8]) -> Fingerprint {
-        let hash = self.0.hash(key);
+        #[cfg(test)]
+        let key = if self.is_blind { &[] } else { key };
+        let hash = self.hasher.hash(key);
         [hash.h1 as u32, (hash.h1 >> 32) as u32, hash.h2 as u32]
     }
 }
@@ -468,7 +480,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         self.for_each(RecordRef::is_leased, &mut each)
     }
 
-    fn for_each(
+    pub(super) fn for_each(
         &self,
         wanted: impl Fn(RecordRef) -> bool,
         each: &mut dyn FnMut(&Record<'a>),

@@ -29,6 +29,7 @@ pub use diff::{Change, Diff, DiffCounts, Difference, Side};
 pub use error::Error;
 pub use hash::{HashKv, hash_kv};
 pub use index::KeyIndex;
+pub(crate) use index::sum_live;
 pub use key_name::KeyName;
 pub use record::Record;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]

@@ -8,7 +8,7 @@ use std::{collections::HashSet, fs::File};
 
 use super::{
     Error, KeyIndex, KeySpace, Record, Scan,
-    index::{AT_ONCE, Stopped, Watch, watch_spilled},
+    index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
     record::place,
     record_summary::RecordSummary,
 };
@@ -36,7 +36,7 @@ pub struct Judgement {
 
 /// Up to this size in bytes, a database is verified without a scratch file, because the index of all its records uses
 /// less memory than the rest of the work.
-const SMALL: u64 = 96 << 20;
+pub(crate) const SMALL: u64 = 96 << 20;
 
 /// Verifies every record of `space`. `leases` contains the ids of all existing leases. `scan` must be [`Scan::InOrder`]
 /// unless the page tree is known to be sound. With a `scratch` file, memory use does not grow with the number of keys;
@@ -59,7 +59,15 @@ pub fn judge(
     if let (Some(scratch), Some(bucket)) = (scratch, space.bucket())
         && bucket.db().bytes_in_file() > SMALL
     {
-        match watch_spilled(bucket, scan, (scratch, AT_ONCE), progress, new, leased) {
+        match watch_spilled(
+            bucket,
+            scan,
+            (scratch, AT_ONCE),
+            progress,
+            new,
+            RecordRef::is_leased,
+            |rules, _, record| leased(rules, record),
+        ) {
             Ok((live_keys, rules)) => return Ok(rules.finish(live_keys)),
             Err(Stopped::KeySpace(error)) => return Err(error),
             Err(Stopped::Scratch) => {}
@@ -535,7 +543,15 @@ mod tests {
                     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
                     let spilled = pool.build().unwrap().install(|| {
                         let scratch = (&tempfile::tempfile().unwrap(), at_once);
-                        watch_spilled(&bucket, scan, scratch, &Silent, new, leased)
+                        watch_spilled(
+                            &bucket,
+                            scan,
+                            scratch,
+                            &Silent,
+                            new,
+                            RecordRef::is_leased,
+                            |rules, _, record| leased(rules, record),
+                        )
                     });
                     let Ok((live, rules)) = spilled else { panic!("stopped") };
                     assert!(sorted(rules, live) == expected, "{threads} threads, {at_once}");
@@ -552,7 +568,8 @@ mod tests {
         let scratch = File::open("/dev/null").unwrap();
         let scratch = (&scratch, AT_ONCE);
         let new = || Rules::new(-1, 10);
-        let spilled = watch_spilled(&bucket, Scan::Parallel, scratch, &Silent, new, |_, _| {});
+        let spilled =
+            watch_spilled(&bucket, Scan::Parallel, scratch, &Silent, new, |_| false, |_, _, _| {});
         assert!(matches!(spilled, Err(Stopped::Scratch)));
     }
 

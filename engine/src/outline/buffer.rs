@@ -10,23 +10,21 @@ use crate::{
     source::{Access, Source},
 };
 
-/// A longer buffer moves to a temporary file. This is enough for some 400,000 records of Kubernetes.
-const MEMORY_BYTES: usize = if cfg!(test) { 1000 } else { 48 << 20 };
-
 pub(super) enum Buffer {
-    Memory(Cursor<Vec<u8>>, Plaintext),
+    /// With the most bytes that stay here.
+    Memory(Cursor<Vec<u8>>, Plaintext, usize),
     File(BufWriter<Spool>),
 }
 
 impl Buffer {
-    pub fn new(plaintext: &Plaintext) -> Self {
-        Self::Memory(Cursor::default(), plaintext.clone())
+    pub fn new(plaintext: &Plaintext, memory_bytes: usize) -> Self {
+        Self::Memory(Cursor::default(), plaintext.clone(), memory_bytes)
     }
 
     /// Returns what was written. `label` names it in errors.
     pub fn into_source(self, label: &Path, access: Access) -> Result<Source, Error> {
         match self {
-            Self::Memory(bytes, _) => Ok(Source::from_bytes(bytes.into_inner())),
+            Self::Memory(bytes, ..) => Ok(Source::from_bytes(bytes.into_inner())),
             Self::File(file) => file.into_inner().map_err(io::Error::from)?.source(label, access),
         }
     }
@@ -34,8 +32,8 @@ impl Buffer {
 
 impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Self::Memory(memory, plaintext) = self
-            && memory.get_ref().len() + bytes.len() > MEMORY_BYTES
+        if let Self::Memory(memory, plaintext, most) = self
+            && memory.get_ref().len() + bytes.len() > *most
         {
             let mut file = plaintext.spool(None)?;
             file.write_all(memory.get_ref())?;
@@ -43,7 +41,7 @@ impl Write for Buffer {
             *self = Self::File(BufWriter::with_capacity(1 << 20, file));
         }
         match self {
-            Self::Memory(memory, _) => memory.write(bytes),
+            Self::Memory(memory, ..) => memory.write(bytes),
             Self::File(file) => file.write(bytes),
         }
     }
@@ -57,7 +55,7 @@ impl Write for Buffer {
 impl Seek for Buffer {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         match self {
-            Self::Memory(memory, _) => memory.seek(to),
+            Self::Memory(memory, ..) => memory.seek(to),
             Self::File(file) => file.seek(to),
         }
     }
@@ -70,7 +68,7 @@ mod tests {
     #[test]
     fn moving_to_a_file_keeps_the_bytes_and_the_position() {
         let (mut buffer, mut wanted) =
-            (Buffer::new(&Plaintext::default()), Cursor::new(Vec::new()));
+            (Buffer::new(&Plaintext::default(), 1000), Cursor::new(Vec::new()));
         for (byte, offset, len) in [(1, 100, 800), (2, 10, 200), (3, 900, 50), (4, 0, 5)] {
             buffer.seek(SeekFrom::Start(offset)).unwrap();
             buffer.write_all(&vec![byte; len]).unwrap();

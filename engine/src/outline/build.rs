@@ -18,8 +18,9 @@ use crate::{
     bolt::{
         Item, Leaf, TxId,
         bucket::{Root, root_of},
+        layout,
         meta::Meta,
-        write::{BucketOptions, Fill, Options, Writer},
+        write::{BucketOptions, Fill, Options, PageSize, Writer},
     },
     container::Container,
     content::Sum,
@@ -27,7 +28,7 @@ use crate::{
     pb::wire::KeyValueRef,
     progress::Progress,
     schema::bucket,
-    snapshot::TRAILER,
+    snapshot::{Digest, TRAILER},
     source::{Access, Source},
 };
 
@@ -40,6 +41,8 @@ pub(crate) struct Outline {
     pub container: Container,
     /// The meta page of the snapshot.
     pub meta: Meta,
+    /// The digest that follows the snapshot's database. Only [`Outline::read_through`] can confirm it.
+    pub digest: Option<Digest>,
     /// Size of the snapshot's used pages in bytes.
     pub used_bytes: u64,
     /// How to read the snapshot if it must be unpacked after all.
@@ -50,23 +53,26 @@ pub(crate) struct Outline {
 
 impl Outline {
     /// Checks the checksums of `archive`, and returns the database of its outline. Returns `None` unless it is a compressed
-    /// snapshot without any damage, whose content has the status hash in its manifest.
+    /// snapshot without any damage, whose content has the status hash in its manifest. An outline of more than
+    /// `memory_bytes` goes to a temporary file.
     ///
     /// # Errors
     /// If the file cannot be read or decrypted, a temporary file cannot be written, or the work was interrupted.
     pub fn read(
         archive: &Archive,
         access: Access,
+        memory_bytes: usize,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
         let Some(container) = archive.container()? else { return Ok(None) };
-        Stop::optional(Self::of(container, archive, access, progress))
+        Stop::optional(Self::of(container, archive, access, memory_bytes, progress))
     }
 
     fn of(
         container: Container,
         archive: &Archive,
         access: Access,
+        memory_bytes: usize,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
         let (label, plaintext) = (archive.path(), archive.plaintext.clone());
@@ -75,28 +81,41 @@ impl Outline {
         let pages = Pages::open(&container, facts.page_size, progress)?;
         let after = container.plain_bytes() - pages.meta.size_bytes();
         Stop::unless([0, TRAILER as u64].contains(&after))?;
-        let records = Records(Mutex::new((Buffer::new(&plaintext), 0)));
+        let records = Records(Mutex::new((Buffer::new(&plaintext, memory_bytes), 0)));
         let buckets = buckets(&pages, &records)?;
+        let (meta, used_bytes) = (pages.meta, pages.finish()?);
+        let trailer = meta.size_bytes()..container.plain_bytes();
+        let digest = container
+            .pieces(&[trailer], |bytes| bytes.try_into().ok().map(Digest))?
+            .and_then(|mut one| one.pop());
+        Stop::unless(digest.is_some() == (after > 0))?;
+        container.forget_chunks();
         let sum = status_hash(&buckets);
         Stop::unless((sum.crc.value(), sum.entries) == (facts.hash, facts.entries))?;
         let (records, _) = records.0.into_inner().unwrap_or_else(PoisonError::into_inner);
         let records = records.into_source(label, access)?;
-        let source = write(&buckets, records.bytes(), Buffer::new(&plaintext), progress)?
-            .into_source(label, access)?;
+        let source = write(
+            &meta,
+            &buckets,
+            records.bytes(),
+            Buffer::new(&plaintext, memory_bytes),
+            progress,
+        )?
+        .into_source(label, access)?;
         records.check()?;
-        let (meta, used_bytes) = (pages.meta, pages.used_bytes());
-        Ok((source, Self { container, meta, used_bytes, access, plaintext }))
+        Ok((source, Self { container, meta, digest, used_bytes, access, plaintext }))
     }
 
     /// Whether a digest follows the snapshot's database.
     pub fn has_digest(&self) -> bool {
-        self.container.plain_bytes() > self.meta.size_bytes()
+        self.digest.is_some()
     }
 }
 
 /// A bucket whose records are in [`Records`].
 struct ReadBucket {
     name: Vec<u8>,
+    sequence: u64,
     leaves: Vec<ReadLeaf>,
 }
 
@@ -113,11 +132,12 @@ struct Records(Mutex<(Buffer, usize)>);
 
 impl Records {
     fn add(&self, name: &[u8], leaf: Leaf<'_>, placed: Placed<'_>) -> Result<ReadLeaf, Stop> {
-        Stop::unless(leaf.packed()?.is_some())?;
+        Stop::unless(leaf.unpacked().is_none() && leaf.packed()?.is_some())?;
         let (mut bytes, mut sum) = (Vec::new(), Sum::default());
         sum.add_leaf(&leaf)?;
         for item in leaf.items() {
             let item = item?;
+            Stop::unless(item.flags == 0)?;
             let short = (name == bucket::KEY.as_bytes()).then(|| without_value(&item, placed));
             for field in [item.key, short.transpose()?.as_deref().unwrap_or(item.value)] {
                 encode_varint(field.len() as u64, &mut bytes);
@@ -134,6 +154,8 @@ impl Records {
 /// Encodes a record of the key space with the place of its value instead of the value.
 fn without_value(item: &Item<'_>, placed: Placed<'_>) -> Result<Vec<u8>, Stop> {
     let kv = Record::decode(item).map_err(|_| Stop::Doubt)?.kv;
+    // HashKV covers the encoded record, so a restore must be able to give the same bytes.
+    Stop::unless(kv.encode() == item.value)?;
     let value = match kv.value {
         [] => Vec::new(),
         value => encode_place(placed.offset_of(value), value.len()),
@@ -146,12 +168,15 @@ fn buckets(pages: &Pages<'_>, records: &Records) -> Result<Vec<ReadBucket>, Stop
         Stop::unless(leaf.unpacked().is_none() && leaf.count() <= MOST_BUCKETS)?;
         let buckets = leaf.items().map(|item| {
             let item = item?;
-            Stop::unless(item.is_bucket() && item.key.len() <= u8::MAX.into())?;
-            let (root, leaves) = match root_of(&item)?.0 {
+            Stop::unless(
+                item.flags == layout::LEAF_FLAG_BUCKET && item.key.len() <= u8::MAX.into(),
+            )?;
+            let (root, sequence) = root_of(&item)?;
+            let (root, leaves) = match root {
                 Root::Page(root) => (Some(root), Vec::new()),
                 Root::Inline(leaf) => (None, vec![records.add(item.key, leaf, placed)?]),
             };
-            Ok((root, ReadBucket { name: item.key.to_vec(), leaves }))
+            Ok((root, ReadBucket { name: item.key.to_vec(), sequence, leaves }))
         });
         buckets.collect::<Result<Vec<_>, Stop>>()
     })?;
@@ -177,14 +202,21 @@ fn status_hash(buckets: &[ReadBucket]) -> Sum {
 
 /// Writes the database. The writer refuses keys that are out of order.
 fn write(
+    meta: &Meta,
     buckets: &[ReadBucket],
     records: &[u8],
     buffer: Buffer,
     progress: &dyn Progress,
 ) -> Result<Buffer, Stop> {
-    let mut writer = Writer::new(buffer, Options::default())?;
-    for ReadBucket { name, leaves } in buckets {
-        let mut bucket = writer.bucket(name, BucketOptions { fill: Fill::FULL, sequence: 0 })?;
+    let options = Options {
+        page_size: PageSize::new(meta.page_size)?,
+        root_sequence: meta.sequence,
+        ..Options::default()
+    };
+    let mut writer = Writer::new(buffer, options)?;
+    for ReadBucket { name, sequence, leaves } in buckets {
+        let mut bucket =
+            writer.bucket(name, BucketOptions { fill: Fill::FULL, sequence: *sequence })?;
         for leaf in leaves {
             progress.go_on()?;
             let mut rest = records.get(leaf.records.clone()).ok_or(Stop::Doubt)?;
@@ -193,7 +225,7 @@ fn write(
             }
         }
     }
-    Ok(writer.finish()?.seal(TxId(1))?.0)
+    Ok(writer.finish()?.seal(TxId(meta.txid.0.max(1)))?.0)
 }
 
 fn field<'r>(rest: &mut &'r [u8]) -> Result<&'r [u8], Stop> {

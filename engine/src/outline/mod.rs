@@ -12,8 +12,10 @@
 
 mod buffer;
 mod build;
+mod fill;
 mod tree;
 mod values;
 
 pub(crate) use build::Outline;
+pub(crate) use fill::Blanks;
 pub(crate) use values::Values;

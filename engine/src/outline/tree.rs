@@ -5,7 +5,9 @@ use std::{borrow::Cow, io};
 use crate::{
     archive,
     bolt::{
-        self, Leaf, PageId, layout,
+        self, Db, Leaf, PageId,
+        freelist::Freelist,
+        layout,
         meta::{self, Meta},
         page::{Node, Page},
         page_set::PageSet,
@@ -87,9 +89,12 @@ pub(super) struct Pages<'c> {
     progress: &'c dyn Progress,
 }
 
+/// The checksum of the key by which a branch refers to a page. bbolt uses the first key of that page.
+type KeySum = u32;
+
 /// What a page of a tree holds.
 enum Content<T> {
-    Children(Box<[PageId]>),
+    Children(Box<[(PageId, KeySum)]>),
     Leaf(T),
 }
 
@@ -101,7 +106,11 @@ impl<'c> Pages<'c> {
     ) -> Result<Self, Stop> {
         Stop::unless(layout::WRITTEN_PAGE_SIZES.contains(&page_size))?;
         let head = 0..2 * u64::from(page_size);
-        let metas = container.pieces(&[head], |head| meta::choose(Raw::new(head)).ok())?;
+        let metas = container.pieces(&[head], |head| {
+            let db = Db::from_bytes(head, Limits::default()).ok()?;
+            db.meta_header(PageId(0)).and(db.meta_header(PageId(1))).ok()?;
+            meta::choose(Raw::new(head)).ok()
+        })?;
         let metas = metas.and_then(|mut metas| metas.pop()).ok_or(Stop::Doubt)?;
         let meta = metas.active;
         Stop::unless(metas.slots.iter().all(Result::is_ok))?;
@@ -112,13 +121,17 @@ impl<'c> Pages<'c> {
             .into_iter()
             .chain(meta.freelist)
             .try_for_each(|id| pages.claim(id))?;
-        pages.each(meta.freelist.as_slice(), |_, _| Ok(()))?;
         Ok(pages)
     }
 
-    /// The size of all pages that were read, in bytes.
-    pub fn used_bytes(&self) -> u64 {
-        self.used.len() * u64::from(self.meta.page_size)
+    /// Checks the freelist after all trees were read. Returns the size of the pages that are not free, in bytes.
+    pub fn finish(self) -> Result<u64, Stop> {
+        self.each(self.meta.freelist.as_slice(), |_, page, _| {
+            Stop::unless(
+                Freelist::of(&page)?.ids.into_iter().eq(self.used.gaps().flatten().map(PageId)),
+            )
+        })?;
+        Ok(self.used.len() * u64::from(self.meta.page_size))
     }
 
     /// Calls `read` with each leaf of the tree at `root`, and returns the results in the order of the keys.
@@ -128,27 +141,37 @@ impl<'c> Pages<'c> {
         read: impl Fn(Leaf<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
     ) -> Result<Vec<T>, Stop> {
         self.claim(root)?;
-        let mut level = vec![root];
+        let (mut level, mut sums) = (vec![root], Vec::new());
         for _ in 0..Limits::default().max_depth {
-            let contents = self.each(&level, |page, placed| match page.node()? {
-                Node::Leaf(leaf) => read(leaf, placed).map(Content::Leaf),
+            let is_named = |at: usize, key: Option<&[u8]>| {
+                sums.get(at).is_none_or(|sum| key.map(crc32fast::hash) == Some(*sum))
+            };
+            let contents = self.each(&level, |at, page, placed| match page.node()? {
+                Node::Leaf(leaf) => {
+                    Stop::unless(is_named(at, leaf.items().next().transpose()?.map(|it| it.key)))?;
+                    read(leaf, placed).map(Content::Leaf)
+                }
                 Node::Branch(branch) => {
+                    Stop::unless(
+                        branch.unpacked().is_none() && is_named(at, Some(branch.child(0)?.key)),
+                    )?;
                     let children = branch.children().map(|child| {
-                        let id = child?.page;
-                        self.claim(id).map(|()| id)
+                        let child = child?;
+                        self.claim(child.page).map(|()| (child.page, crc32fast::hash(child.key)))
                     });
                     children.collect::<Result<_, _>>().map(Content::Children)
                 }
             })?;
-            level = Vec::new();
+            let mut below = (Vec::new(), Vec::new());
             let leaves = contents.into_iter().filter_map(|content| match content {
                 Content::Leaf(leaf) => Some(leaf),
                 Content::Children(children) => {
-                    level.extend(children);
+                    below.extend(children);
                     None
                 }
             });
             let leaves: Vec<T> = leaves.collect();
+            (level, sums) = below;
             if !leaves.is_empty() {
                 // bbolt keeps all leaves at the same depth.
                 return Stop::unless(level.is_empty()).map(|()| leaves);
@@ -165,18 +188,19 @@ impl<'c> Pages<'c> {
         id.0 * u64::from(self.meta.page_size)
     }
 
-    /// Calls `read` with each of these claimed pages.
+    /// Calls `read` with each of these claimed pages and its position among them.
     fn each<T: Send>(
         &self,
         ids: &[PageId],
-        read: impl Fn(Page<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
+        read: impl Fn(usize, Page<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
     ) -> Result<Vec<T>, Stop> {
-        let read = |id, window: &Window<'_>| {
+        let read = |at: usize, window: &Window<'_>| {
+            let id = ids[at];
             let bytes = self.bytes(id, window)?;
-            read(Page::alone(id, &bytes)?, Placed { bytes: &bytes, offset: self.offset(id) })
+            read(at, Page::alone(id, &bytes)?, Placed { bytes: &bytes, offset: self.offset(id) })
         };
         let results = self.container.visit(ids.iter().map(|id| self.offset(*id)), |at, window| {
-            Stop::optional(read(ids[at], window)).map_err(io::Error::from)
+            Stop::optional(read(at, window)).map_err(io::Error::from)
         });
         results?.ok_or(Stop::Doubt)
     }

@@ -26,6 +26,12 @@ pub(super) fn encode_place(offset: u64, len_bytes: usize) -> Vec<u8> {
     bytes
 }
 
+/// The bytes of the snapshot that [`encode_place`] has named. An empty value has no place.
+pub(super) fn decode_place(mut field: &[u8]) -> Option<Range<u64>> {
+    let start = decode_varint(&mut field).ok()?;
+    Some(start..start.checked_add(decode_varint(&mut field).ok()?)?)
+}
+
 /// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
 /// may be mixed with the others.
 #[derive(Clone, Copy, Default)]
@@ -47,10 +53,9 @@ impl<'o> Values<'o> {
 
     /// The bytes of the snapshot that hold the value, or `None` if `field` is the value. This goes by the address, so no
     /// value that a client writes can pass for a place.
-    fn place(self, mut field: &[u8]) -> Option<Range<u64>> {
+    fn place(self, field: &[u8]) -> Option<Range<u64>> {
         self.outlined.filter(|(_, database)| database.as_ptr_range().contains(&field.as_ptr()))?;
-        let start = decode_varint(&mut field).ok()?;
-        Some(start..start.checked_add(decode_varint(&mut field).ok()?)?)
+        decode_place(field)
     }
 
     /// The length of a value in bytes. This reads nothing.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Contents, Error, Plan, json::member_json, raft};
+use super::{Error, Plan, json::member_json, raft};
 use crate::{
     bolt::{
         Db,
@@ -12,7 +12,7 @@ use crate::{
     },
     mvcc::{Cut, KeySpace, LeaseOrphans, Part},
     progress::Progress,
-    rewrite::{Records, Rewrite},
+    rewrite::{Abridged, Records, Rewrite},
     schema::{Revision, Store, bucket, json, meta},
 };
 
@@ -49,12 +49,13 @@ pub(super) struct Edited<'a> {
 /// otherwise.
 pub(super) fn edit<'a>(
     db: &Db<'a>,
+    abridged: Option<Abridged>,
     plan: &Plan,
     progress: &dyn Progress,
 ) -> Result<Edited<'a>, Error> {
     let store = Store::new(*db);
     let space = KeySpace::open(&store)?;
-    let rewrite = rewrite(&store, &space, &plan.contents, progress)?;
+    let rewrite = rewrite(&store, &space, plan, progress)?;
     let whole = Rewrite::new(*db);
     let current = rewrite.as_ref().unwrap_or(&whole);
     let cut = current.cut();
@@ -75,6 +76,9 @@ pub(super) fn edit<'a>(
         revision = self::raised(revision, plan.bump_revision)?;
         let key = Revision { main: revision, sub: 0 }.encode();
         set(meta::SCHEDULED_COMPACT, &key);
+        if plan.drops_history() {
+            set(meta::FINISHED_COMPACT, &key);
+        }
         raised = Some(key);
         compact_revision = revision;
     }
@@ -104,14 +108,14 @@ pub(super) fn edit<'a>(
         }
     }
 
-    // The record is empty, like etcdutl's. The server compacts the history before it when it starts.
+    // The record is empty, like etcdutl's.
     let new = match rewrite {
         Some(mut rewrite) => {
             changed.into_iter().for_each(|(name, records)| rewrite.replace(name, records));
             if let Some(key) = raised {
                 rewrite.append(key.to_vec(), Vec::new());
             }
-            NewDb::Rewritten(Box::new(rewrite))
+            NewDb::Rewritten(Box::new(rewrite.for_server().expanding(abridged)))
         }
         None => {
             let mut patch = Patch::new(db)?;
@@ -139,24 +143,22 @@ pub(crate) fn raised(latest: i64, bump: u64) -> Result<i64, Error> {
 fn rewrite<'a>(
     store: &Store<'a>,
     space: &KeySpace<'a>,
-    contents: &Contents,
+    plan: &Plan,
     progress: &dyn Progress,
 ) -> Result<Option<Rewrite<'a>>, Error> {
+    let contents = &plan.contents;
+    if !plan.selects() && !plan.drops_history() {
+        return Ok(contents.compact.then(|| Rewrite::new(*store.db())));
+    }
+    progress.begin("index", store.db().bytes_in_file());
     let revision = contents.revision.filter(|revision| *revision != 0);
     let part = Part {
         revision,
         keys: contents.keys.clone(),
         orphans: contents.orphans.unwrap_or(LeaseOrphans::Keep),
     };
-    if revision.is_none()
-        && part.keys.is_empty()
-        && contents.orphans.is_none()
-        && !contents.drop_history
-    {
-        return Ok(contents.compact.then(|| Rewrite::new(*store.db())));
-    }
     let cut =
-        if contents.drop_history { Cut::live } else { Cut::part }(store, space, &part, progress)?;
+        if plan.drops_history() { Cut::live } else { Cut::part }(store, space, &part, progress)?;
     if let Some(prefix) = cut.summary().barren_prefixes.first() {
         return Err(Error::KeepsNothing { prefix: prefix.clone(), revision: cut.revision() });
     }

@@ -7,30 +7,43 @@
 use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
+    io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
 };
 
 use super::{
     Error, Outcome, Prepared,
     db::NewDb,
-    holes::Holes,
     place::{Seat, Unit, UnitKind},
     prepare::{Content, NewFile, of_patched},
     raft,
 };
 use crate::{
-    bolt::patch::Patched,
-    bulk::{Bulk, ReadBack},
+    bulk::ReadBack,
     os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     progress::{Progress, Step},
-    rewrite::Rewritten,
+    rewrite::{Rewrite, Rewritten},
+    source::begin_writeback,
     staging::{IoError, Owner, Stage, TargetError, parent, sync_directory},
     wal::SEGMENT_BYTES,
 };
 
-/// Number of bytes to copy at a time.
-const STEP: usize = 4 << 20;
+/// The files of a restore, with as much of the dbs as can be written before the input is verified. Dropping this removes them.
+pub(crate) struct Draft {
+    stages: Vec<Stage>,
+    /// The temporary path of each member's db.
+    paths: Vec<PathBuf>,
+    /// The first of these dbs, or all of them if they are copies.
+    files: Vec<File>,
+    written: Rewritten,
+}
+
+impl Draft {
+    /// The db of the first member. The others become equal to it.
+    pub fn first_db(&self) -> Option<(&File, &Path)> {
+        self.files.first().zip(self.paths.first().map(PathBuf::as_path))
+    }
+}
 
 impl Prepared<'_, '_> {
     /// Writes all planned files under temporary names and syncs them. The caller must publish them after checking
@@ -40,10 +53,14 @@ impl Prepared<'_, '_> {
     /// If there is too little free space, a system call fails, or the caller stopped the operation. Nothing was then
     /// created at any target.
     pub fn write(&self, progress: &dyn Progress) -> Result<Written<'_>, Error> {
+        self.finish(self.draft(progress)?, progress)
+    }
+
+    /// The first and longer part of [`Prepared::write`].
+    pub(crate) fn draft(&self, progress: &dyn Progress) -> Result<Draft, Error> {
         self.check_space(progress)?;
-        let units = self.plan.layout.units();
         let mut site = Site { stages: Vec::new(), owner: self.plan.owner, progress };
-        for unit in units {
+        for unit in self.plan.layout.units() {
             site.begin(unit)?;
         }
         for NewFile { seat, content } in self.files() {
@@ -66,107 +83,46 @@ impl Prepared<'_, '_> {
         }
         let files = self.files().into_iter();
         let dbs = files.filter(|file| matches!(file.content, Content::Db));
-        let (written, copies) =
-            self.write_dbs(&site, &dbs.map(|file| site.path(&file.seat)).collect::<Vec<_>>())?;
+        let paths: Vec<_> = dbs.map(|file| site.path(&file.seat)).collect();
+        let (files, written) = match &self.edited.new {
+            NewDb::Patched(patched) => (self.copy(&site, &paths)?, of_patched(patched)),
+            NewDb::Rewritten(rewrite) => {
+                let path = paths.first().map_or(Path::new(""), PathBuf::as_path);
+                site.rewrite(rewrite, path).map(|(file, written)| (vec![file], written))?
+            }
+        };
+        Ok(Draft { stages: site.stages, paths, files, written })
+    }
+
+    /// The rest of [`Prepared::write`], which needs a verified input.
+    pub(crate) fn finish(
+        &self,
+        draft: Draft,
+        progress: &dyn Progress,
+    ) -> Result<Written<'_>, Error> {
+        let Draft { stages, paths, files, mut written } = draft;
+        let site = Site { stages, owner: self.plan.owner, progress };
+        if let NewDb::Patched(patched) = &self.edited.new {
+            let patched = self.with_freelist(patched, progress)?;
+            written = of_patched(&patched);
+            progress.begin("sync", written.size_bytes.saturating_mul(files.len() as u64));
+            for (path, file) in paths.iter().zip(&files) {
+                progress.step(Step::Sync, path);
+                self.patch(file, &patched).map_err(IoError::at("write", path))?;
+                progress.advance(written.size_bytes);
+            }
+        } else if let Some((first, others)) = paths.split_first() {
+            others.iter().try_for_each(|other| site.copy(first, other, written.size_bytes))?;
+        }
         site.sync_directories()?;
         Ok(Written {
             stages: site.stages,
-            units,
+            units: self.plan.layout.units(),
             existing: self.plan.owner.map(|owner| (owner, self.plan.layout.existing())),
-            copies,
-            holes: &self.holes,
             outcome: self.outcome_of(written),
         })
     }
-
-    /// Writes the databases of all members. They are equal, so the input is read only once. Also returns those
-    /// that are copies of the input, and so have its free pages.
-    fn write_dbs(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<(Rewritten, Copies), Error> {
-        match &self.edited.new {
-            NewDb::Patched(patched) => self.write_patched(site, paths, patched),
-            NewDb::Rewritten(rewrite) => {
-                // A plan always has at least one member.
-                let Some((path, others)) = paths.split_first() else {
-                    return Ok((Rewritten { size_bytes: 0, records_removed: 0 }, Vec::new()));
-                };
-                let file = site.create(path, 0o600)?;
-                site.progress.step(Step::Write, path);
-                let written = rewrite
-                    .write_file(&file, path, ReadBack::Ends, None, site.progress)
-                    .map_err(|error| match error.into_io() {
-                        Ok(source) => Error::Io(IoError::at("write", path)(source)),
-                        Err(error) => error.into(),
-                    })?;
-                others.iter().try_for_each(|other| site.copy(path, other, written.size_bytes))?;
-                Ok((written, Vec::new()))
-            }
-        }
-    }
-
-    fn write_patched(
-        &self,
-        site: &Site<'_>,
-        paths: &[PathBuf],
-        patched: &Patched,
-    ) -> Result<(Rewritten, Copies), Error> {
-        let progress = site.progress;
-        progress.begin("write", patched.offset);
-        let mut files = Vec::new();
-        if let Some((file, path)) = self.adopted.zip(paths.first()) {
-            files.extend(site.link(file, path)?.map(|file| (path.clone(), file)));
-        }
-        let linked = files.len();
-        for path in paths.iter().skip(linked) {
-            files.push((path.clone(), site.create(path, 0o600)?));
-        }
-        let mut copies = Vec::new();
-        for (path, file) in files.iter().skip(linked) {
-            progress.step(Step::Write, path);
-            let bulk = Bulk::new(file, patched.offset).map_err(IoError::at("write", path))?;
-            copies.push((path, bulk));
-        }
-        let old = usize::try_from(patched.offset)
-            .ok()
-            .and_then(|size| self.db.bytes().get(..size))
-            .unwrap_or_default();
-        for (start, step) in (0..).step_by(STEP).zip(old.chunks(STEP)) {
-            progress.go_on()?;
-            let end = start + step.len() as u64;
-            let is_hole = self.holes.cover(&(start..end));
-            for (path, bulk) in &mut copies {
-                let done = if is_hole {
-                    bulk.seek(SeekFrom::Start(end)).map(drop)
-                } else {
-                    bulk.write_all(step)
-                };
-                done.map_err(IoError::at("write", path))?;
-            }
-            progress.advance(step.len() as u64);
-        }
-        for (path, bulk) in &mut copies {
-            bulk.flush().map_err(IoError::at("write", path))?;
-        }
-        drop(copies);
-        let written = of_patched(patched);
-        progress.begin("sync", written.size_bytes.saturating_mul(files.len() as u64));
-        for (path, file) in &files {
-            let at = |source| IoError::at("write", path)(source);
-            let mut file = file;
-            patched.write_pages(&mut file).map_err(at)?;
-            // A linked file may have had more bytes after its database.
-            file.set_len(written.size_bytes).map_err(at)?;
-            progress.step(Step::Sync, path);
-            file.sync_all().map_err(at)?;
-            patched.write_metas(&mut file).map_err(at)?;
-            file.sync_all().map_err(at)?;
-            progress.advance(written.size_bytes);
-        }
-        Ok((written, files))
-    }
 }
-
-/// Files that are copies of the input, with their temporary paths.
-type Copies = Vec<(PathBuf, File)>;
 
 /// The finished files of a restore, which still have temporary names. Dropping this before [`Written::publish`]
 /// removes them.
@@ -177,8 +133,6 @@ pub struct Written<'p> {
     units: &'p [Unit],
     /// The owner, and the targets that exist and get it too.
     existing: Option<(Owner, &'p [PathBuf])>,
-    copies: Copies,
-    holes: &'p Holes,
     outcome: Outcome,
 }
 
@@ -188,15 +142,12 @@ impl Written<'_> {
         &self.outcome
     }
 
-    /// Turns the free pages into holes, and renames all data dirs to their final names.
+    /// Renames all data dirs to their final names.
     ///
     /// # Errors
     /// If a target was created in the meantime, a system call fails, or the caller stopped the operation. Directories
     /// that were already renamed are removed again.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
-        for (path, file) in &self.copies {
-            self.holes.punch(file).map_err(IoError::at("write", path))?;
-        }
         progress.go_on()?;
         // A server writes to its data dir, not only to `member`.
         for (owner, directory) in
@@ -231,10 +182,10 @@ impl Written<'_> {
     }
 }
 
-struct Site<'s> {
+pub(super) struct Site<'s> {
     stages: Vec<Stage>,
     owner: Option<Owner>,
-    progress: &'s dyn Progress,
+    pub progress: &'s dyn Progress,
 }
 
 impl Site<'_> {
@@ -288,7 +239,7 @@ impl Site<'_> {
         Ok(missing)
     }
 
-    fn create(&self, path: &Path, mode: u32) -> Result<File, Error> {
+    pub fn create(&self, path: &Path, mode: u32) -> Result<File, Error> {
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = OpenOptions::new()
@@ -301,7 +252,7 @@ impl Site<'_> {
     }
 
     /// Gives an unnamed `file` the name `path`. Returns `None` if the system refuses, as it does without `/proc`.
-    fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
+    pub fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = file.try_clone().map_err(IoError::at("create", path))?;
@@ -345,6 +296,21 @@ impl Site<'_> {
         Ok(())
     }
 
+    /// Writes a new db to `path`. It is synced unless its values are still to come.
+    fn rewrite(&self, rewrite: &Rewrite<'_>, path: &Path) -> Result<(File, Rewritten), Error> {
+        let file = self.create(path, 0o600)?;
+        self.progress.step(Step::Write, path);
+        let written = match rewrite.expands() {
+            true => rewrite.write_unsynced(&file, self.progress),
+            false => rewrite.write_file(&file, path, ReadBack::Ends, None, self.progress),
+        };
+        match written.map_err(|error| error.into_io()) {
+            Ok(written) => Ok((file, written)),
+            Err(Ok(source)) => Err(IoError::at("write", path)(source).into()),
+            Err(Err(error)) => Err(error.into()),
+        }
+    }
+
     /// Copies a finished db for another member, inside the kernel if the filesystem supports it.
     fn copy(&self, original: &Path, path: &Path, bytes: u64) -> Result<(), Error> {
         const AT_ONCE: u64 = 64 << 20;
@@ -360,6 +326,7 @@ impl Site<'_> {
             if step == 0 {
                 break;
             }
+            begin_writeback(&file, copied, step);
             copied += step;
             self.progress.advance(step);
         }

@@ -1,17 +1,17 @@
 //! Restores a snapshot into new data dirs that etcd starts on.
 //!
 //! Most callers need [`jobs::restore`](mod@crate::jobs::restore), which also verifies the input. [`Options`] describes the new
-//! cluster. All files are equal to those that etcdutl writes with the same options.
+//! cluster. Clients see the same store as after etcdutl with the same options.
 //!
 //! The work has three steps, so that a failure leaves nothing behind. `Plan` checks the options. `Prepared` reads the input and
 //! computes the content of every file. `Prepared::write` writes the data dirs under temporary names, and `Written::publish` renames
 //! them at the end.
 
+mod copy;
 mod db;
 mod deprecated;
 mod error;
 mod execute;
-mod holes;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod identity;
 mod json;
@@ -33,7 +33,7 @@ mod v2store;
 mod warnings;
 
 pub(crate) use self::{
-    db::raised, place::obstacle, start::start_with_quota, warnings::dropped_members,
+    db::raised, execute::Draft, place::obstacle, start::start_with_quota, warnings::dropped_members,
 };
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use self::{

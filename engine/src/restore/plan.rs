@@ -26,7 +26,7 @@ pub struct Options {
     pub contents: Contents,
     /// How much to raise the revision; 0 keeps it.
     pub bump_revision: u64,
-    /// Whether to mark the raised revision as compacted.
+    /// Whether to mark the raised revision as compacted. The restore then writes only the newest record of each live key.
     pub mark_compacted: bool,
     /// Owner of all created files and directories, and of an empty target that exists. `None` for the user of this process; if
     /// that is root, for the owner of such a target.
@@ -105,8 +105,8 @@ pub struct Contents {
     pub keys: Prefixes,
     /// Whether to write the live pages only.
     pub compact: bool,
-    /// Whether to write only the newest record of each key, and mark the history as compacted.
-    pub drop_history: bool,
+    /// Whether to leave the compaction of [`Options::mark_compacted`] to the server, as etcdutl does.
+    pub keep_history: bool,
     /// Whether to leave out alarms.
     pub clear_alarms: bool,
     /// Whether to end a downgrade that is under way.
@@ -200,8 +200,18 @@ impl Plan {
 
     /// Returns whether the database is copied completely, with only a few changed pages.
     pub fn is_copy(&self) -> bool {
-        let Contents { clear_alarms, cancel_downgrade, .. } = self.contents;
-        self.contents == Contents { clear_alarms, cancel_downgrade, ..Contents::default() }
+        !self.contents.compact && !self.selects() && !self.drops_history()
+    }
+
+    /// Whether the options choose among the keys or their revisions.
+    pub(crate) fn selects(&self) -> bool {
+        let Contents { revision, orphans, keys, .. } = &self.contents;
+        revision.is_some_and(|it| it != 0) || orphans.is_some() || !keys.is_empty()
+    }
+
+    /// Whether the restore compacts the history to the raised revision itself.
+    pub(super) fn drops_history(&self) -> bool {
+        self.bump_revision > 0 && !self.contents.keep_history
     }
 
     /// Returns the paths to create. Temporary files are named after them.

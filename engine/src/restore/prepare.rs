@@ -1,20 +1,19 @@
 //! Combines a plan with the input. The result describes everything that will be written.
 
-use std::{fs::File, ops::Range, path::PathBuf};
+use std::{fs::File, path::PathBuf, sync::OnceLock};
 
 use super::{
     Error, Plan,
     db::{self, Edited, NewDb},
-    holes::Holes,
     place::Seat,
     raft,
 };
 use crate::{
-    bolt::{Db, patch::Patched},
+    bolt::{Db, check::used_pages, page_set::PageSet, patch::Patched},
     ids::MemberId,
     mvcc::CutSummary,
     progress::Progress,
-    rewrite::Rewritten,
+    rewrite::{Abridged, Rewritten},
     snapfile::SnapfileName,
     staging::{Filesystem, Space},
     wal::SEGMENT_BYTES,
@@ -31,7 +30,8 @@ pub struct Prepared<'p, 'a> {
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
     pub(super) adopted: Option<&'a File>,
-    pub(super) holes: Holes,
+    /// The pages of `db` that are not free. They may become known during the copy.
+    pub(super) used: OnceLock<PageSet>,
 }
 
 /// Describes what a restore creates, or would create.
@@ -79,7 +79,17 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// If the revision does not exist, keys are attached to missing leases and the options do not say what to do with
     /// them, or the input cannot be edited.
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        let edited = db::edit(db, plan, progress)?;
+        Self::expanding(plan, db, None, progress)
+    }
+
+    /// Like [`Prepared::new`]. If `db` is abridged, the plan must not be a copy, and the caller must complete the draft.
+    pub(crate) fn expanding(
+        plan: &'p Plan,
+        db: &Db<'a>,
+        abridged: Option<Abridged>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let edited = db::edit(db, abridged, plan, progress)?;
         let snapfile = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,
@@ -88,7 +98,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
             snapfile,
             filesystems: Vec::new(),
             adopted: None,
-            holes: Holes::default(),
+            used: OnceLock::new(),
         };
         let files = prepared.files();
         prepared.filesystems =
@@ -99,16 +109,33 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of copying it. This changes its
     /// meta pages and its end.
     pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
+        let file = file.filter(|_| self.plan.is_copy());
         if let Some(file) = file {
             self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
         }
         Self { adopted: file, ..self }
     }
 
-    /// Makes these byte ranges of the input holes in a copied db. They must be free pages. Call this before
-    /// [`Written::publish`](super::Written::publish), the earlier the better.
-    pub(crate) fn leave_out(&self, free: Vec<Range<u64>>) {
-        self.holes.set(free);
+    /// Takes the pages of the input that a check has found in use. A copy then skips the others, and needs no check of its own.
+    pub(crate) fn note_used(&self, used: Option<PageSet>) {
+        if let Some(used) = used {
+            self.used.get_or_init(|| used);
+        }
+    }
+
+    /// Adds the freelist to the patch of a copy, unless a page of the input is irregular.
+    pub(super) fn with_freelist(
+        &self,
+        patched: &Patched,
+        progress: &dyn Progress,
+    ) -> Result<Patched, Error> {
+        if self.used.get().is_none() {
+            self.note_used(used_pages(&self.db, progress)?);
+        }
+        Ok(match self.used.get() {
+            Some(used) => patched.with_freelist(&self.db, used)?,
+            None => patched.clone(),
+        })
     }
 
     /// Describes what will be created, with exact sizes. For a database that is rewritten, this needs a pass over the
@@ -119,7 +146,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
     pub fn outcome(&self, progress: &dyn Progress) -> Result<Outcome, Error> {
         Ok(self.outcome_of(match &self.edited.new {
             NewDb::Rewritten(rewrite) => rewrite.measure(progress)?,
-            NewDb::Patched(patched) => of_patched(patched),
+            NewDb::Patched(patched) => of_patched(&self.with_freelist(patched, progress)?),
         }))
     }
 

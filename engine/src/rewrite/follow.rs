@@ -84,6 +84,8 @@ pub(super) struct Follower {
     /// The trees without a parent, by height and then in page order.
     levels: Vec<Vec<Tree>>,
     metas: Vec<u8>,
+    /// The page of the freelist, which is empty in a new file.
+    freelist: Option<PageId>,
 }
 
 impl Follower {
@@ -91,7 +93,15 @@ impl Follower {
     pub(super) fn new(page_size: u32) -> Self {
         let page_size = u64::from(page_size);
         let (next, offset) = (2, 2 * page_size);
-        Self { page_size, next, offset, begun: Vec::new(), levels: Vec::new(), metas: Vec::new() }
+        Self {
+            page_size,
+            next,
+            offset,
+            begun: Vec::new(),
+            levels: Vec::new(),
+            metas: Vec::new(),
+            freelist: None,
+        }
     }
 
     /// Accepts the bytes at `offset`. They must continue the previous ones, or be the metas at offset 0.
@@ -138,6 +148,12 @@ impl Follower {
         let id = PageId(self.next);
         let page = Page::alone(id, bytes)?;
         self.next += page.physical();
+        if (page.header.flags.0, page.header.count, self.freelist)
+            == (layout::FLAG_FREELIST, 0, None)
+        {
+            self.freelist = Some(id);
+            return Ok(());
+        }
         match page.node()? {
             Node::Leaf(leaf) => self.leaf(id, &leaf),
             Node::Branch(branch) => self.branch(id, &branch),
@@ -260,7 +276,10 @@ impl Follower {
         let mut trees = self.levels.iter().flatten();
         let root = trees.next().filter(|tree| tree.page == meta.root);
         match (root, trees.next()) {
-            (Some(root), None) if self.begun.is_empty() && meta.high_water_mark.0 == self.next => {
+            (Some(root), None)
+                if self.begun.is_empty()
+                    && (meta.high_water_mark.0, meta.freelist) == (self.next, self.freelist) =>
+            {
                 Ok(root.top)
             }
             _ => Err(FollowError::Metas {

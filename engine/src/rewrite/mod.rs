@@ -22,11 +22,11 @@ use crate::{
     bolt::{
         self, Bucket, Db, TxId,
         write::{
-            BucketOptions, BucketWriter, Fill, Options, PageSize, Summary, Unsealed, WriteError,
-            Writer,
+            BucketOptions, BucketWriter, Fill, FreelistKind, Options, PageSize, Summary, Unsealed,
+            WriteError, Writer,
         },
     },
-    bulk::{Bulk, ReadBack},
+    bulk::{Bulk, ReadBack, Route},
     content::Sum,
     mvcc::{self, Cut, Decision},
     progress::{Interrupted, Progress},
@@ -123,12 +123,47 @@ pub struct Rewrite<'a> {
     cut: Option<Cut<'a>>,
     replaced: BTreeMap<Vec<u8>, Records>,
     appended: Records,
+    /// Whether a server opens the new file next.
+    is_for_server: bool,
+    abridged: Option<Abridged>,
+}
+
+/// Describes a source whose records of bucket `key` stand for longer ones.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Abridged {
+    /// Returns the bytes to write for a record.
+    pub expand: fn(&[u8]) -> Vec<u8>,
+    /// The size of the database that has the long records.
+    pub size_bytes: u64,
 }
 
 impl<'a> Rewrite<'a> {
     /// Keeps everything in `db`.
     pub fn new(db: Db<'a>) -> Self {
-        Self { db, cut: None, replaced: BTreeMap::new(), appended: Records::new() }
+        Self {
+            db,
+            cut: None,
+            replaced: BTreeMap::new(),
+            appended: Records::new(),
+            is_for_server: false,
+            abridged: None,
+        }
+    }
+
+    /// Shortens the start of a server: the new file stores a freelist, and stays in the page cache if it fits. The
+    /// records of a cut are packed tightly, because the server waits for the disk.
+    pub(crate) fn for_server(self) -> Self {
+        Self { is_for_server: true, ..self }
+    }
+
+    /// Expands the records of an abridged source.
+    pub(crate) fn expanding(self, abridged: Option<Abridged>) -> Self {
+        Self { abridged, ..self }
+    }
+
+    /// Whether the source is abridged.
+    pub(crate) fn expands(&self) -> bool {
+        self.abridged.is_some()
     }
 
     /// Keeps what `cut` selects from `db`, and adjusts leases and compaction marks.
@@ -198,7 +233,7 @@ impl<'a> Rewrite<'a> {
     /// An upper limit for the size of the new database in bytes: the size of the old one plus what may be added.
     pub fn bound(&self) -> u64 {
         const ADDED: u64 = 1 << 20;
-        self.db.size_bytes().saturating_add(ADDED)
+        self.abridged.map_or(self.db.size_bytes(), |it| it.size_bytes).saturating_add(ADDED)
     }
 
     /// The two meta pages of the new database. Computing them requires a pass over the old one.
@@ -241,7 +276,8 @@ impl<'a> Rewrite<'a> {
             let fed = follower.feed(offset, bytes);
             fed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
         });
-        let bulk = Bulk::reading_back(file, path, self.bound(), read_back, Some(reader))
+        let route = if self.is_for_server { Route::to_reader(self.bound()) } else { Route::Direct };
+        let bulk = Bulk::routed_back(route, file, path, self.bound(), read_back, Some(reader))
             .map_err(Error::Sync)?;
         let (unsealed, Written { removed, sum, .. }) = self.write(bulk, progress)?;
         let written = unsealed.summary().size_bytes;
@@ -262,6 +298,17 @@ impl<'a> Rewrite<'a> {
             return Err(Error::Differs { expected, found });
         }
         progress.advance(written);
+        Ok(Rewritten { size_bytes, records_removed: removed })
+    }
+
+    /// Writes the database to an empty `file` that the caller will check, change and sync.
+    pub(crate) fn write_unsynced(
+        &self,
+        file: &File,
+        progress: &dyn Progress,
+    ) -> Result<Rewritten, Error> {
+        let (unsealed, Written { removed, .. }) = self.write(file, progress)?;
+        let (_, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
         Ok(Rewritten { size_bytes, records_removed: removed })
     }
 
@@ -305,6 +352,7 @@ impl<'a> Rewrite<'a> {
             page_size: PageSize::new(self.db.meta().page_size)?,
             root_fill: Fill::FULL,
             root_sequence: self.db.meta().sequence,
+            freelist: if self.is_for_server { FreelistKind::Stored } else { FreelistKind::Absent },
             sizes_only,
             ..Options::default()
         };
@@ -312,13 +360,16 @@ impl<'a> Rewrite<'a> {
         let mut written = Written { summing: !sizes_only, ..Written::default() };
         for name in self.names()? {
             let old = self.db.root().bucket(&name)?;
-            let options = options_of(old.as_ref());
+            let mut options = options_of(old.as_ref());
+            if self.is_for_server && self.cut.is_some() && is_key(&name) {
+                options.fill = Fill::TIGHT;
+            }
             let mut new = writer.bucket(&name, options)?;
             written.sum.crc.update(&name);
             match (self.replaced.get(name.as_ref()), &old, &self.cut) {
                 (Some(records), ..) => written.put_all(&mut new, records)?,
-                (None, Some(old), Some(cut)) if is_key(&name) => {
-                    written.put_cut(&mut new, old, cut, progress)?;
+                (None, Some(old), cut) if is_key(&name) && (cut.is_some() || self.expands()) => {
+                    written.put_kept(&mut new, old, self, progress)?;
                 }
                 (None, Some(old), _) => copy(&mut new, old, Some(&mut written), 0, progress)?,
                 (None, None, _) => {}
@@ -361,20 +412,25 @@ impl Written {
         })
     }
 
-    fn put_cut<W: Write>(
+    fn put_kept<W: Write>(
         &mut self,
         new: &mut BucketWriter<'_, W>,
         old: &Bucket<'_>,
-        cut: &Cut<'_>,
+        rewrite: &Rewrite<'_>,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         for leaf in old.leaves() {
             let leaf = leaf?;
             progress.go_on()?;
+            leaf.prefetch();
             for item in leaf.items() {
                 let item = item?;
-                match cut.decide(&item)? {
-                    Decision::Keep(value) => {
+                let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
+                match decision.unwrap_or(Decision::Keep(item.value.into())) {
+                    Decision::Keep(mut value) => {
+                        if let Some(Abridged { expand, .. }) = rewrite.abridged {
+                            value = expand(&value).into();
+                        }
                         self.add(item.key, &value);
                         new.put(item.key, &value)?;
                     }

@@ -30,4 +30,4 @@ pub use status::{Status, status};
 pub use trailer::{Digest, Image, Trailer};
 pub(crate) use trailer::{Hashed, TRAILER};
 pub use verify::{Check, Depth, Verification, verify};
-pub(crate) use verify::{verify_in, verify_records, verify_spilling};
+pub(crate) use verify::{has_right_digest, verify_in, verify_records, verify_spilling};

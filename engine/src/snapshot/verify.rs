@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeSet, HashSet},
     fs::File,
-    ops::Range,
 };
 
 use serde::Serialize;
@@ -16,6 +15,7 @@ use crate::{
     bolt::{
         self, Db, Others, Passes, ReadError, Sequential,
         check::{self, Regular},
+        page_set::PageSet,
     },
     finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
     limits::Limits,
@@ -47,12 +47,9 @@ pub struct Verification {
     pub live_keys: Option<u64>,
     /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
     pub file_digest: Option<Digest>,
-    /// The byte ranges of the runs of free pages that have at least [`LONG_RUN`] bytes. Empty if a page is irregular.
-    pub(crate) free: Vec<Range<u64>>,
+    /// All pages that are not free, if the scan has found them on its way.
+    pub(crate) used: Option<PageSet>,
 }
-
-/// From this length in bytes on, a run of free pages is worth a system call and an extent of its own.
-const LONG_RUN: u64 = 64 << 10;
 
 impl Verification {
     /// Whether no damage was found.
@@ -131,9 +128,20 @@ pub(crate) fn verify_in(
     verification.add("trailer", detail, findings);
     verification.checks.extend(structure.checks);
     verification.live_keys = structure.live_keys;
-    verification.free = structure.free;
+    verification.used = structure.used;
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
+}
+
+/// Whether the image has no digest, or the right one.
+pub(crate) fn has_right_digest(
+    image: &Image<'_>,
+    progress: &dyn Progress,
+) -> Result<bool, Interrupted> {
+    let Trailer::Present(stored) = image.trailer() else { return Ok(true) };
+    progress.begin("verify", image.database().len() as u64);
+    let (_, alone) = Others::with_sequential(Passes::Several);
+    Ok(digests(image, stored, &alone, progress)?.0 == stored)
 }
 
 /// SHA-256 of the database, without and with the `trailer` after it.
@@ -287,9 +295,7 @@ fn structure(
         verification.findings = records.findings;
         verification.add("pages", detail, findings);
         verification.checks.extend(records.checks);
-        let free = used.gaps().map(|run| run.start * db.page_size()..run.end * db.page_size());
-        let free = free.filter(|run| run.end - run.start >= LONG_RUN).collect();
-        return Ok(Verification { live_keys: records.live_keys, free, ..verification });
+        return Ok(Verification { live_keys: records.live_keys, used: Some(used), ..verification });
     }
     verification.add("pages", detail, check::check(db, progress)?);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {

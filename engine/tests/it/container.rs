@@ -239,7 +239,6 @@ fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
     let read = |bytes: &[u8]| {
         read_at(&pair.file(bytes), Which::default(), 100).map_err(|error| error.kind())
     };
-    let sound = read(&plain);
     // The header and the first elements of each page.
     for at in (0..plain.len()).filter(|at| at % 4096 < 48) {
         let (mut bytes, mut forged) = (plain.clone(), Vec::new());
@@ -247,8 +246,7 @@ fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
         let contents = Contents::File { bytes: &bytes, sha256: None };
         container::write(contents, &facts, &[], 1, &mut forged, &Silent).unwrap();
         let found = read(&forged);
-        // An outline does not use the keys of branch pages, so it can be right although the file is refused.
-        assert!(found == sound || found == read(&bytes), "byte {at}");
+        assert!(found == read(&bytes), "byte {at}");
     }
 }
 
@@ -271,6 +269,33 @@ fn a_restore_checks_the_digest_behind_right_checksums() {
         assert_eq!((restored.is_ok(), data.exists()), (change == 0, change == 0), "byte {at}");
     }
     assert!(verified(&data).sound);
+}
+
+#[test]
+fn a_restore_in_place_refuses_what_it_refuses_unpacked() {
+    let pair = Pair::new(60, (5, 400));
+    let (facts, plain) = (pair.facts(), fs::read(&pair.plain).unwrap());
+    let mut options = restore::Options::default();
+    options.plan = etcdsnap_engine::restore::Options::one_member(
+        "m",
+        "http://m:1",
+        pair.dir.path().join("data"),
+    );
+    (options.plan.bump_revision, options.plan.mark_compacted, options.dry_run) = (9, true, true);
+    let branch = plain.chunks_exact(4096).position(|page| page[8] == 1).unwrap();
+    // The header and the first element of each page, and the keys of the branch.
+    for at in (0..plain.len()).filter(|at| at % 4096 < if at / 4096 == branch { 300 } else { 32 }) {
+        let (mut bytes, mut forged) = (plain.clone(), Vec::new());
+        bytes[at] ^= 1 << (at / 4096 % 8);
+        let contents = Contents::File { bytes: &bytes, sha256: None };
+        container::write(contents, &facts, &[], 1, &mut forged, &Silent).unwrap();
+        options.skip_hash_check = at < plain.len() - 16;
+        let [packed, unpacked] = [&forged, &bytes].map(|bytes| {
+            let restored = restore::restore(&pair.file(bytes), &options, &Silent);
+            restored.map(|restored| restored.keys).map_err(|error| error.kind())
+        });
+        assert_eq!(packed, unpacked, "byte {at}");
+    }
 }
 
 #[test]

@@ -106,6 +106,7 @@ pub(super) fn contents(args: &args::Parts) -> Result<Contents> {
         keep: prefixes("--keep-prefix", &args.keep_prefix)?,
         drop: prefixes("--drop-prefix", &args.drop_prefix)?,
     };
+    contents.keep_history = args.keep_history;
     contents.compact = args.compact;
     contents.clear_alarms = args.clear_alarms;
     contents.cancel_downgrade = args.cancel_downgrade;

@@ -37,19 +37,20 @@ impl From<Error> for Irregular {
     }
 }
 
-/// Whether the exact check would find nothing.
-pub(super) fn is_sound(
+/// Returns all pages that are not free, if the exact check would find nothing.
+pub(super) fn used_pages(
     db: &Db<'_>,
     freelist: Option<&Freelist>,
     progress: &dyn Progress,
-) -> Result<bool, Interrupted> {
+) -> Result<Option<PageSet>, Interrupted> {
     progress.begin("check", db.bytes_in_file());
     let verdict = read_ahead::during(db, &Others::default(), |ahead| {
-        let checker = Checker { db: *db, reached: &Reached::new(db, ahead), progress };
-        checker.buckets(None).and_then(|()| checker.other_pages(freelist))
+        let reached = Reached::new(db, ahead);
+        let checker = Checker { db: *db, reached: &reached, progress };
+        checker.buckets(None).and_then(|()| checker.other_pages(freelist)).map(|_| reached.pages)
     });
     progress.go_on()?;
-    Ok(verdict.is_ok())
+    Ok(verdict.ok())
 }
 
 /// The pages that have been checked.

@@ -17,6 +17,7 @@ use super::{
     layout,
     meta::{Meta, MetaError},
     page::{PageFlags, PageHeader},
+    page_set::PageSet,
 };
 use crate::{
     finding::{self, Code, Finding, Place},
@@ -33,18 +34,24 @@ use crate::{
 /// # Errors
 /// Only [`Interrupted`].
 pub fn check(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Interrupted> {
-    let freelist = Freelist::read(db);
-    let is_sound = match &freelist {
-        Ok(list) if db.missing_tail().is_none() => fast::is_sound(db, list.as_ref(), progress)?,
-        _ => false,
-    };
     let mut findings = meta_findings(db);
-    if !is_sound {
+    if used_pages(db, progress)?.is_none() {
         findings.extend(tail_finding(db));
-        findings.extend(exact::findings(db, freelist, progress)?);
+        findings.extend(exact::findings(db, Freelist::read(db), progress)?);
     }
     finding::sort(&mut findings);
     Ok(findings)
+}
+
+/// Returns all pages that are not free, or `None` if a page is irregular.
+pub(crate) fn used_pages(
+    db: &Db<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<PageSet>, Interrupted> {
+    match Freelist::read(db) {
+        Ok(list) if db.missing_tail().is_none() => fast::used_pages(db, list.as_ref(), progress),
+        _ => Ok(None),
+    }
 }
 
 /// The sequential check, which [`check`] must agree with. For tests.

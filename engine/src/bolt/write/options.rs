@@ -42,15 +42,20 @@ impl Default for PageSize {
 
 /// How full pages are made: 10 to 100 percent. The file does not store this value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fill(u8);
+pub struct Fill {
+    percent: u8,
+    pub(super) is_tight: bool,
+}
 
 impl Fill {
     /// Full pages. This gives the smallest file and suits data that is only read.
-    pub const FULL: Fill = Fill(100);
+    pub const FULL: Fill = Fill { percent: 100, is_tight: false };
+    /// Full pages, and leaves that span several pages if that wastes less. Records of a few kilobytes need a fifth less space.
+    pub(crate) const TIGHT: Fill = Fill { percent: 100, is_tight: true };
     /// 90 percent: little waste, and the first changes do not split pages.
-    pub const DENSE: Fill = Fill(90);
+    pub const DENSE: Fill = Fill { percent: 90, is_tight: false };
     /// 50 percent, bbolt's default, for keys in random order.
-    pub const HALF: Fill = Fill(50);
+    pub const HALF: Fill = Fill { percent: 50, is_tight: false };
 
     /// Creates a fill of `percent` percent.
     ///
@@ -58,7 +63,7 @@ impl Fill {
     /// [`WriteError::Fill`] if it is not between 10 and 100; bbolt limits it to the same range.
     pub fn new(percent: u8) -> Result<Self, WriteError> {
         if (10..=100).contains(&percent) {
-            Ok(Self(percent))
+            Ok(Self { percent, is_tight: false })
         } else {
             Err(WriteError::Fill { percent })
         }
@@ -66,7 +71,7 @@ impl Fill {
 
     /// The number of bytes to use on a page of `page_size`.
     pub(in crate::bolt) fn threshold(self, page_size: PageSize) -> usize {
-        page_size.len() * usize::from(self.0) / 100
+        page_size.len() * usize::from(self.percent) / 100
     }
 }
 

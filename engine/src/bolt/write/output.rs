@@ -77,6 +77,18 @@ impl<W: Write> Output<W> {
         Ok(id)
     }
 
+    /// Writes a freelist with these ascending page ids.
+    pub(in crate::bolt) fn freelist(
+        &mut self,
+        ids: impl Iterator<Item = u64>,
+    ) -> Result<PageId, WriteError> {
+        let ids: Vec<u8> = ids.flat_map(u64::to_le_bytes).collect();
+        let (count, most) =
+            (ids.len() / layout::FREELIST_ENTRY, layout::FREELIST_COUNT_IN_BODY.into());
+        let in_body: &[u8] = if count < most { &[] } else { &(count as u64).to_le_bytes() };
+        self.page(layout::FLAG_FREELIST, count.min(most), in_body, &ids)
+    }
+
     /// Skips a page with `used` bytes. Used if only the length of the file is needed.
     pub(super) fn skip(&mut self, count: usize, used: usize) -> Result<PageId, WriteError> {
         let id = PageId(self.next);

@@ -23,6 +23,7 @@ const INLINE_SHARE: usize = 4;
 pub(in crate::bolt) struct Tree {
     page_size: PageSize,
     threshold: usize,
+    is_tight: bool,
     leaf: OpenLeaf,
     /// The unfinished branch pages, starting with the parent of the leaves.
     levels: Vec<OpenBranch>,
@@ -44,6 +45,7 @@ impl Tree {
         Self {
             page_size,
             threshold: fill.threshold(page_size),
+            is_tight: fill.is_tight,
             leaf: OpenLeaf::new(most),
             levels: Vec::new(),
             last_key: Vec::new(),
@@ -82,7 +84,9 @@ impl Tree {
     ) -> Result<(), WriteError> {
         let open = (self.leaf.count(), self.leaf.size());
         let room = Room { page_size: self.page_size, threshold: self.threshold };
-        if open.0 > 0 && !room.takes(open, key.len() + value.len()) {
+        let size = key.len() + value.len();
+        let joins = room.takes(open, size) || self.is_tight && room.would_waste(open, size);
+        if open.0 > 0 && !joins {
             let written = self.leaf.write(out)?;
             self.add_child(out, 0, written)?;
         }
@@ -180,6 +184,13 @@ pub(super) struct Room {
 }
 
 impl Room {
+    /// Whether the current leaf would leave more than a sixteenth unused, and is short enough to grow instead.
+    fn would_waste(self, (count, used): (usize, usize), size: usize) -> bool {
+        let len = output::pages(used, self.page_size) * self.page_size.len();
+        let together = output::pages(used + layout::ELEMENT + size, self.page_size);
+        len - used > len / 16 && together <= MAX_SHARED_PAGES && count < layout::MAX_COUNT
+    }
+
     /// Whether an element with `size` bytes of key and value fits into the current leaf, which has `count` elements and
     /// `used` bytes.
     pub(super) fn takes(self, (count, used): (usize, usize), size: usize) -> bool {

@@ -63,7 +63,7 @@ impl<W: Write + Seek> Writer<W> {
         let mut out = Output::new(out, options.page_size, PageId(2));
         let freelist = match options.freelist {
             FreelistKind::Absent => None,
-            FreelistKind::Stored => Some(out.page(layout::FLAG_FREELIST, 0, &[], &[])?),
+            FreelistKind::Stored => Some(out.freelist(std::iter::empty())?),
         };
         let root = Open {
             name: BucketName::default(),

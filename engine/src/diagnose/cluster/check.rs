@@ -348,7 +348,8 @@ fn doubts(origin: Origin) -> Option<Finding> {
 fn live_bytes(opened: &Opened, inputs: &Inputs<'_>) -> Result<Option<u64>, mvcc::Error> {
     let (Ok(db), Some(space)) = (opened.database(), space(opened)?) else { return Ok(None) };
     let cut = Cut::live(&Store::new(db), &space, &mvcc::Part::whole(), inputs.progress)?;
-    let measured = Rewrite::with_cut(db, cut).and_then(|rewrite| rewrite.measure(inputs.progress));
+    let measured = Rewrite::with_cut(db, cut)
+        .and_then(|rewrite| rewrite.for_server().measure(inputs.progress));
     inputs.progress.go_on()?;
     Ok(measured.ok().map(|measured| measured.size_bytes))
 }

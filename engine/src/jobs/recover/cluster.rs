@@ -91,12 +91,8 @@ impl Found {
             ..Default::default()
         };
         // An alarm belongs to a member of the old cluster, and all new members have the same db.
-        options.plan.contents = Contents {
-            clear_alarms: true,
-            compact: true,
-            drop_history: bump > 0,
-            ..cluster.contents.clone()
-        };
+        options.plan.contents =
+            Contents { clear_alarms: true, compact: true, ..cluster.contents.clone() };
         (options.plan.bump_revision, options.plan.mark_compacted) = (bump, bump > 0);
         options.plan.owner = cluster.owner;
         Ok(options)

@@ -226,6 +226,9 @@ impl Salvaging<'_> {
         planned: Planned,
     ) -> Result<Made, Error> {
         let db = Db::from_bytes(saved.source.bytes(), self.options.limits)?;
+        // The older records of a doubtful key are evidence, so only a server may compact them.
+        let plan = &mut plan.clone();
+        plan.contents.keep_history = true;
         let prepared = Prepared::new(plan, &db, self.progress).map_err(restore_error)?;
         let outcome = if self.options.dry_run {
             prepared.outcome(self.progress)?

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io, path::Path};
 
-use crate::staging::parent;
+use crate::{member::Opened, mvcc::rules::SMALL, staging::parent};
 
 /// Creates an unnamed file on the filesystem of `output`.
 ///
@@ -23,4 +23,9 @@ pub(crate) fn existing_above(output: &Path) -> &Path {
 /// temporary directory. Returns `None` if the system cannot create it; the job then needs more memory.
 pub fn scratch(output: Option<&Path>) -> Option<File> {
     output.map_or_else(tempfile::tempfile, unnamed).ok()
+}
+
+/// Like [`scratch`], for a job that only reads. A small input needs none.
+pub(crate) fn scratch_for(input: &Opened) -> Option<File> {
+    (input.bytes().len() as u64 > SMALL).then(|| scratch(None)).flatten()
 }

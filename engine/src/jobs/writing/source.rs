@@ -37,10 +37,15 @@ pub fn verified(
     if verification.is_usable() {
         return Ok(verification);
     }
-    Err(Error::new(snapshot::Error::Damaged { findings: verification.findings })
+    Err(damaged(input, verification.findings))
+}
+
+/// The error of a job that refuses a damaged input.
+pub(crate) fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
+    Error::new(snapshot::Error::Damaged { findings })
         .at(&input.located().path)
         .while_doing("nothing was written")
-        .hint(Hint::Verify))
+        .hint(Hint::Verify)
 }
 
 /// Returns the findings to report about a usable input: those of `verification`, and those about a db file that the WAL

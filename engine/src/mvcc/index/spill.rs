@@ -7,10 +7,10 @@ use std::{fs::File, io};
 
 use rayon::prelude::*;
 
-use super::{Fingerprints, Part, SHARDS, Slot, Table, Watch, cut, take};
+use super::{Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, take};
 use crate::{
-    bolt::Bucket,
-    mvcc::{Error, Record, Scan},
+    bolt::{Bucket, Item},
+    mvcc::{Error, Record, Scan, rules::SMALL},
     os::FileExt as _,
     progress::Progress,
 };
@@ -51,7 +51,7 @@ impl From<io::Error> for Stopped {
 }
 
 /// Passes all records and successive records of `bucket` to watches, like an index does. Passes the newest record of
-/// each live key with a lease to `leased`. Holds `at_once` slots in memory at a time. Returns the number of live keys,
+/// each live key that is `wanted` to `take_live`. Holds `at_once` slots in memory at a time. Returns the number of live keys,
 /// and the joined watch.
 pub(in crate::mvcc) fn watch_spilled<'a, W>(
     bucket: &Bucket<'a>,
@@ -59,7 +59,8 @@ pub(in crate::mvcc) fn watch_spilled<'a, W>(
     (scratch, at_once): (&File, usize),
     progress: &dyn Progress,
     watch: impl Fn() -> W + Sync,
-    leased: impl Fn(&mut W, &Record<'a>) + Sync,
+    wanted: fn(RecordRef) -> bool,
+    take_live: impl Fn(&mut W, &Item<'a>, &Record<'a>) + Sync,
 ) -> Result<(u64, W), Stopped>
 where
     W: Watch<'a, Link = ()>,
@@ -101,8 +102,9 @@ where
                 }
                 for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
                     live += 1;
-                    if place.is_leased() {
-                        leased(&mut watch, &place.record(bucket)?);
+                    if wanted(place) {
+                        let item = place.item(bucket)?;
+                        take_live(&mut watch, &item, &Record::decode(&item)?);
                     }
                 }
             }
@@ -116,6 +118,59 @@ where
         watched.join(watch);
     }
     Ok((live, watched))
+}
+
+/// Counts the live keys, and adds up what `value` gives for each key and its encoded record. If `scratch` can be written,
+/// memory does not grow with the number of keys.
+pub(crate) fn sum_live<'a>(
+    bucket: Option<&Bucket<'a>>,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+    value: impl Fn(&[u8], &[u8]) -> u64 + Sync,
+) -> Result<(u64, u128), Error> {
+    if let Some((bucket, scratch)) =
+        bucket.filter(|it| it.db().bytes_in_file() > SMALL).zip(scratch)
+    {
+        let add = |sum: &mut Total, item: &Item<'a>, record: &Record<'a>| {
+            sum.0 += u128::from(value(record.kv.key, item.value));
+        };
+        match watch_spilled(
+            bucket,
+            Scan::Parallel,
+            (scratch, AT_ONCE),
+            progress,
+            || Total(0),
+            |_| true,
+            add,
+        ) {
+            Ok((live, Total(sum))) => return Ok((live, sum)),
+            Err(Stopped::KeySpace(error)) => return Err(error),
+            Err(Stopped::Scratch) => {}
+        }
+    }
+    let index = KeyIndex::build(bucket, i64::MAX, progress)?;
+    let values = index.sorted_records()?.map(|(key, record)| u128::from(value(key, record)));
+    Ok((index.live_keys(), values.sum()))
+}
+
+/// The sum of [`sum_live`].
+struct Total(u128);
+
+impl<'a> Watch<'a> for Total {
+    type Kept = ();
+    type Link = ();
+    const SUCCESSIONS: bool = false;
+    fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
+    fn join(&mut self, next: Self) {
+        self.0 += next.0;
+    }
+}
+
+impl Words for () {
+    fn words(self) -> [u32; 2] {
+        [0; 2]
+    }
+    fn of_words(_: [u32; 2]) {}
 }
 
 /// Adjacent slots of one shard in the file.
