@@ -125,6 +125,8 @@ mod outline;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod pb;
 pub mod progress;
+#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects have such fields"))]
+mod protobuf;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod raw;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]

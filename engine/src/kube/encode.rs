@@ -1,6 +1,7 @@
 //! Encodes objects in protobuf like Kubernetes. Tests use this to prove that decoding loses nothing.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use prost::encoding::encode_varint;
 use serde_json::{Map, Value};
 
 use super::{
@@ -136,20 +137,12 @@ impl Version {
 }
 
 fn bytes(number: u32, value: &[u8], out: &mut Vec<u8>) {
-    varint(u64::from(number) << 3 | 2, out);
-    varint(value.len() as u64, out);
+    encode_varint(u64::from(number) << 3 | 2, out);
+    encode_varint(value.len() as u64, out);
     out.extend_from_slice(value);
 }
 
 fn integer(number: u32, value: i64, out: &mut Vec<u8>) {
-    varint(u64::from(number) << 3, out);
-    varint(value.cast_unsigned(), out);
-}
-
-fn varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+    encode_varint(u64::from(number) << 3, out);
+    encode_varint(value.cast_unsigned(), out);
 }

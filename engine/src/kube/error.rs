@@ -1,5 +1,7 @@
 //! The errors of decoding.
 
+use crate::protobuf::Fault;
+
 use super::{Encrypted, encryption::Refused};
 
 /// Why a stored value could not be decoded to an object.
@@ -51,5 +53,25 @@ impl From<Encrypted<'_>> for Error {
         let provider =
             if provider == "kms" { format!("kms {version}") } else { provider.to_owned() };
         Self::Encrypted { provider, key: key.to_owned() }
+    }
+}
+
+impl Error {
+    #[cold]
+    pub(super) fn protobuf(offset: usize, found: &'static str) -> Self {
+        Self::Damaged { format: "protobuf", offset, found: found.into() }
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        let (offset, found) = match fault {
+            Fault::Integer(offset) | Fault::Overlong(offset) => (offset, "a number without an end"),
+            Fault::Fixed(offset) => (offset, "a number beyond the end of its message"),
+            Fault::Bytes(_, key) => (key.offset, "a field longer than its message"),
+            Fault::Number(offset, _) => (offset, "a field number that no message has"),
+            Fault::WireType(key) => (key.offset, "a wire type that Kubernetes does not use"),
+        };
+        Self::protobuf(offset, found)
     }
 }

@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
 
-use super::wire::{Reader, Stored};
+use crate::protobuf::{Reader, Stored};
 
 /// Maximum nesting of messages. Deeper ones are shown as bytes, because each level parses the bytes again.
 const MAX_DEPTH: usize = 16;

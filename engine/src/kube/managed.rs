@@ -3,10 +3,8 @@
 
 use serde_json::Value;
 
-use super::{
-    Stored, json,
-    wire::{Reader, Stored as Wire},
-};
+use super::{Stored, json};
+use crate::protobuf::{Reader, Stored as Wire};
 
 /// The field of `runtime.Unknown` with the object.
 const OBJECT: u32 = 2;

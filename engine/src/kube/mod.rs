@@ -37,7 +37,6 @@ mod special;
 mod types;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod view;
-mod wire;
 
 #[cfg(feature = "testkit")]
 pub use encode::Version;

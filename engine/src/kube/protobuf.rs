@@ -12,8 +12,8 @@ use super::{
     part::Part,
     special,
     types::{Count, Empty, Field, Kind, Message, Name, Types},
-    wire::{self, Reader, Stored},
 };
+use crate::protobuf::{self, Reader, Stored};
 
 /// Maximum number of values in an object. JSON always shows some fields, even for an element of two bytes, so a small
 /// hostile object could otherwise exhaust the memory. An etcd request of the default size, 1.5 MiB, can have 786,432
@@ -325,7 +325,7 @@ impl<'t> Decoder<'t> {
             Kind::Message(at) => {
                 self.depth += 1;
                 if self.depth > MAX_DEPTH {
-                    return Err(inner.damaged("nested deeper than 128 levels"));
+                    return Err(Error::protobuf(inner.offset(), "nested deeper than 128 levels"));
                 }
                 let mut fields = Fields::default();
                 self.message(self.types.message(at), inner, part, place, &mut fields)?;
@@ -432,7 +432,12 @@ impl<'t> Decoder<'t> {
     }
 
     /// Adds a field that the types do not describe, in a general format.
-    fn show_unknown(&mut self, field: wire::Field<'_>, place: Place<'_>, into: &mut Fields<'_>) {
+    fn show_unknown(
+        &mut self,
+        field: protobuf::Field<'_>,
+        place: Place<'_>,
+        into: &mut Fields<'_>,
+    ) {
         let name = field_name(field.number);
         self.add_unknown(place.at(&name));
         general::add(name, general::show(field.stored), &mut into.unknown);

@@ -2,12 +2,8 @@
 
 use std::{borrow::Cow, time::Duration};
 
-use super::{
-    Error, json,
-    node::Node,
-    types::Kind,
-    wire::{Reader, Stored},
-};
+use super::{Error, json, node::Node, types::Kind};
+use crate::protobuf::{Reader, Stored};
 use crate::time::Time;
 
 /// Go's zero time, 1 January of the year 1, which means "not set".

@@ -7,6 +7,9 @@
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::mvccpb::KeyValue;
+use crate::protobuf::{
+    BYTES, Cursor, FIXED32, Fault, GROUP_END, GROUP_START, INTEGER, Key, Stored,
+};
 
 /// Maximum nesting depth of groups, as in prost.
 const MAX_GROUPS: usize = 100;
@@ -93,8 +96,8 @@ impl<'a> KeyValueRef<'a> {
     fn decode_usual(mut rest: &'a [u8]) -> Option<Self> {
         /// Splits off a key of one byte and an integer of up to five.
         #[inline(always)]
-        fn number(rest: &mut &[u8], key: u8) -> Option<i64> {
-            rest.split_off_first().filter(|first| **first == key)?;
+        fn number(rest: &mut &[u8], key: u64) -> Option<i64> {
+            rest.split_off_first().filter(|first| u64::from(**first) == key)?;
             let mut value = 0;
             for shift in [0, 7, 14, 21, 28] {
                 let byte = *rest.split_off_first()?;
@@ -107,19 +110,19 @@ impl<'a> KeyValueRef<'a> {
         }
         let length = number(&mut rest, 1 << 3 | BYTES)?;
         let key = rest.split_off(..usize::try_from(length).ok()?)?;
-        let create_revision = number(&mut rest, 2 << 3 | VARINT)?;
-        let mod_revision = number(&mut rest, 3 << 3 | VARINT)?;
-        let version = number(&mut rest, 4 << 3 | VARINT)?;
+        let create_revision = number(&mut rest, 2 << 3 | INTEGER)?;
+        let mod_revision = number(&mut rest, 3 << 3 | INTEGER)?;
+        let version = number(&mut rest, 4 << 3 | INTEGER)?;
         let length = number(&mut rest, 5 << 3 | BYTES)?;
         let put = Self { key, create_revision, mod_revision, version, value: rest, lease: 0 };
         (usize::try_from(length) == Ok(rest.len())).then_some(put)
     }
 
     fn decode_any(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields::new(bytes);
+        let mut fields = Fields(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
-            match key.field {
+            match key.number {
                 1 => message.key = fields.bytes(key)?,
                 2 => message.create_revision = fields.int64(key)?,
                 3 => message.mod_revision = fields.int64(key)?,
@@ -190,12 +193,13 @@ impl<'a> RecordRef<'a> {
     /// # Errors
     /// If `bytes` is not a valid message.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields::new(bytes);
+        let mut fields = Fields(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
-            match key.field {
+            match key.number {
                 1 => message.r#type = fields.int64(key)?,
-                2 => message.crc = fields.uint32(key)?,
+                // All decoders silently drop the upper half.
+                2 => message.crc = fields.int64(key)? as u32,
                 3 => message.data = Some(fields.bytes(key)?),
                 _ => fields.skip(key)?,
             }
@@ -223,10 +227,10 @@ impl<'a> EntryRef<'a> {
     /// # Errors
     /// If `bytes` is not a valid message.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields::new(bytes);
+        let mut fields = Fields(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
-            match key.field {
+            match key.number {
                 // All decoders silently drop the upper half of an enum value.
                 1 => message.r#type = Some(fields.int64(key)? as i32),
                 2 => message.term = fields.int64(key)?.cast_unsigned(),
@@ -265,7 +269,7 @@ pub enum SpanKind {
 
 /// Iterates over the fields of a message. If the message is invalid, the last item is an error.
 pub fn spans(bytes: &[u8]) -> impl Iterator<Item = Result<Span, WireError>> {
-    let mut fields = Fields::new(bytes);
+    let mut fields = Fields(Cursor::new(bytes, 0));
     let mut ended = false;
     std::iter::from_fn(move || {
         if ended {
@@ -277,166 +281,78 @@ pub fn spans(bytes: &[u8]) -> impl Iterator<Item = Result<Span, WireError>> {
     })
 }
 
-const VARINT: u8 = 0;
-const FIXED64: u8 = 1;
-const BYTES: u8 = 2;
-const GROUP_START: u8 = 3;
-const GROUP_END: u8 = 4;
-const FIXED32: u8 = 5;
-
-/// The number, wire type and offset of a field.
-#[derive(Clone, Copy)]
-struct Key {
-    field: u32,
-    wire_type: u8,
-    offset: usize,
+impl From<Fault> for WireError {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Integer(offset) | Fault::Fixed(offset) | Fault::Bytes(offset, _) => {
+                Self::Truncated { offset }
+            }
+            Fault::Overlong(offset) => Self::Varint { offset },
+            Fault::Number(offset, key) => Self::Key { offset, key },
+            Fault::WireType(Key { number, wire_type, offset }) => {
+                Self::Key { offset, key: u64::from(number) << 3 | wire_type }
+            }
+        }
+    }
 }
 
-/// Iterates over the fields of a message. `offset` never exceeds the length of `bytes`.
-struct Fields<'a> {
-    bytes: &'a [u8],
-    offset: usize,
-}
+/// Reads fields of known types, and skips the others, by the rules of prost.
+struct Fields<'a>(Cursor<'a, true>);
 
 impl<'a> Fields<'a> {
-    fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, offset: 0 }
-    }
-
-    /// The key of the next field, or `None` at the end of the message.
-    fn key(&mut self) -> Result<Option<Key>, WireError> {
-        if self.offset >= self.bytes.len() {
-            return Ok(None);
-        }
-        let offset = self.offset;
-        let key = self.varint()?;
-        let wire_type = (key & 7) as u8;
-        match u32::try_from(key) {
-            Ok(narrow) if narrow >> 3 > 0 && wire_type <= FIXED32 => {
-                Ok(Some(Key { field: narrow >> 3, wire_type, offset }))
-            }
-            _ => Err(WireError::Key { offset, key }),
+    #[inline(always)]
+    fn key(&mut self) -> Result<Option<Key>, Fault> {
+        match self.0.key()? {
+            Some(key) if key.wire_type > FIXED32 => Err(Fault::WireType(key)),
+            key => Ok(key),
         }
     }
 
-    /// Most integers have a single byte: field keys, short lengths, versions.
-    #[inline]
-    fn varint(&mut self) -> Result<u64, WireError> {
-        match self.bytes.get(self.offset) {
-            Some(&byte) if byte < 0x80 => {
-                self.offset += 1;
-                Ok(byte.into())
-            }
-            _ => self.long_varint(),
-        }
-    }
-
-    fn long_varint(&mut self) -> Result<u64, WireError> {
-        let offset = self.offset;
-        let mut value = 0u64;
-        let rest = self.bytes.get(offset..).unwrap_or_default();
-        for (place, &byte) in rest.iter().take(10).enumerate() {
-            // The tenth byte can only contribute one bit.
-            if place == 9 && byte > 1 {
-                return Err(WireError::Varint { offset });
-            }
-            value |= u64::from(byte & 0x7f) << (7 * place);
-            if byte < 0x80 {
-                self.offset = offset + place + 1;
-                return Ok(value);
-            }
-        }
-        Err(WireError::Truncated { offset })
-    }
-
-    fn take(&mut self, len_bytes: u64) -> Result<&'a [u8], WireError> {
-        let truncated = WireError::Truncated { offset: self.offset };
-        let len = usize::try_from(len_bytes).map_err(|_| truncated)?;
-        let end = self.offset.checked_add(len).ok_or(truncated)?;
-        let taken = self.bytes.get(self.offset..end).ok_or(truncated)?;
-        self.offset = end;
-        Ok(taken)
-    }
-
-    fn expect(&self, key: Key, wire_type: u8) -> Result<(), WireError> {
-        if key.wire_type == wire_type {
-            return Ok(());
-        }
-        Err(WireError::WireType { offset: self.offset, field: key.field, wire_type: key.wire_type })
+    fn expect(&self, key: Key, wanted: u64) -> Result<(), WireError> {
+        let (offset, field, wire_type) = (self.0.offset(), key.number, key.wire_type as u8);
+        let wrong = WireError::WireType { offset, field, wire_type };
+        if key.wire_type == wanted { Ok(()) } else { Err(wrong) }
     }
 
     fn bytes(&mut self, key: Key) -> Result<&'a [u8], WireError> {
         self.expect(key, BYTES)?;
-        let len_bytes = self.varint()?;
-        self.take(len_bytes)
+        Ok(self.0.delimited(key)?)
     }
 
     fn int64(&mut self, key: Key) -> Result<i64, WireError> {
-        self.expect(key, VARINT)?;
+        self.expect(key, INTEGER)?;
         // Negative numbers are stored in two's complement.
-        self.varint().map(u64::cast_signed)
-    }
-
-    fn uint32(&mut self, key: Key) -> Result<u32, WireError> {
-        self.expect(key, VARINT)?;
-        // All decoders silently drop the upper half.
-        self.varint().map(|value| value as u32)
+        Ok(self.0.integer()?.cast_signed())
     }
 
     fn span(&mut self) -> Result<Option<Span>, WireError> {
         let Some(key) = self.key()? else { return Ok(None) };
-        let start = self.offset;
-        self.skip(key)?;
-        let (kind, start) = match key.wire_type {
-            VARINT => (SpanKind::Varint, start),
-            FIXED64 | FIXED32 => (SpanKind::Fixed, start),
-            GROUP_START => (SpanKind::Group, start),
-            // `skip` has already decoded the length, so this cannot fail.
-            _ => {
-                let mut again = Fields { bytes: self.bytes, offset: start };
-                again.varint()?;
-                (SpanKind::Bytes, again.offset)
-            }
+        let start = self.0.offset();
+        let (kind, start) = match self.0.value(key) {
+            Ok(Stored::Integer(_)) => (SpanKind::Varint, start),
+            Ok(Stored::Bytes(inner)) => (SpanKind::Bytes, inner.offset()),
+            Err(Fault::WireType(_)) => self.skip(key).map(|()| (SpanKind::Group, start))?,
+            fixed => fixed.map(|_| (SpanKind::Fixed, start))?,
         };
-        Ok(Some(Span { field: key.field, kind, value: start..self.offset }))
+        Ok(Some(Span { field: key.number, kind, value: start..self.0.offset() }))
     }
 
-    /// Skips a field, including groups.
-    fn skip(&mut self, key: Key) -> Result<(), WireError> {
-        // Field numbers of the open groups, in a fixed array to avoid allocation.
-        let mut open = [0u32; MAX_GROUPS];
-        let mut depth = 0usize;
-        let mut key = key;
+    /// Skips a field, including groups. No server writes one, so the list of the open ones stays without memory.
+    fn skip(&mut self, mut key: Key) -> Result<(), WireError> {
+        let mut open = Vec::new();
         loop {
-            let unbalanced = WireError::Group { offset: key.offset };
-            if key.wire_type == GROUP_END {
-                let innermost = depth.checked_sub(1).ok_or(unbalanced)?;
-                if open.get(innermost) != Some(&key.field) {
-                    return Err(unbalanced);
+            match (key.wire_type, open.len()) {
+                (GROUP_END, _) if open.pop() == Some(key.number) => {}
+                (GROUP_END, _) | (_, MAX_GROUPS..) => {
+                    return Err(WireError::Group { offset: key.offset });
                 }
-                depth = innermost;
-            } else if depth >= MAX_GROUPS {
-                return Err(unbalanced);
-            } else {
-                match key.wire_type {
-                    VARINT => drop(self.varint()?),
-                    FIXED64 => drop(self.take(8)?),
-                    FIXED32 => drop(self.take(4)?),
-                    GROUP_START => {
-                        *open.get_mut(depth).ok_or(unbalanced)? = key.field;
-                        depth += 1;
-                    }
-                    // `key` has already refused all wire types other than these and BYTES.
-                    _ => {
-                        let len_bytes = self.varint()?;
-                        self.take(len_bytes)?;
-                    }
-                }
+                (GROUP_START, _) => open.push(key.number),
+                _ => _ = self.0.value(key)?,
             }
-            if depth == 0 {
+            if open.is_empty() {
                 return Ok(());
             }
-            key = self.key()?.ok_or(WireError::Truncated { offset: self.offset })?;
+            key = self.key()?.ok_or(WireError::Truncated { offset: self.0.offset() })?;
         }
     }
 }

@@ -5,6 +5,7 @@
 use prost::encoding::encode_varint;
 
 use super::{Kind, Record};
+use crate::protobuf::{self, Reader, Stored};
 
 /// A message of one of the four kinds of data: the values of its fields 1 to 4.
 #[derive(Clone, Copy, Default)]
@@ -19,25 +20,16 @@ impl Form {
     /// Parses `data`. Returns `None` if it has other fields, or not in ascending order. Servers write neither.
     fn of(data: &[u8]) -> Option<Self> {
         let mut form = Self::default();
-        let (mut rest, mut last) = (data, 0);
-        while let [key, after @ ..] = rest {
-            let field = key >> 3;
-            if field <= last {
-                return None;
+        let (mut fields, mut last) = (Reader::new(data, 0), 0);
+        // Servers write these keys in one byte.
+        while let Some(key) = fields.bytes().first() {
+            let field = fields.next().ok()?.filter(|field| *key < 0x80 && field.number > last)?;
+            last = field.number;
+            match field.stored {
+                Stored::Integer(value) => *form.numbers.get_mut(last as usize - 1)? = Some(value),
+                Stored::Bytes(_) => *form.bytes.get_mut((last as usize).checked_sub(3)?)? = true,
+                _ => return None,
             }
-            last = field;
-            let (value, len) = varint(after)?;
-            let after = after.get(len..)?;
-            let at = usize::from(field.checked_sub(1)?);
-            rest = if key & 7 == 0 {
-                *form.numbers.get_mut(at)? = Some(value);
-                after
-            } else if key & 7 == 2 {
-                *form.bytes.get_mut(at.checked_sub(2)?)? = true;
-                after.get(usize::try_from(value).ok()?..)?
-            } else {
-                return None;
-            };
         }
         Some(form)
     }
@@ -84,14 +76,7 @@ pub(super) fn other_kind(record: &Record<'_>) -> Option<Kind> {
 
 /// Parses a variable-length integer. Returns its value and its length in bytes.
 pub(super) fn varint(bytes: &[u8]) -> Option<(u64, usize)> {
-    let mut value = 0u64;
-    for (at, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some((value, at + 1));
-        }
-    }
-    None
+    protobuf::varint(bytes).map(|(value, rest)| (value, bytes.len() - rest.len()))
 }
 
 /// The bytes before the data of a record, as servers write them.

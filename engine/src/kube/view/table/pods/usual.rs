@@ -1,11 +1,11 @@
 //! Reads protobuf messages as API servers write them: sorted fields, which are integers or bytes.
 //!
-//! A pod has some 170 fields to read or skip, so each instruction counts. Unlike `wire::Reader`, these functions keep
+//! A pod has some 170 fields to read or skip, so each instruction counts. Unlike `protobuf::Cursor`, these functions keep
 //! no offsets and give no reasons: they return `None` for anything unusual.
 
 use super::super::super::age::Stamp;
 use crate::{
-    kube::wire::{BYTES, INTEGER, varint},
+    protobuf::{BYTES, INTEGER, varint},
     time::Time,
 };
 
