@@ -161,6 +161,7 @@ pub mod time;
 pub mod url;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod v2store;
+mod v2tree;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod wal;
 #[cfg(feature = "kube")]

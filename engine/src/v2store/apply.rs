@@ -1,9 +1,6 @@
 //! Applies log entries to the v2 store. Source: etcd `server/etcdserver/apply_v2.go`, `membership/cluster.go`.
 
-use super::{
-    Refused,
-    tree::{Condition, Expiry, Tree},
-};
+use super::Refused;
 use crate::{
     pb::{
         entry::Decoded,
@@ -15,6 +12,7 @@ use crate::{
         Line,
         membership::{Change, Roster},
     },
+    v2tree::tree::{Condition, Expiry, Tree},
     wal::LoggedEntry,
 };
 

@@ -1,7 +1,6 @@
-//! Errors of reading the v2 store, and of requests that it refuses.
+//! Errors of reading the v2 store.
 
-use super::json::NotAStore;
-use crate::wal::IndexGap;
+use crate::{v2tree::json::NotAStore, wal::IndexGap};
 
 /// Why the v2 store cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,31 +23,4 @@ pub enum Error {
         /// Index of the log's first entry.
         first: u64,
     },
-}
-
-/// Why the store refuses a request. A refused request changes nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Refused {
-    /// etcd's code 100.
-    #[error("Key not found")]
-    KeyNotFound,
-    /// etcd's code 101.
-    #[error("Compare failed")]
-    TestFailed,
-    /// etcd's code 102.
-    #[error("Not a file")]
-    NotFile,
-    /// etcd's code 104.
-    #[error("Not a directory")]
-    NotDir,
-    /// etcd's code 105.
-    #[error("Key already exists")]
-    NodeExist,
-    /// etcd's code 107.
-    #[error("Root is read only")]
-    RootReadOnly,
-    /// etcd's code 108.
-    #[error("Directory not empty")]
-    DirNotEmpty,
 }

@@ -6,17 +6,14 @@
 //! contains the members and the cluster version, below `/0`. Users' keys are below `/1`, and users and roles of the v2
 //! API are below `/2`.
 //!
-//! Start at [`V2Store`]. `tree` implements the store's operations, and `apply` translates requests into operations.
+//! Start at [`V2Store`]. `v2tree` implements the store's operations, and `apply` translates requests into operations.
 
 mod apply;
 mod error;
-mod json;
-mod path;
 mod read;
 mod summary;
-mod tree;
 
-pub use error::{Error, Refused};
-pub use json::NotAStore;
+pub use crate::v2tree::{json::NotAStore, refused::Refused};
+pub use error::Error;
 pub use read::{V2Key, V2Store};
 pub use summary::Summary;

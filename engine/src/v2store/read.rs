@@ -1,16 +1,15 @@
 //! Reads the v2 store of a member from its snapfile and its log.
 
-use super::{
-    Error, Summary,
-    apply::Applying,
-    json,
-    tree::{Content, Node, Tree},
-};
+use super::{Error, Summary, apply::Applying};
 use crate::{
     replay::{
         Line, ReadSnapfile,
         membership::{Roster, roster},
         v2_start,
+    },
+    v2tree::{
+        json,
+        tree::{Content, Node, Tree},
     },
     wal::Log,
 };

@@ -1,14 +1,9 @@
 //! Membership in the v2 store, up to 3.6: its JSON in a snapfile, and requests that change it.
 
-use std::{collections::BTreeMap, fmt};
-
-use serde::{
-    Deserialize, Deserializer,
-    de::{IgnoredAny, MapAccess, Visitor},
-};
+use serde::Deserialize;
 
 use super::roster::Roster;
-use crate::{ids::MemberId, pb::requestpb::V2Request, schema::members::Member};
+use crate::{ids::MemberId, pb::requestpb::V2Request, schema::members::Member, v2tree::json};
 
 /// The effect of a v2 request on the db.
 #[derive(Debug, PartialEq, Eq)]
@@ -52,118 +47,24 @@ pub(in crate::replay) fn effect(request: &V2Request) -> Option<Effect> {
     Some(Effect::Attributes(id, attributes.name, attributes.client_urls.unwrap_or_default()))
 }
 
-/// A node of the v2 store: a file or a directory.
-#[derive(Deserialize)]
-struct Node {
-    #[serde(rename = "Value", default)]
-    value: Option<String>,
-    #[serde(rename = "Children", default)]
-    children: Option<BTreeMap<String, Node>>,
-}
-
-/// Only the nodes of the cluster are decoded, because users' data can be nested to any depth.
-#[derive(Deserialize)]
-struct Tree {
-    #[serde(rename = "Root")]
-    root: Root,
-}
-
-#[derive(Deserialize)]
-struct Root {
-    #[serde(rename = "Children")]
-    children: Option<Top>,
-}
-
-/// The top-level nodes.
-#[derive(Default)]
-struct Top {
-    cluster: Option<Node>,
-    /// Whether the store contains users' data.
-    used: bool,
-}
-
-/// A node of which only the names of its children are decoded.
-#[derive(Deserialize)]
-struct Names {
-    #[serde(rename = "Children", default)]
-    children: Option<BTreeMap<String, IgnoredAny>>,
-}
-
-/// Users and roles of the v2 API. Their two directories remain even if they are empty.
-#[derive(Deserialize)]
-struct Permissions {
-    #[serde(rename = "Children", default)]
-    children: Option<BTreeMap<String, Names>>,
-}
-
-impl<'de> Deserialize<'de> for Top {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(TopVisitor)
-    }
-}
-
-struct TopVisitor;
-
-impl<'de> Visitor<'de> for TopVisitor {
-    type Value = Top;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the nodes below the root of a v2 store")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Top, A::Error> {
-        let mut top = Top::default();
-        while let Some(name) = map.next_key::<String>()? {
-            match name.as_str() {
-                "0" => top.cluster = map.next_value()?,
-                "2" => {
-                    let below: Permissions = map.next_value()?;
-                    let mut below = below.children.iter().flat_map(BTreeMap::values);
-                    top.used |= below.any(has_children);
-                }
-                _ => top.used |= has_children(&map.next_value()?),
-            }
-        }
-        Ok(top)
-    }
-}
-
-fn has_children(names: &Names) -> bool {
-    names.children.as_ref().is_some_and(|children| !children.is_empty())
-}
-
-impl Node {
-    fn child(&self, name: &str) -> Option<&Node> {
-        self.children.as_ref()?.get(name)
-    }
-
-    fn json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Option<T> {
-        serde_json::from_str(self.child(name)?.value.as_deref()?).ok()
-    }
-}
-
 /// The members in the JSON of a v2 store, or `None` if it contains no members.
 pub(crate) fn roster(json: &[u8]) -> Option<Roster> {
-    let Tree { root } = serde_json::from_slice(json).ok()?;
-    let cluster = root.children?.cluster?;
-    let mut roster = Roster::default();
-    for (id, node) in cluster.child("members")?.children.iter().flatten() {
-        let id = MemberId(u64::from_str_radix(id, 16).ok()?);
-        let raft: RaftAttributes = node.json("raftAttributes")?;
-        let attributes: Option<Attributes> = node.json("attributes");
+    let (tree, mut roster) = (json::read(json).ok()?, Roster::default());
+    let id_of = |name| u64::from_str_radix(str::from_utf8(name).ok()?, 16).ok().map(MemberId);
+    for (name, _) in tree.children(tree.get(b"/0/members")?) {
+        let file = |file: &[u8]| tree.value(&[b"/0/members/", name, file].concat());
+        let id = id_of(name)?;
+        let raft: RaftAttributes = serde_json::from_slice(file(b"/raftAttributes")?).ok()?;
+        let attributes: Option<Attributes> =
+            file(b"/attributes").and_then(|json| serde_json::from_slice(json).ok());
         let (name, client_urls) = attributes
             .map_or_else(Default::default, |own| (own.name, own.client_urls.unwrap_or_default()));
         let peer_urls = raft.peer_urls.unwrap_or_default();
         let is_learner = raft.is_learner;
         roster.insert(Member { id, peer_urls, is_learner, name, client_urls });
     }
-    for (id, _) in cluster
-        .child("removed_members")
-        .and_then(|node| node.children.as_ref())
-        .into_iter()
-        .flatten()
-    {
-        roster.ban(MemberId(u64::from_str_radix(id, 16).ok()?));
+    for (name, _) in tree.get(b"/0/removed_members").into_iter().flat_map(|it| tree.children(it)) {
+        roster.ban(id_of(name)?);
     }
     Some(roster)
 }
@@ -179,10 +80,17 @@ pub(in crate::replay) struct StoreSummary {
 
 /// Checks the JSON of a v2 store. If it cannot be decoded, the result is empty.
 pub(in crate::replay) fn summary(json: &[u8]) -> StoreSummary {
-    let tree: Option<Tree> = serde_json::from_slice(json).ok();
-    let top = tree.and_then(|tree| tree.root.children).unwrap_or_default();
-    let version = top.cluster.as_ref().and_then(|cluster| cluster.child("version")?.value.clone());
-    StoreSummary { version, used: top.used }
+    let tree = json::read(json).unwrap_or_default();
+    let has_children = |node| tree.children(node).next().is_some();
+    let mut top = tree.get(b"/").into_iter().flat_map(|root| tree.children(root));
+    let used = top.any(|(name, node)| match name {
+        b"0" => false,
+        // The directories of users and roles remain even if they are empty.
+        b"2" => tree.children(node).any(|(_, node)| has_children(node)),
+        _ => has_children(node),
+    });
+    let version = tree.value(b"/0/version").map(|it| String::from_utf8_lossy(it).into_owned());
+    StoreSummary { version, used }
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub struct NotAStore {
 }
 
 /// Parses a v2 store.
-pub(super) fn read(json: &[u8]) -> Result<Tree, NotAStore> {
+pub fn read(json: &[u8]) -> Result<Tree, NotAStore> {
     let mut reader = Reader { json, offset: 0 };
     let mut tree = Tree::default();
     let mut found = false;

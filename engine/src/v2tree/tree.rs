@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{error::Refused, path::names};
+use super::{path::names, refused::Refused};
 
 /// Index of a node in the tree's list of nodes.
 pub(super) type At = usize;
@@ -120,23 +120,31 @@ impl Tree {
     }
 
     /// Sets whether directories can be updated, which is the case before 3.5.
-    pub(super) fn set_updates_dirs(&mut self, updates_dirs: bool) {
+    pub fn set_updates_dirs(&mut self, updates_dirs: bool) {
         self.updates_dirs = updates_dirs;
     }
 
     /// The node at `path`.
-    #[cfg(test)]
-    pub(super) fn get(&self, path: &[u8]) -> Option<&Node> {
+    pub fn get(&self, path: &[u8]) -> Option<&Node> {
         self.nodes.get(self.find(&names(path)).ok()?)
     }
 
     /// The value of the file at `path`.
-    #[cfg(test)]
-    pub(super) fn value(&self, path: &[u8]) -> Option<&[u8]> {
+    pub fn value(&self, path: &[u8]) -> Option<&[u8]> {
         match &self.get(path)?.content {
             Content::File(value) => Some(value),
             Content::Dir(_) => None,
         }
+    }
+
+    /// The names and nodes in the directory `node`.
+    pub fn children<'t>(&'t self, node: &'t Node) -> impl Iterator<Item = (&'t [u8], &'t Node)> {
+        let children =
+            if let Content::Dir(children) = &node.content { Some(children) } else { None };
+        children
+            .into_iter()
+            .flatten()
+            .filter_map(|(name, at)| Some((&**name, self.nodes.get(*at)?)))
     }
 
     /// Calls `each` with the path and the node of everything below `path`, sorted by path.
