@@ -4,7 +4,6 @@ use rayon::prelude::*;
 
 use super::{
     evidence::{Evidence, Source},
-    made::{Revision, Write, made},
     requests::{Processes, Signed},
 };
 use crate::{
@@ -12,6 +11,7 @@ use crate::{
     member::Opened,
     mvcc::Error,
     pb::entry::Decoded,
+    replay::matching::origins::{Revision, Write, made},
     schema::{Store, members, small},
     wal::LoggedEntry,
 };

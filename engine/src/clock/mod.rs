@@ -5,13 +5,12 @@
 //! estimated: without evidence, an end is unknown.
 //!
 //! `docs/clock.md` explains the evidence. `requests` decodes the ids of requests and leases, `object` reads the times in
-//! Kubernetes objects, `made` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
+//! Kubernetes objects, `replay::matching` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
 //! calculates them for log entries whose revisions are compacted, from the requests that `writes` finds successful.
 
 mod entries;
 mod evidence;
 mod log;
-mod made;
 mod nodes;
 mod object;
 mod read;

@@ -9,12 +9,18 @@ use siphasher::sip::SipHasher13;
 
 use super::{
     evidence::{Evidence, Source},
-    made::{Revision, Wrote, digest},
     nodes::{Nodes, lease},
     object::Stamps,
     requests::Processes,
 };
-use crate::{mvcc::Record, time::Time};
+use crate::{
+    mvcc::Record,
+    replay::matching::{
+        origins::{Revision, Wrote},
+        writes::digest,
+    },
+    time::Time,
+};
 
 /// The size of the table of last revisions. If two keys use the same slot, the later one replaces the earlier one.
 const REMEMBERED: usize = 1 << 16;
@@ -41,7 +47,7 @@ impl<'a> Found<'a> {
     pub(super) fn of(record: &Record<'a>, value: &[u8], floor: i64) -> Option<Self> {
         let (main, kv, deletes) = (record.key.revision.main, &record.kv, record.key.tombstone);
         let (stamps, node) = times(kv.key, value);
-        let put = || (!deletes).then(|| digest(value, kv.lease));
+        let put = || (!deletes).then(|| digest(&[], kv.lease, value));
         let before = (!deletes && kv.version == 1).then_some(0);
         let wrote = (main > floor).then(|| Wrote { key: kv.key, put: put(), before });
         if stamps == Stamps::default() && kv.lease == 0 && wrote.is_none() {

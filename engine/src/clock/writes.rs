@@ -11,12 +11,12 @@ use rayon::prelude::*;
 use super::{
     Processes, Signed,
     log::{LogClock, LogTimes},
-    made::{Change, operations},
 };
 use crate::{
     pb::{
         entry::Decoded,
         kvpb::{DeleteRangeRequest, PutRequest},
+        requestpb::KeyWrite,
     },
     progress::{Interrupted, Progress},
     replay::kv::Interval,
@@ -82,19 +82,20 @@ pub(crate) fn read(
         for ((logged, decoded), place) in batch.iter().zip(&decoded).zip(first..) {
             let index = logged.entry.index;
             reader.clock.add(index, Signed::of(decoded));
-            for operation in operations(decoded) {
+            for operation in decoded.operations() {
+                let demands = operation.demands();
                 match operation.change {
-                    Change::Put(put) if wanted(&put.key) => {
-                        reader.put(put, operation.demands, (place, index));
+                    KeyWrite::Put(put) if wanted(&put.key) => {
+                        reader.put(put, demands, (place, index));
                     }
-                    Change::Delete(delete)
+                    KeyWrite::Delete(delete)
                         if !delete.range_end.is_empty() || wanted(&delete.key) =>
                     {
-                        reader.delete(delete, operation.demands, index);
+                        reader.delete(delete, demands, index);
                     }
                     _ => {}
                 }
-                reader.highest = reader.highest.max(operation.demands.unwrap_or_default());
+                reader.highest = reader.highest.max(demands.unwrap_or_default());
             }
         }
         progress.advance(batch.iter().map(|logged| logged.entry.data.len() as u64).sum());
@@ -111,11 +112,11 @@ pub(crate) fn read(
 /// Returns the value that the entry stores under `key`; empty if it stores none.
 #[cfg(any(feature = "kube", test))]
 pub(crate) fn value(logged: &LoggedEntry<'_>, key: &[u8]) -> Vec<u8> {
-    let put = |change: Change<'_>| match change {
-        Change::Put(put) if put.key == key => Some(put.value.clone()),
+    let put = |change: KeyWrite<'_>| match change {
+        KeyWrite::Put(put) if put.key == key => Some(put.value.clone()),
         _ => None,
     };
-    operations(&decode(logged)).find_map(|operation| put(operation.change)).unwrap_or_default()
+    decode(logged).operations().find_map(|operation| put(operation.change)).unwrap_or_default()
 }
 
 fn decode(logged: &LoggedEntry<'_>) -> Decoded {

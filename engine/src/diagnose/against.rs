@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Way, compare, compare::is_same_but_value, records, written};
+use super::{Way, compare, compare::is_same_but_value, records};
 use crate::{
     bolt::{self, Bucket, Item},
     finding::{Code, Finding, Place, Severity, counted, first_of},
@@ -10,7 +10,7 @@ use crate::{
     mvcc::{self, KeySpace, View},
     pb::wire::KeyValueRef,
     progress::Progress,
-    replay::{Base, Divergent, Report},
+    replay::{Base, Divergent, Report, matching::differences},
     schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
 };
 
@@ -60,7 +60,7 @@ pub fn against_log(
         return whole(opened, report, options, progress);
     }
     let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
-    let findings = written::against_rest(&Store::new(db), &files.log(), report.applied_to())?;
+    let findings = differences::against_rest(&Store::new(db), &files.log(), report.applied_to())?;
     Ok(Some(Against { is_whole: false, findings, ways: None }))
 }
 

@@ -20,7 +20,6 @@ mod records;
 mod shown;
 mod spoiled;
 mod versions;
-mod written;
 
 pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use super::{AgainstError, against_log, written};
+use super::{AgainstError, against_log};
 use crate::{
     finding::{Code, Finding, Place, Severity},
     member::{self, Opened, Options},
     progress::Progress,
+    replay::matching::differences,
     schema::Store,
 };
 
@@ -36,7 +37,9 @@ impl Proven {
         } else if let (Some(raft), Some(report), Ok(db)) =
             (opened.raft_files(), opened.report(), opened.database())
         {
-            for right in written::right_values(&Store::new(db), &raft.log(), report.applied_to())? {
+            for right in
+                differences::right_values(&Store::new(db), &raft.log(), report.applied_to())?
+            {
                 let place =
                     Place::Revision { main: right.at.revision.main, sub: right.at.revision.sub };
                 let message = format!(

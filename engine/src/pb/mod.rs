@@ -22,3 +22,4 @@ pub mod snappb;
 pub mod txnpb;
 pub mod walpb;
 pub mod wire;
+pub(crate) mod writes;

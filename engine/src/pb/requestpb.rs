@@ -12,7 +12,7 @@ use super::{
         ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DowngradeInfoSetRequest,
         DowngradeVersionTestRequest,
     },
-    txnpb::{Request, TxnRequest},
+    txnpb::TxnRequest,
 };
 
 /// The sender of a request.
@@ -302,22 +302,6 @@ pub enum KeyWrite<'r> {
     Put(&'r PutRequest),
     /// Deletes a key or a range.
     Delete(&'r DeleteRangeRequest),
-}
-
-impl InternalRaftRequest {
-    /// All puts and deletions of the request, including those in both branches of its transactions, at any depth.
-    pub fn writes(&self) -> impl Iterator<Item = KeyWrite<'_>> {
-        let alone = self.put.iter().map(KeyWrite::Put);
-        let alone = alone.chain(self.delete_range.iter().map(KeyWrite::Delete));
-        let txns = self.txn.iter().flat_map(TxnRequest::iter);
-        let within = txns.flat_map(|(_, _, own)| own.ops()).filter_map(|op| match &op.request {
-            Some(Request::Put(put)) => Some(KeyWrite::Put(put)),
-            Some(Request::DeleteRange(delete)) => Some(KeyWrite::Delete(delete)),
-            // The iterator visits nested transactions separately.
-            Some(Request::Range(_) | Request::Txn(_)) | None => None,
-        });
-        alone.chain(within)
-    }
 }
 
 /// The content of an entry: exactly one of these requests.

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use super::{
     Base, Boot, BootError, Broken, Error, Line, Outcome, Refusal, State,
     boot::{Target, Until},
-    image, kin, password,
+    image,
+    matching::kin,
+    password,
     state::Divergent,
 };
 use crate::{

@@ -7,24 +7,23 @@
 //! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
 //! difference is only damage after a write that the server certainly or almost certainly accepted.
 
-use std::hash::{Hash as _, Hasher as _};
-
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
-use siphasher::sip::SipHasher13;
 
+use super::writes::{digest, is_plain, keeps, may_refuse};
 use crate::{
     bolt::Bucket,
     finding::{Code, Finding, Place, counted, first_of},
     mvcc::{self, KeySpace, Record},
     pb::{
-        kvpb::{Compare, CompareResult, CompareTarget, PutRequest, TargetUnion},
+        kvpb::{Compare, PutRequest, TargetUnion},
         mvccpb::KeyValue,
         requestpb::{InternalRaftRequest, KeyWrite},
         txnpb::{Request, TxnRequest},
         wire::KeyValueRef,
+        writes::demanded,
     },
-    schema::{RecordKey, Store, auth, small::alarms},
+    schema::{RecordKey, Store},
     wal::{Log, LoggedEntry},
 };
 
@@ -34,7 +33,7 @@ const NAMED: usize = 20;
 const REPEATED: usize = 8;
 
 /// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains.
-pub(super) fn against_rest(
+pub fn against_rest(
     store: &Store<'_>,
     log: &Log<'_>,
     applied_to: u64,
@@ -77,7 +76,7 @@ impl<'a, 'l> Matched<'a, 'l> {
     fn new(store: &Store<'a>, log: &Log<'l>, applied_to: u64) -> Result<Self, mvcc::Error> {
         let entries = log.unbroken_to(applied_to);
         let mut writes = Writes::of(&entries);
-        if auth::enabled(store)? || !alarms(store)?.records.is_empty() {
+        if may_refuse(store)? {
             writes.certain.clear();
         }
         let space = KeySpace::open(store)?;
@@ -89,7 +88,7 @@ impl<'a, 'l> Matched<'a, 'l> {
 }
 
 /// What a record must be according to the log.
-pub(super) struct Right {
+pub struct Right {
     pub at: RecordKey,
     pub key: Vec<u8>,
     /// Raft index of the entry that wrote it.
@@ -99,7 +98,7 @@ pub(super) struct Right {
 }
 
 /// Finds the right contents of the records that differ from `log`, where only one put can have made that revision.
-pub(super) fn right_values(
+pub fn right_values(
     store: &Store<'_>,
     log: &Log<'_>,
     applied_to: u64,
@@ -123,7 +122,7 @@ pub(super) fn right_values(
             puts.into_iter().flatten().map(|put| (logged.entry.index, put))
         });
         let Some((entry, put)) = puts.next() else { continue };
-        if put.ignore_value || put.ignore_lease || puts.any(|(_, other)| other != put) {
+        if keeps(&put) || puts.any(|(_, other)| other != put) {
             continue;
         }
         let KeyValueRef { create_revision, mod_revision, version, .. } = record.kv;
@@ -137,15 +136,9 @@ pub(super) fn right_values(
 
 /// The puts of `key` that `request` may have executed. `before` is the key's revision at that time, if it is known.
 fn puts(request: &InternalRaftRequest, key: &[u8], before: Option<i64>) -> Vec<PutRequest> {
-    let holds = |compare: &Compare| match (&compare.target_union, before) {
-        (Some(TargetUnion::ModRevision(read)), Some(before)) => {
-            let is_plain = compare.key == key
-                && compare.range_end.is_empty()
-                && compare.result == CompareResult::Equal as i32
-                && compare.target == CompareTarget::Mod as i32;
-            is_plain.then_some(*read == before)
-        }
-        _ => None,
+    let holds = |compare: &Compare| {
+        let names_one = matches!(compare.target_union, Some(TargetUnion::ModRevision(_)));
+        Some(demanded(compare).filter(|_| names_one && compare.key == key)? == before?)
     };
     let flat = request.txn.as_ref().filter(|txn| txn.count() == 1).map(TxnRequest::outermost);
     let branch = flat.and_then(|txn| match txn.compare.as_slice() {
@@ -281,8 +274,7 @@ impl Writes {
             }
             writes.places.push(place);
             let number = writes.last();
-            let plain = |put: &PutRequest| put.lease == 0 && !put.ignore_lease && !put.ignore_value;
-            if request.put.as_ref().is_some_and(plain) {
+            if request.put.as_ref().is_some_and(is_plain) {
                 writes.certain.push(number);
             }
             let read = request.txn.as_ref().map_or(Some(0), read_revision);
@@ -291,7 +283,7 @@ impl Writes {
                 let KeyWrite::Put(put) = change else { continue };
                 let key = digest(&put.key, 0, &[]);
                 writes.keys.insert(key);
-                let numbers = if put.ignore_value || put.ignore_lease {
+                let numbers = if keeps(put) {
                     writes.by_key.entry(key).or_default()
                 } else {
                     writes.by_content.entry(digest(&put.key, put.lease, &put.value)).or_default()
@@ -469,13 +461,6 @@ impl Writes {
             logged.find(|logged| logged.request().is_some_and(|own| own.writes().any(wrote)));
         found.map(|logged| logged.entry.index)
     }
-}
-
-/// A digest of a record's content.
-fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
-    let mut hasher = SipHasher13::new();
-    (key, lease, value).hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -5,32 +5,22 @@
 //! oldest, and then again in the other direction. An entry is certain if both results agree, or if the condition of its request
 //! shows that it succeeded.
 
-use std::hash::Hasher as _;
-
-use siphasher::sip::SipHasher13;
-
+use super::writes::{digest, keeps};
 use crate::{
-    pb::{
-        entry::Decoded,
-        kvpb::{
-            Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, TargetUnion,
-        },
-        requestpb::InternalRaftRequest,
-        txnpb::{Request, RequestOp, Txn, TxnRequest},
-    },
+    pb::{entry::Decoded, requestpb::KeyWrite, writes::Operation},
     replay::kv::Interval,
 };
 
 /// The first and the last record of a revision.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Revision<'a> {
+pub struct Revision<'a> {
     pub first: Wrote<'a>,
     pub last: Wrote<'a>,
 }
 
 /// The content of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wrote<'a> {
+pub struct Wrote<'a> {
     pub key: &'a [u8],
     /// A digest of the value and lease, or `None` for a deletion.
     pub put: Option<u64>,
@@ -38,68 +28,9 @@ pub(super) struct Wrote<'a> {
     pub before: Option<i64>,
 }
 
-/// Calculates the digest of a value and lease.
-pub(super) fn digest(value: &[u8], lease: i64) -> u64 {
-    let mut hasher = SipHasher13::new();
-    hasher.write_i64(lease);
-    hasher.write(value);
-    hasher.finish()
-}
-
-/// A put or deletion in a request.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Operation<'e> {
-    /// What it does.
-    pub(crate) change: Change<'e>,
-    /// The operation only happens if this is the revision of its key, 0 for a key that does not exist. Kubernetes always sets
-    /// this.
-    pub(crate) demands: Option<i64>,
-}
-
-/// What an operation does.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Change<'e> {
-    Put(&'e PutRequest),
-    Delete(&'e DeleteRangeRequest),
-}
-
-/// Returns all puts and deletions in an entry, including those of both branches of a transaction.
-pub(crate) fn operations(entry: &Decoded) -> impl Iterator<Item = Operation<'_>> {
-    let request = match entry {
-        Decoded::Request(request) => Some(&**request),
-        _ => None,
-    };
-    let alone =
-        request.into_iter().flat_map(|InternalRaftRequest { put, delete_range, .. }| {
-            let put = put.iter().map(Change::Put);
-            put.chain(delete_range.iter().map(Change::Delete))
-        });
-    let alone = alone.map(|change| Operation { change, demands: None });
-    let txns = request.into_iter().flat_map(|request| request.txn.iter());
-    let txns = txns.flat_map(TxnRequest::iter).flat_map(|(_, _, txn)| within(txn));
-    alone.chain(txns)
-}
-
-fn within(txn: &Txn) -> impl Iterator<Item = Operation<'_>> {
-    let branch = |ops, conditions| {
-        let (ops, conditions): (&[RequestOp], &[Compare]) = (ops, conditions);
-        ops.iter().filter_map(move |op| {
-            let (change, key) = match op.request.as_ref()? {
-                Request::Put(put) => (Change::Put(put), &put.key),
-                Request::DeleteRange(delete) => (Change::Delete(delete), &delete.key),
-                // The caller handles nested transactions.
-                Request::Range(_) | Request::Txn(_) => return None,
-            };
-            let demands = conditions.iter().filter(|one| one.key == *key).find_map(demanded);
-            Some(Operation { change, demands })
-        })
-    };
-    branch(&txn.success, txn.compare.as_slice()).chain(branch(&txn.failure, &[]))
-}
-
 /// A write that an entry can make.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Write {
+pub struct Write {
     what: What,
     /// The request only succeeds if this is the revision of the key. Kubernetes always sets this.
     demands: Option<i64>,
@@ -117,30 +48,29 @@ enum What {
 
 impl Write {
     /// Returns all writes that an entry can make.
-    pub(super) fn all(entry: &Decoded) -> Vec<Self> {
+    pub fn all(entry: &Decoded) -> Vec<Self> {
         let is_revoke =
             matches!(entry, Decoded::Request(request) if request.lease_revoke.is_some());
         let revoked = is_revoke.then_some(Self { what: What::Revoke, demands: None });
-        operations(entry).map(Self::of).chain(revoked).collect()
+        entry.operations().map(Self::of).chain(revoked).collect()
     }
 
     /// Whether it revokes a lease.
-    pub(super) fn revokes(&self) -> bool {
+    pub fn revokes(&self) -> bool {
         self.what == What::Revoke
     }
 
-    fn of(Operation { change, demands }: Operation<'_>) -> Self {
-        let what = match change {
-            Change::Put(put) => {
-                let keeps = put.ignore_value || put.ignore_lease;
-                let written = (!keeps).then(|| digest(&put.value, put.lease));
+    fn of(operation: Operation<'_>) -> Self {
+        let what = match operation.change {
+            KeyWrite::Put(put) => {
+                let written = (!keeps(put)).then(|| digest(&[], put.lease, &put.value));
                 What::Put { key: put.key.clone(), put: written }
             }
-            Change::Delete(delete) => {
+            KeyWrite::Delete(delete) => {
                 What::Delete { key: delete.key.clone(), end: delete.range_end.clone() }
             }
         };
-        Self { what, demands }
+        Self { what, demands: operation.demands() }
     }
 
     fn explains(&self, wrote: &Wrote<'_>) -> bool {
@@ -160,17 +90,6 @@ impl Write {
     }
 }
 
-/// Returns the revision that a condition requires for its key.
-fn demanded(condition: &Compare) -> Option<i64> {
-    let is_mod = condition.target == CompareTarget::Mod as i32;
-    let is_equal = condition.result == CompareResult::Equal as i32;
-    let single = condition.range_end.is_empty();
-    (is_mod && is_equal && single).then_some(match condition.target_union {
-        Some(TargetUnion::ModRevision(revision)) => revision,
-        _ => 0,
-    })
-}
-
 /// Checks whether an entry can have created a revision.
 fn may_make(writes: &[Write], revision: &Revision<'_>) -> bool {
     let explained = |wrote: &Wrote<'_>| writes.iter().any(|write| write.explains(wrote));
@@ -187,10 +106,7 @@ fn must_make(writes: &[Write], revision: &Revision<'_>) -> bool {
 
 /// Finds the entry that created each of the newest `revisions`, which must be consecutive. The result starts with the newest
 /// revision and ends at the start of the log. It has the position in `entries`, or `None` if several entries are possible.
-pub(super) fn made<W: AsRef<[Write]>>(
-    entries: &[W],
-    revisions: &[Revision<'_>],
-) -> Vec<Option<usize>> {
+pub fn made<W: AsRef<[Write]>>(entries: &[W], revisions: &[Revision<'_>]) -> Vec<Option<usize>> {
     let mut latest = Vec::new();
     let mut rest = entries;
     for revision in revisions.iter().rev() {
@@ -225,11 +141,11 @@ mod tests {
     }
 
     fn put(key: &str, value: &str) -> Vec<Write> {
-        write(What::Put { key: key.into(), put: Some(digest(value.as_bytes(), 0)) })
+        write(What::Put { key: key.into(), put: Some(digest(&[], 0, value.as_bytes())) })
     }
 
     fn revision<'a>(key: &'a str, value: Option<&str>) -> Revision<'a> {
-        let put = value.map(|value| digest(value.as_bytes(), 0));
+        let put = value.map(|value| digest(&[], 0, value.as_bytes()));
         let wrote = Wrote { key: key.as_bytes(), put, before: None };
         Revision { first: wrote, last: wrote }
     }

@@ -4,11 +4,9 @@
 //! entries from 1 again. Instead, the values that the log wrote last, up to the last entry in the db, must be in the
 //! db.
 
-use std::{collections::BTreeMap, hash::Hasher as _};
+use std::collections::BTreeMap;
 
-use siphasher::sip::SipHasher13;
-
-use super::{BootError, Error, kv::Interval};
+use super::writes::{digest, is_plain, may_refuse};
 use crate::{
     bolt::{self, Db},
     mvcc::{KeySpace, Record, View},
@@ -18,7 +16,8 @@ use crate::{
         txnpb::TxnRequest,
     },
     progress::Progress,
-    schema::{MetaRecords, Store, auth, bucket, small::alarms},
+    replay::{BootError, Error, kv::Interval},
+    schema::{MetaRecords, Store, bucket},
     wal::{Log, LoggedEntry},
 };
 
@@ -81,8 +80,9 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     let mut found = 0;
     for (key, values) in &written {
         let record = view.get(key)?;
-        found +=
-            usize::from(record.is_some_and(|record| values.contains(&digest(record.kv.value))));
+        found += usize::from(
+            record.is_some_and(|record| values.contains(&digest(&[], 0, record.kv.value))),
+        );
     }
     if found.saturating_mul(4) < written.len() {
         let (found, keys) = (found as u64, written.len() as u64);
@@ -101,7 +101,7 @@ const LIKELY: usize = 32;
 ///
 /// A single other value is damage. But a log with all entries since the first wrote every value in its db, and any log
 /// that wrote keys up to the last entry in the db wrote the newest ones.
-pub(super) fn unwritten(
+pub fn unwritten(
     store: &Store<'_>,
     log: &Log<'_>,
     consistent_index: u64,
@@ -139,8 +139,7 @@ pub(super) fn unwritten(
 
 /// Whether a db with the entries of `log` up to `index` must contain keys that these entries wrote.
 fn must_have_written(store: &Store<'_>, log: &Log<'_>, index: u64) -> Result<bool, bolt::Error> {
-    // The server may have refused all writes.
-    if auth::enabled(store)? || !alarms(store)?.records.is_empty() {
+    if may_refuse(store)? {
         return Ok(false);
     }
     // If a leader sent a snapshot, entries from before the gap are older than the db by an unknown number of writes.
@@ -174,10 +173,10 @@ impl Written {
 
     fn put(&mut self, put: &PutRequest) {
         // When a lease ends, its keys are deleted, but that entry does not name them.
-        if put.lease != 0 || put.ignore_lease || put.ignore_value {
+        if !is_plain(put) {
             self.0.remove(&put.key);
         } else {
-            self.0.entry(put.key.clone()).or_default().push(digest(&put.value));
+            self.0.entry(put.key.clone()).or_default().push(digest(&[], 0, &put.value));
         }
     }
 
@@ -187,10 +186,4 @@ impl Written {
         let keys: Vec<Vec<u8>> = from.take_while(|key| deleted.contains(key)).cloned().collect();
         keys.iter().for_each(|key| drop(self.0.remove(key)));
     }
-}
-
-fn digest(value: &[u8]) -> u64 {
-    let mut hasher = SipHasher13::new();
-    hasher.write(value);
-    hasher.finish()
 }

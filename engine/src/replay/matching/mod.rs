@@ -1,0 +1,15 @@
+//! Matches the writes in a log with the records of a db.
+//!
+//! A log does not say which requests succeeded, so each question has its own threshold. All take the writes from
+//! `InternalRaftRequest::operations`, and compare them by `writes`.
+//!
+//! | file | question | in doubt |
+//! | --- | --- | --- |
+//! | `kin` | do log and db have one history? | yes |
+//! | `differences` | does a record differ from what the log wrote? | a note, not damage |
+//! | `origins` | which entry created a revision? | none |
+
+pub mod differences;
+pub mod kin;
+pub mod origins;
+pub mod writes;
