@@ -122,6 +122,7 @@ pub mod mend;
 pub mod mvcc;
 mod os;
 mod outline;
+mod page_cache;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod pb;
 pub mod progress;

@@ -25,10 +25,9 @@ pub mod salvage;
 pub mod walk;
 pub mod write;
 
+pub use crate::page_cache::{Others, Passes};
 pub use bucket::Bucket;
 pub use db::Db;
 pub(crate) use error::from_read_error;
 pub use error::{Error, ReadError};
 pub use page::{Item, Leaf, PageId, TxId};
-pub(crate) use read_ahead::Sequential;
-pub use read_ahead::{Others, Passes};

@@ -13,13 +13,14 @@ use super::{
 };
 use crate::{
     bolt::{
-        self, Db, Others, Passes, ReadError, Sequential,
+        self, Db, ReadError,
         check::{self, Regular},
         page_set::PageSet,
     },
     finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
     limits::Limits,
     mvcc::{self, KeySpace, Scan, rules},
+    page_cache::{Others, Passes, Sequential},
     progress::{Interrupted, Progress},
     schema::{MetaRecords, RecordError, Store, auth, bucket, compacted, members, small},
 };

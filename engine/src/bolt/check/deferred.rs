@@ -15,15 +15,11 @@ use super::{
 };
 use crate::{
     bolt::{
-        Bucket, Db, PageId,
-        bucket::Root,
-        freelist::Freelist,
-        map::Totals,
-        page_set::PageSet,
-        read_ahead::{self, Others},
+        Bucket, Db, PageId, bucket::Root, freelist::Freelist, map::Totals, page_set::PageSet,
         walk::Subtree,
     },
     finding::{self, Finding, Severity},
+    page_cache::{self, Others},
     progress::{Progress, Silent},
 };
 
@@ -58,7 +54,7 @@ pub fn check_during<T>(
         return None;
     }
     let Root::Page(root) = db.root().bucket(name).ok()??.root() else { return None };
-    read_ahead::during(db, others, |ahead| {
+    page_cache::during(db.bytes(), others, |ahead| {
         let deferred = Deferred {
             root,
             reached: Reached::new(db, ahead),
@@ -119,7 +115,7 @@ impl Deferred {
 
     /// See [`Db::before_lookups`].
     pub(in crate::bolt) fn before_lookups(&self, db: &Db<'_>) {
-        self.reached.ahead.before_lookups(db);
+        self.reached.ahead.before_lookups(db.bytes());
     }
 
     fn has_passed(&self) -> bool {

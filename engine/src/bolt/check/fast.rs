@@ -16,10 +16,12 @@ use crate::{
         map::Totals,
         page::{Branch, Leaf, Node, Page},
         page_set::PageSet,
-        read_ahead::{self, Others, ReadAhead, Trail},
+        read_ahead,
         walk::{AHEAD, Reference, Subtree, Top},
     },
+    page_cache::{self, Others, ReadAhead, Trail},
     progress::{Interrupted, Progress},
+    source::will_need,
 };
 
 /// Into how many parts a tree is split, to keep all threads busy.
@@ -44,7 +46,7 @@ pub(super) fn used_pages(
     progress: &dyn Progress,
 ) -> Result<Option<PageSet>, Interrupted> {
     progress.begin("check", db.bytes_in_file());
-    let verdict = read_ahead::during(db, &Others::default(), |ahead| {
+    let verdict = page_cache::during(db.bytes(), &Others::default(), |ahead| {
         let reached = Reached::new(db, ahead);
         let checker = Checker { db: *db, reached: &reached, progress };
         checker.buckets(None).and_then(|()| checker.other_pages(freelist)).map(|_| reached.pages)
@@ -191,7 +193,7 @@ impl<'a> Checker<'a, '_> {
                 }
                 None => {
                     stack.pop();
-                    self.reached.ahead.after(&self.db, &mut trail);
+                    self.reached.ahead.after(self.db.bytes(), &mut trail);
                 }
             }
         }
@@ -208,7 +210,9 @@ impl<'a> Checker<'a, '_> {
         branch: Branch<'a>,
         children: Range<usize>,
     ) -> (Reference<'a>, Branch<'a>, Range<usize>) {
-        self.reached.ahead.before(&self.db, &branch, children.clone());
+        if self.reached.ahead.is_scattered() {
+            read_ahead::children(&self.db, &branch, children.clone(), will_need);
+        }
         (top, branch, children)
     }
 
