@@ -11,7 +11,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use super::{
     buffer::Buffer,
     tree::{Pages, Placed, Stop},
-    values::encode_place,
+    values::Locator,
 };
 use crate::{
     archive::{self, Archive},
@@ -158,7 +158,7 @@ fn without_value(item: &Item<'_>, placed: Placed<'_>) -> Result<Vec<u8>, Stop> {
     Stop::unless(kv.encode() == item.value)?;
     let value = match kv.value {
         [] => Vec::new(),
-        value => encode_place(placed.offset_of(value), value.len()),
+        value => Locator(placed.range_of(value)).encode(),
     };
     Ok(KeyValueRef { value: &value, ..kv }.encode())
 }

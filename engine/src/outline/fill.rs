@@ -4,7 +4,7 @@
 
 use std::{fs::File, io, ops::Range, sync::OnceLock};
 
-use super::{Outline, values::decode_place};
+use super::{Outline, values::Locator};
 use crate::{
     archive,
     bolt::Db,
@@ -45,9 +45,10 @@ impl<'f> Blanks<'f> {
             }
             let original = originals.find(|it| !it.as_ref().is_ok_and(|it| it.key != item.key));
             let original = original.transpose()?.as_ref().map(Record::decode).transpose()?;
-            let place =
-                original.filter(|it| it.kv.key == kv.key).and_then(|it| decode_place(it.kv.value));
-            let place = place.filter(|it| it.end - it.start == kv.value.len() as u64);
+            let place = original
+                .filter(|it| it.kv.key == kv.key)
+                .and_then(|it| Locator::decode(it.kv.value));
+            let place = place.filter(|it| it.len_bytes() == kv.value.len()).map(|it| it.0);
             let Some(value) = place.zip(new.offset_of(kv.value)) else { return Ok(None) };
             values.push(value);
         }
@@ -95,8 +96,8 @@ impl Outline {
     pub fn abridged(&self) -> Abridged {
         let expand = |record: &[u8]| {
             let kv = KeyValueRef::decode(record).unwrap_or_default();
-            let place = decode_place(kv.value).unwrap_or_default();
-            KeyValueRef { value: &vec![0; (place.end - place.start) as usize], ..kv }.encode()
+            let place = Locator::decode(kv.value).unwrap_or_default();
+            KeyValueRef { value: &vec![0; place.len_bytes()], ..kv }.encode()
         };
         Abridged { expand, size_bytes: self.meta.size_bytes() }
     }

@@ -2,7 +2,7 @@
 //!
 //! The pages of a tree are scattered over the file, so following the tree would decompress a whole chunk for each page.
 //! This module reads the tree level by level instead, each in the order of the file. The result is the *outline*: a
-//! database with the same buckets and records, in which each value of the key space is replaced by its place in the
+//! database with the same buckets and records, in which each value of the key space is replaced by a `Locator`, its place in the
 //! snapshot. The modules above read it like any other database, and pass the records whose values they need to
 //! [`Values`].
 //!

@@ -1,6 +1,6 @@
 //! Reads the trees of a compressed snapshot, one level at a time.
 
-use std::{borrow::Cow, io};
+use std::{borrow::Cow, io, ops::Range};
 
 use crate::{
     archive,
@@ -74,9 +74,10 @@ pub(super) struct Placed<'b> {
 }
 
 impl Placed<'_> {
-    /// The offset of a `part` of these bytes in the snapshot.
-    pub fn offset_of(&self, part: &[u8]) -> u64 {
-        self.offset + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64
+    /// The place of a `part` of these bytes in the snapshot.
+    pub fn range_of(&self, part: &[u8]) -> Range<u64> {
+        let start = self.offset + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64;
+        start..start + part.len() as u64
     }
 }
 

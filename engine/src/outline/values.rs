@@ -18,18 +18,26 @@ const BATCH_BYTES: usize = 96 << 20;
 /// About how many bytes a caller needs for a record besides its value.
 const RECORD_BYTES: usize = 400;
 
-/// Returns what an outline has instead of a value.
-pub(super) fn encode_place(offset: u64, len_bytes: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    encode_varint(offset, &mut bytes);
-    encode_varint(len_bytes as u64, &mut bytes);
-    bytes
-}
+/// What a record of an outline has in place of its value: the bytes of the snapshot that hold it. An empty value has none.
+#[derive(Default)]
+pub(super) struct Locator(pub Range<u64>);
 
-/// The bytes of the snapshot that [`encode_place`] has named. An empty value has no place.
-pub(super) fn decode_place(mut field: &[u8]) -> Option<Range<u64>> {
-    let start = decode_varint(&mut field).ok()?;
-    Some(start..start.checked_add(decode_varint(&mut field).ok()?)?)
+impl Locator {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        encode_varint(self.0.start, &mut bytes);
+        encode_varint(self.len_bytes() as u64, &mut bytes);
+        bytes
+    }
+
+    pub fn decode(mut field: &[u8]) -> Option<Self> {
+        let start = decode_varint(&mut field).ok()?;
+        Some(Self(start..start.checked_add(decode_varint(&mut field).ok()?)?))
+    }
+
+    pub fn len_bytes(&self) -> usize {
+        (self.0.end - self.0.start) as usize
+    }
 }
 
 /// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
@@ -51,16 +59,16 @@ impl<'o> Values<'o> {
         self.outlined.is_some()
     }
 
-    /// The bytes of the snapshot that hold the value, or `None` if `field` is the value. This goes by the address, so no
-    /// value that a client writes can pass for a place.
-    fn place(self, field: &[u8]) -> Option<Range<u64>> {
+    /// The locator in `field`, or `None` if `field` is the value. This goes by the address, so no
+    /// value that a client writes can pass for a locator.
+    fn locator(self, field: &[u8]) -> Option<Locator> {
         self.outlined.filter(|(_, database)| database.as_ptr_range().contains(&field.as_ptr()))?;
-        decode_place(field)
+        Locator::decode(field)
     }
 
     /// The length of a value in bytes. This reads nothing.
     pub fn len_bytes(self, field: &[u8]) -> usize {
-        self.place(field).map_or(field.len(), |place| (place.end - place.start) as usize)
+        self.locator(field).map_or(field.len(), |locator| locator.len_bytes())
     }
 
     /// Divides `items` into batches for [`Values::map`]. The caller keeps about `kept_bytes` of each item's value.
@@ -98,12 +106,13 @@ impl<'o> Values<'o> {
             return Ok(items.iter().map(|item| each(item, field(item))).collect());
         };
         // Values that are in memory go with the first chunk.
-        let offsets = items.iter().map(|item| self.place(field(item)).unwrap_or_default().start);
+        let offsets =
+            items.iter().map(|item| self.locator(field(item)).unwrap_or_default().0.start);
         let results = container.visit(offsets, |at, window| {
             progress.go_on().map_err(io::Error::other)?;
             let item = &items[at];
-            Ok(match self.place(field(item)) {
-                Some(place) => window.get(&place)?.map(|value| each(item, &value)),
+            Ok(match self.locator(field(item)) {
+                Some(Locator(place)) => window.get(&place)?.map(|value| each(item, &value)),
                 None => Some(each(item, field(item))),
             })
         });
@@ -135,7 +144,7 @@ impl<'o> Values<'o> {
     /// # Errors
     /// Those of [`Values::map`].
     pub fn get(self, field: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
-        if self.place(field).is_none() {
+        if self.locator(field).is_none() {
             return Ok(field.into());
         }
         let mut values = self.map(&[field], |field| field, &Silent, |_, value| value.to_vec())?;
