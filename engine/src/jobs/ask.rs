@@ -14,7 +14,7 @@ use crate::{
     datadir::Kind,
     error::{Cause, Error, ErrorKind},
     finding::Finding,
-    member::{self, Committed, Lacking, Options},
+    member::{Committed, Lacking, Options, open_shared, still},
     progress::Progress,
     replay::{self, Base},
     snapshot::Depth,
@@ -133,7 +133,7 @@ pub fn ask<T>(
     progress: &dyn Progress,
     question: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let answered = member::with(path, options, progress, question);
+    let answered = still(|| open_shared(path, options, progress).map(Input), question);
     let (input, answer) = answered.map_err(|error| refused(path, error))?;
     finish(&input, answer)
 }
@@ -152,8 +152,8 @@ pub fn ask_about_few<T>(
     doubtful: impl Fn(&T) -> bool,
 ) -> Result<Answered<T>, Error> {
     let few = Options { depth: Depth::Small, ..options.clone() };
-    let answered = member::with(path, &few, progress, &question);
-    let (input, answer): (Input, _) = answered.map_err(|error| refused(path, error))?;
+    let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
+    let (input, answer) = answered.map_err(|error| refused(path, error))?;
     let doubtful = match &answer {
         Ok(answer) => doubtful(answer),
         Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),

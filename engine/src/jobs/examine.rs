@@ -7,7 +7,7 @@ use crate::{
     archive, datadir,
     diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
     error::{Cause, Error, ErrorKind},
-    member::{ATTEMPTS, Opened, Options},
+    member::{Opened, Options, until_still},
     progress::Progress,
 };
 
@@ -24,7 +24,6 @@ pub(super) struct Examiner<'e> {
     words: &'e dyn Words,
     /// Why an input cannot be read, for each path.
     refused: Vec<Option<Error>>,
-    attempt: usize,
     /// Whether to find the times of the revisions.
     with_times: bool,
 }
@@ -37,7 +36,7 @@ impl<'e> Examiner<'e> {
         words: &'e dyn Words,
     ) -> Self {
         let refused = paths.iter().map(|_| None).collect();
-        Self { paths, readings, progress, words, refused, attempt: 0, with_times: true }
+        Self { paths, readings, progress, words, refused, with_times: true }
     }
 
     /// Spares the pass that finds the times of the revisions.
@@ -47,14 +46,12 @@ impl<'e> Examiner<'e> {
 
     /// Examines the inputs and builds their best state, until their files hold still.
     pub fn recovered(&mut self, known: Known) -> Result<(Vec<Examined>, Recovered), Error> {
-        loop {
-            let examined = self.examine()?;
-            let recovered = self.compare(&examined, known);
-            let opened = examined.iter().map(|one| one.opened.as_ref()).enumerate();
-            if self.held_still(opened.filter_map(|(place, opened)| Some((place, opened?)))) {
-                return Ok((examined, recovered?));
-            }
-        }
+        until_still(|is_last| {
+            let attempt = self.examine().map(|examined| (self.compare(&examined, known), examined));
+            let inputs = attempt.iter().flat_map(|(_, examined)| examined);
+            let is_still = self.held_still(is_last, inputs.map(|one| one.opened.as_ref()));
+            is_still.then(|| attempt.and_then(|(recovered, examined)| Ok((examined, recovered?))))
+        })
     }
 
     /// The error of the first input that was refused and may hold data.
@@ -82,7 +79,6 @@ impl<'e> Examiner<'e> {
     /// # Errors
     /// If no input can be read, or the work was interrupted.
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
-        self.attempt += 1;
         let mut examined = Vec::new();
         for (place, (path, reading)) in self.paths.iter().zip(self.readings).enumerate() {
             if self.refused(place).is_none() {
@@ -148,13 +144,17 @@ impl<'e> Examiner<'e> {
     }
 
     /// Returns whether no file has changed, so that what was read can be trusted. After the last attempt, refuses the
-    /// inputs that changed. `opened` has each input and its number.
-    pub fn held_still<'o>(&mut self, opened: impl Iterator<Item = (usize, &'o Opened)>) -> bool {
+    /// inputs that changed. `opened` has each input that was opened at its place.
+    pub fn held_still<'o>(
+        &mut self,
+        is_last: bool,
+        opened: impl Iterator<Item = Option<&'o Opened>>,
+    ) -> bool {
         let mut still = true;
-        for (place, opened) in opened {
+        for (place, opened) in opened.enumerate().filter_map(|(place, one)| Some((place, one?))) {
             let Err(error) = opened.check() else { continue };
             still = false;
-            if self.attempt >= ATTEMPTS {
+            if is_last {
                 self.refuse(place, super::input::refused(&opened.located().db, error));
             }
         }
@@ -162,13 +162,10 @@ impl<'e> Examiner<'e> {
     }
 
     fn examine_still(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
-        let mut attempt = 1;
-        loop {
-            match self.examine_one(path, reading) {
-                Err(error) if error.has_moved() && attempt < ATTEMPTS => attempt += 1,
-                examined => return examined,
-            }
-        }
+        until_still(|is_last| {
+            let examined = self.examine_one(path, reading);
+            (is_last || !examined.as_ref().is_err_and(Error::has_moved)).then_some(examined)
+        })
     }
 
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {

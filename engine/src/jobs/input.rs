@@ -1,6 +1,6 @@
 //! An opened input, as jobs use it.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use crate::{
     archive,
@@ -27,7 +27,7 @@ use crate::{
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
 #[derive(Debug)]
-pub struct Input(Opened);
+pub struct Input(pub(super) Arc<Opened>);
 
 impl std::ops::Deref for Input {
     type Target = Opened;
@@ -45,7 +45,7 @@ impl AsRef<Opened> for Input {
 
 impl From<Opened> for Input {
     fn from(opened: Opened) -> Self {
-        Self(opened)
+        Self(opened.into())
     }
 }
 
@@ -55,12 +55,12 @@ impl Input {
     /// # Errors
     /// As [`member::open`].
     pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        member::open(path, options, progress).map(Self).map_err(|error| refused(path, error))
+        member::open(path, options, progress).map(Self::from).map_err(|error| refused(path, error))
     }
 
     /// Wraps a file that a job has written itself. `label` names it in errors.
     pub(super) fn of_source(label: &Path, source: Source) -> Self {
-        Self(Opened::alone(Located::file(label), source))
+        Self::from(Opened::alone(Located::file(label), source))
     }
 
     /// Opens `path` and does `work` that cannot be repeated, such as writing to a stream.
@@ -117,7 +117,7 @@ impl Input {
 
     /// Returns the opened files.
     pub fn into_opened(self) -> Opened {
-        self.0
+        Arc::into_inner(self.0).expect("a question only borrows an input that stays open")
     }
 
     /// Returns the database; for a data dir, with the WAL applied. The WAL is not applied to a damaged db, so that the

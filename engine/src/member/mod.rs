@@ -18,15 +18,17 @@ mod open;
 mod opened;
 mod received;
 mod restored;
+mod retry;
 mod strays;
 mod v2;
 
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
-pub(crate) use open::ATTEMPTS;
-pub use open::{Options, open, with};
+pub use open::{Options, open};
 pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;
+pub use retry::with;
+pub(crate) use retry::{open_shared, still, until_still};
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use strays::{Stray, StrayKind};
 

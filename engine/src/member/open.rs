@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use super::{
@@ -27,9 +27,6 @@ use crate::{
     source::{self, Access, Source},
     wal::Log,
 };
-
-/// How many times to read the files if they keep changing.
-pub(crate) const ATTEMPTS: usize = 3;
 
 /// Options for opening a path.
 #[derive(Clone, Debug)]
@@ -61,7 +58,12 @@ pub struct Options {
     pub(crate) values: Values,
     /// The chain to read instead of the path, which is its full snapshot.
     pub(crate) chain: Option<Arc<Chain>>,
+    /// The inputs that stay open between the questions of a [`Reader`](crate::Reader).
+    pub(crate) kept: Option<Arc<Mutex<Vec<Kept>>>>,
 }
+
+/// An input that stays open, with what jobs vary in their options: its path, `no_wal`, and `wal_dir`.
+type Kept = ((PathBuf, bool, Option<PathBuf>), Arc<Opened>);
 
 /// What a job needs of an archive.
 #[derive(Clone, Debug)]
@@ -97,6 +99,7 @@ impl Options {
             unpack: Unpack::Pages(None),
             values: Values::new(),
             chain: None,
+            kept: None,
         }
     }
 
@@ -335,32 +338,6 @@ pub(super) fn with_log(
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
     Ok(Opened { unused, raft: Some(raft), ..Opened::alone(located, source) })
-}
-
-/// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running
-/// server do with every commit, it tries again, at most three times. `I` is [`Opened`] or your own type that wraps it.
-///
-/// # Errors
-/// Those of [`open`], and [`Error::Moved`] if the files changed every time. Errors of `question` are part of its
-/// result.
-pub fn with<I: From<Opened> + AsRef<Opened>, T>(
-    path: &Path,
-    options: &Options,
-    progress: &dyn Progress,
-    question: impl Fn(&I) -> T,
-) -> Result<(I, T), Error> {
-    let mut attempt = 1;
-    loop {
-        let answered = open(path, options, progress).and_then(|opened| {
-            let input = I::from(opened);
-            let answer = question(&input);
-            input.as_ref().check().map(|()| (input, answer))
-        });
-        match answered {
-            Err(error) if error.has_moved() && attempt < ATTEMPTS => attempt += 1,
-            answered => return answered,
-        }
-    }
 }
 
 /// Returns `result`, unless it is an error and `source` changed: then the error may only be a consequence of that.

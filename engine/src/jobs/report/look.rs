@@ -10,7 +10,7 @@ use crate::{
     diagnose::cluster::Examined,
     error::Error,
     jobs::{Input, Words, ask::named, examine::Examiner},
-    member::Options,
+    member::{Options, until_still},
     progress::Progress,
 };
 
@@ -34,34 +34,28 @@ pub fn report<T>(
     let keys = Keys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
-    loop {
-        let examined = examiner.examine()?;
-        let answer = examiner.answer(&examined);
-        let looked: Vec<Looked<T>> = examined
-            .into_iter()
-            .enumerate()
-            .map(|(number, one)| look(number, one, &keys, progress, words, &show))
-            .collect();
-        let inputs = looked.iter().enumerate();
-        let opened = inputs.filter_map(|(place, one)| Some((place, &**one.input.as_ref()?)));
-        if !examiner.held_still(opened) {
-            continue;
-        }
-        examiner.report_refused();
-        let mut parts = Vec::new();
-        for (Looked { read, .. }, path) in looked.into_iter().zip(paths) {
-            let read = match read {
-                Ok(read) => read,
-                Err(error) if paths.len() > 1 && !progress.interrupted() => {
-                    words.refused(path, &error);
-                    Err(words.sentence(&error))
-                }
-                Err(error) => return Err(error),
-            };
-            parts.push(Part { path: path.clone(), read });
-        }
-        return Ok(Report { answer: answer?, parts });
+    let look = |(number, one)| look(number, one, &keys, progress, words, &show);
+    let (answer, looked) = until_still(|is_last| {
+        let attempt = examiner.examine().map(|examined| {
+            (examiner.answer(&examined), Vec::from_iter(examined.into_iter().enumerate().map(look)))
+        });
+        let inputs = attempt.iter().flat_map(|(_, looked)| looked);
+        examiner.held_still(is_last, inputs.map(|one| one.input.as_deref())).then_some(attempt)
+    })?;
+    examiner.report_refused();
+    let mut parts = Vec::new();
+    for (Looked { read, .. }, path) in looked.into_iter().zip(paths) {
+        let read = match read {
+            Ok(read) => read,
+            Err(error) if paths.len() > 1 && !progress.interrupted() => {
+                words.refused(path, &error);
+                Err(words.sentence(&error))
+            }
+            Err(error) => return Err(error),
+        };
+        parts.push(Part { path: path.clone(), read });
     }
+    Ok(Report { answer: answer?, parts })
 }
 
 /// What the report shows of an input. It can be trusted only if the input's files did not change.
