@@ -1,11 +1,16 @@
 //! Says why a connection with TLS failed, with the facts of the certificates.
 
-use std::{io, time::SystemTime};
+use std::io;
 
-use etcdsnap_engine::{kube::certs::Certificate, time::Time};
+use etcdsnap_engine::kube::certs::Certificate;
 use tokio_rustls::rustls::{CertificateError, Error, pki_types::CertificateDer};
 
-use super::{settings::Settings, traits::Traits, trust::Trust};
+use super::{
+    certificate::{contains, described, outdated},
+    settings::Settings,
+    traits::Traits,
+    trust::Trust,
+};
 use crate::tls::unusable_key;
 
 /// Explains a failed handshake, or returns `None` if no certificate is the reason. `name` is the one that the server's
@@ -150,39 +155,4 @@ fn of_client(trust: &Trust) -> Option<String> {
         "the server closed the connection after the client certificate, which {reason}; it is: {}",
         described(first)
     ))
-}
-
-/// Says that a certificate is not valid now, or returns `None` if it is.
-fn outdated(certificate: &Certificate) -> Option<String> {
-    let Certificate { not_before, not_after, .. } = certificate;
-    let now = Time::from(SystemTime::now()).whole();
-    if Time::parse(not_after).is_none_or(|end| end < now) {
-        return Some(format!("expired on {not_after}"));
-    }
-    let is_early = Time::parse(not_before).is_none_or(|start| now < start);
-    is_early.then(|| {
-        format!("is not yet valid: it begins on {not_before}, and this machine's clock says {now}")
-    })
-}
-
-/// Whether a certificate is valid now.
-pub fn is_current(der: &[u8]) -> bool {
-    Certificate::from_der(der).is_some_and(|certificate| outdated(&certificate).is_none())
-}
-
-/// Whether a certificate contains an encoded name or key.
-pub fn contains(der: &[u8], part: &[u8]) -> bool {
-    !part.is_empty() && der.windows(part.len()).any(|window| window == part)
-}
-
-/// The subject, issuer, SANs and dates of a certificate.
-pub fn described(der: &[u8]) -> String {
-    let Some(Certificate { subject, issuer, names, not_before, not_after, .. }) =
-        Certificate::from_der(der)
-    else {
-        return "a certificate that cannot be decoded".to_owned();
-    };
-    let names =
-        if names.is_empty() { "no SANs".to_owned() } else { format!("SANs {}", names.join(" ")) };
-    format!("subject {subject}, issuer {issuer}, {names}, valid from {not_before} to {not_after}")
 }

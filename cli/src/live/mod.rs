@@ -3,6 +3,7 @@
 //! Start at [`save`](fn@save). `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
 //! `client` talks to one member. `trust` decides about certificates, and `explain` says what is wrong with them.
 
+mod certificate;
 mod client;
 mod endpoint;
 mod explain;

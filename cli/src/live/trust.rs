@@ -19,7 +19,7 @@ use tokio_rustls::{
     },
 };
 
-use super::{explain, settings::Settings, traits::Traits};
+use super::{certificate, settings::Settings, traits::Traits};
 use crate::tls::{certificates, provider, signing_key};
 
 /// The certificates of one connection.
@@ -73,12 +73,12 @@ fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
     let chain = certificates(certificate_file)?;
     let key = signing_key(key_file, &chain)?;
     if let (Some(first), Some(public)) = (chain.first(), key.public_key())
-        && !explain::contains(first, &public)
+        && !certificate::contains(first, &public)
     {
         let (key, certificate) = (key_file.display(), certificate_file.display());
         bail!(
             "the key {key} does not match the certificate {certificate} ({})",
-            explain::described(first)
+            certificate::described(first)
         );
     }
     Ok(Some(Arc::new(CertifiedKey::new(chain, key))))
@@ -100,11 +100,12 @@ impl ServerCertVerifier for Trust {
         }
         let parsed = ParsedCertificate::try_from(server)?;
         // Like Go, accept a server whose own certificate is trusted. rustls refuses it if it is a CA.
-        if !(self.authorities.contains(server) && explain::is_current(server)) {
+        if !(self.authorities.contains(server) && certificate::is_current(server)) {
             let mut roots = RootCertStore::empty();
             // rustls ignores the dates and the usage of a CA; Go does not.
-            let signs =
-                |one: &&CertificateDer<'_>| explain::is_current(one) && Traits::of(one).may_sign;
+            let signs = |one: &&CertificateDer<'_>| {
+                certificate::is_current(one) && Traits::of(one).may_sign
+            };
             roots.add_parsable_certificates(self.authorities.iter().filter(signs).cloned());
             let others = &Vec::from_iter(others.iter().filter(signs).cloned());
             verify_server_cert_signed_by_trust_anchor(

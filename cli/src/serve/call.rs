@@ -1,12 +1,10 @@
 //! A call of a client: reads the request, answers it, and translates errors.
 
 use std::{
-    convert::Infallible,
     future::{Future, Ready, ready},
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
 };
 
 use etcdsnap_engine::{
@@ -18,21 +16,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
-    codegen::{Service, http},
+    codegen::http,
     server::{Grpc, ServerStreamingService, StreamingService, UnaryService},
 };
 use tonic_prost::ProstCodec;
 
 use super::{
     access_log::{AccessLog, Line, Logged},
-    auth,
-    backlog::{Backlog, until_sent},
-    cluster,
+    backlog::Backlog,
     connections::Ends,
-    health, kv, lease, maintenance,
     status::{status, too_long},
     tokens::Tokens,
-    watch,
 };
 
 /// The state that all calls share.
@@ -54,35 +48,6 @@ pub type Reply = http::Response<Body>;
 
 /// A stream of answers.
 pub type Answers<A> = ReceiverStream<Result<A, Status>>;
-
-impl Service<http::Request<Body>> for Api {
-    type Response = Reply;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Reply, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let client = Client::new(self.clone(), &request);
-        let path = client.path.clone();
-        let call = Call { client, request };
-        Box::pin(async move {
-            let (service, method) = path.rsplit_once('/').unwrap_or_default();
-            Ok(until_sent(match service {
-                "etcdserverpb.KV" => kv::answer(method, call).await,
-                "etcdserverpb.Watch" => watch::answer(method, call).await,
-                "etcdserverpb.Lease" => lease::answer(method, call).await,
-                "etcdserverpb.Cluster" => cluster::answer(method, call).await,
-                "etcdserverpb.Maintenance" => maintenance::answer(method, call).await,
-                "etcdserverpb.Auth" => auth::answer(method, call).await,
-                "grpc.health.v1.Health" => health::answer(method, call).await,
-                _ => call.unknown(),
-            }))
-        })
-    }
-}
 
 /// A client, and the method that it calls.
 #[derive(Clone)]
@@ -168,6 +133,15 @@ pub struct Call {
 }
 
 impl Call {
+    pub fn new(api: Api, request: http::Request<Body>) -> Self {
+        Self { client: Client::new(api, &request), request }
+    }
+
+    /// The service and the method, with a slash between them.
+    pub fn path(&self) -> &str {
+        &self.client.path
+    }
+
     /// Whether clients may write.
     pub fn is_writable(&self) -> bool {
         self.client.api.served.is_writable()

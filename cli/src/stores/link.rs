@@ -26,7 +26,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{listing, refusal::Refusal, upload::UNGUARDED};
+use super::{listing, refusal::Refusal};
+
+/// The warning for an upload that nothing kept from replacing an object.
+pub const UNGUARDED: &str = "warning: the store cannot refuse this upload if its name is taken, so a replacement could not be ruled out";
 
 /// How long a store may be silent, unless a variable such as `AWS_TIMEOUT` says otherwise.
 const SILENCE: Duration = Duration::from_secs(30);

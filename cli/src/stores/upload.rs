@@ -16,6 +16,7 @@ use tokio::{task::JoinHandle, time::timeout};
 
 use super::{
     bucket::{Bucket, Kind},
+    link::UNGUARDED,
     refusal::Refusal,
 };
 
@@ -25,9 +26,6 @@ const PART: usize = 16 << 20;
 const MARK: &str = "etcdsnapupload";
 /// How long the removal of the parts may delay the end of the program after a signal.
 const ABORT: Duration = Duration::from_millis(1200);
-
-/// The warning for an upload that nothing kept from replacing an object.
-pub const UNGUARDED: &str = "warning: the store cannot refuse this upload if its name is taken, so a replacement could not be ruled out";
 
 /// An upload. One part is sent while the next one is filled.
 pub struct Writing {
