@@ -7,13 +7,15 @@ use std::{
 };
 
 use crate::{
-    api, archive,
-    bolt::{self, ReadError},
-    datadir, diagnose, member, mend, mvcc,
-    progress::Interrupted,
-    redact, restore, rewrite, salvage, schema, snapshot, source,
-    staging::{IoError, SpaceError, TargetError},
-    v2store,
+    base::progress::Interrupted,
+    base::source,
+    base::staging::{IoError, SpaceError, TargetError},
+    forensics::{redact, salvage},
+    formats::bolt::{self, ReadError},
+    input::{archive, datadir, member, v2store},
+    keyspace::{mvcc, rewrite, schema, snapshot},
+    recovery::{diagnose, repair, restore},
+    serve,
 };
 
 /// The kinds of errors that a caller needs to distinguish.
@@ -140,7 +142,7 @@ pub enum Cause {
     #[error(transparent)]
     Lacking(#[from] member::Lacking),
     #[error(transparent)]
-    Api(#[from] api::Error),
+    Api(#[from] serve::Error),
     #[error(transparent)]
     Snapshot(#[from] snapshot::Error),
     #[error(transparent)]
@@ -152,7 +154,7 @@ pub enum Cause {
     #[error(transparent)]
     Salvage(#[from] salvage::Error),
     #[error(transparent)]
-    Mend(#[from] mend::membership::Error),
+    Mend(#[from] repair::membership::Error),
     #[error(transparent)]
     Against(#[from] diagnose::AgainstError),
     #[error(transparent)]
@@ -216,7 +218,7 @@ impl Error {
         match &self.0.cause {
             Cause::Open(error)
             | Cause::Against(diagnose::AgainstError::Open(error))
-            | Cause::Mend(mend::membership::Error::Open(error)) => error.has_moved(),
+            | Cause::Mend(repair::membership::Error::Open(error)) => error.has_moved(),
             Cause::Source(source::Error::Changed { .. }) => true,
             _ => false,
         }
@@ -388,11 +390,11 @@ fn of_open(error: &member::Error) -> ErrorKind {
     }
 }
 
-fn of_api(error: &api::Error) -> ErrorKind {
+fn of_api(error: &serve::Error) -> ErrorKind {
     match error {
-        api::Error::Moved(error) | api::Error::Unpack(error) => of_open(error),
-        api::Error::Damaged(error) => of_key_space(error),
-        api::Error::Snapshot(error) => of_snapshot(error),
+        serve::Error::Moved(error) | serve::Error::Unpack(error) => of_open(error),
+        serve::Error::Damaged(error) => of_key_space(error),
+        serve::Error::Snapshot(error) => of_snapshot(error),
         _ => ErrorKind::Cannot,
     }
 }
@@ -447,11 +449,11 @@ fn of_redact(error: &redact::Error) -> ErrorKind {
     }
 }
 
-fn of_mend(error: &mend::membership::Error) -> ErrorKind {
+fn of_mend(error: &repair::membership::Error) -> ErrorKind {
     match error {
-        mend::membership::Error::Open(error) => of_open(error),
-        mend::membership::Error::Bolt(error) => of_bolt(error),
-        mend::membership::Error::Unlisted { .. } => ErrorKind::Damage,
+        repair::membership::Error::Open(error) => of_open(error),
+        repair::membership::Error::Bolt(error) => of_bolt(error),
+        repair::membership::Error::Unlisted { .. } => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
 }

@@ -85,88 +85,35 @@
 //! `low-level` to see their documentation. The promise of compatibility covers them too: a released item stays, with its
 //! signature. It may become deprecated.
 
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod api;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod archive;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod bolt;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod bulk;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod clock;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod container;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod content;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod crc32c;
-pub mod datadir;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod diagnose;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod edited;
+mod base;
 mod error;
-pub mod finding;
-pub mod ids;
+mod forensics;
+mod formats;
+mod input;
 pub mod jobs;
+mod keyspace;
 #[cfg(feature = "kube")]
-pub mod kube;
-pub mod limits;
-#[cfg(feature = "kube")]
+mod kubernetes;
+mod recovery;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod manifest;
-pub mod member;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod mend;
-pub mod mvcc;
-mod os;
-mod outline;
-mod page_cache;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod pb;
-pub mod progress;
-#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects have such fields"))]
-mod protobuf;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod raw;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod redact;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod replay;
-pub mod restore;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod rewrite;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod salvage;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod schema;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod shelf;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod shell;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod snapfile;
-pub mod snapshot;
-pub mod source;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod staging;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod start;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod synthetic;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod text;
-pub mod time;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod url;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod v2store;
-mod v2tree;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod wal;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod yaml;
+pub mod serve;
 
+pub use base::{
+    crc32c, edited, finding, ids, large_file, limits, progress, raw, shell, source, staging, text,
+    time, url,
+};
 pub use error::{Cause, Error, ErrorKind, Hint};
+pub use forensics::{redact, salvage};
+pub use formats::{bolt, pb, snapfile, wal};
+pub use input::{archive, clock, container, datadir, member, replay, shelf, v2store};
+pub use keyspace::{mvcc, rewrite, schema, snapshot, status_hash, synthetic};
+#[cfg(feature = "kube")]
+pub use kubernetes::{kube, manifest, yaml};
+pub use recovery::{diagnose, repair, restore, start_command};
+
+// The released names of these modules.
+#[doc(no_inline)]
+pub use self::{
+    large_file as bulk, repair as mend, serve as api, start_command as start,
+    status_hash as content,
+};

@@ -24,106 +24,41 @@
 //!
 //! Start with [`ask`], which every job uses to read its input, then read [`hashkv`](mod@hashkv), the shortest job.
 
-pub mod alarms;
-mod ask;
-pub mod at;
-pub mod auth;
-pub mod carve;
-mod change;
-pub mod check;
-pub mod compact;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod convert;
-mod described;
-pub mod diff;
-pub mod doctor;
-mod examine;
-pub mod export_v2;
-pub mod hashkv;
-pub mod history;
-pub mod info;
-mod input;
-mod json;
-pub mod keys;
+mod backup;
+mod forensics;
+mod inspect;
 #[cfg(feature = "kube")]
-pub mod kube;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_access;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_audit;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_certs;
-#[cfg(feature = "kube")]
-mod kube_changes;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_deleted;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_diff;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_encryption;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_history;
-#[cfg(feature = "kube")]
-mod kube_read;
-#[cfg(feature = "kube")]
-mod kube_store;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod kube_top;
-pub mod leases;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod list;
-pub mod log;
-mod meant;
-pub mod members;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod metrics;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod pages;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod prune;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod receive;
-pub mod recover;
-pub mod redact;
-pub mod repair_membership;
+mod kubernetes;
+mod reading;
+mod recovery;
 pub mod report;
-pub mod restore;
-#[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod restore_nodes;
-pub mod salvage;
-pub mod save;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod serve;
-mod shelved;
-mod sink;
-pub mod status;
-mod timesketch;
-pub mod top;
-pub mod verify;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
-pub mod verify_many;
-pub mod wal;
-mod words;
 #[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod writing;
 
-pub use crate::{mvcc::KeyName, schema::compacted};
-pub use ask::{Answered, StateRead, ask, ask_about_few};
-pub use change::{Change, ChangeType, Record};
-pub use input::Input;
+pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
+pub use backup::{compact, convert, list, metrics, prune, receive, save, verify, verify_many};
+pub use forensics::{carve, pages, redact, salvage, wal};
+pub use inspect::{
+    alarms, at, auth, check, diff, export_v2, hashkv, history, info, keys, leases, log, members,
+    status, top,
+};
 #[cfg(feature = "kube")]
-pub use kube_read::Closed;
-pub use sink::{Long, Sink};
-pub use words::Words;
+pub use kubernetes::kube_read::Closed;
+#[cfg(feature = "kube")]
+pub use kubernetes::{
+    kube, kube_access, kube_audit, kube_certs, kube_deleted, kube_diff, kube_encryption,
+    kube_history, kube_top,
+};
+pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
+pub use reading::change::{Change, ChangeType, Record};
+pub use reading::input::Input;
+pub use reading::sink::{Long, Sink};
+pub use reading::wording::Words;
+#[cfg(feature = "kube")]
+pub use recovery::restore_nodes;
+pub use recovery::{doctor, recover, repair_membership, restore};
 pub use writing::{Output, Planned, Removed};
 
-use ask::{ask_container, not_negative};
+use reading::ask::{ask_container, not_negative};

@@ -6,21 +6,20 @@ use serde::Serialize;
 
 use super::{
     Answered, Input, Output,
-    ask::{named, not_negative},
-    input::{of_archive, refused},
+    reading::ask::{named, not_negative},
+    reading::input::{of_archive, refused},
     writing::{
         file_or_object, file_target, new_object, require_plain_name, require_staging, sources,
         unless_denied,
     },
 };
 use crate::{
-    api::{self, Served},
-    archive::is_url,
+    base::progress::Progress,
     error::Error,
-    member::{self, Unpack},
-    mvcc::Versions,
-    progress::Progress,
-    snapshot::Digest,
+    input::archive::is_url,
+    input::member::{self, Unpack},
+    keyspace::{mvcc::Versions, snapshot::Digest},
+    serve::{self, Served},
 };
 
 /// What is served.
@@ -95,7 +94,7 @@ pub fn serve(
     let served = Served::new(input.into_opened(), versions, shown, newest);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {
-        return Err(Error::new(api::Error::PastSnapshot).at(path));
+        return Err(Error::new(serve::Error::PastSnapshot).at(path));
     }
     let named = |error| Error::new(error).at(path);
     let served = if options.auth { served.with_users().map_err(named)? } else { served };

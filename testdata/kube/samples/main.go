@@ -1,6 +1,6 @@
 // Writes objects as Kubernetes stores them, each with the JSON that Kubernetes shows of it, one a line:
 //
-//	go run . ../../../engine/src/kube/types.txt | zstd -19 --long=27 > ../samples.jsonl.zst
+//	go run . ../../../engine/src/kubernetes/kube/types.txt | zstd -19 --long=27 > ../samples.jsonl.zst
 //
 // Bare objects are encoded here: nothing is set in them, or everything is set to its zero, which is where the two encodings
 // differ. Full ones are those that each release of k8s.io/api publishes, written by its own encoders: of each kind the oldest and

@@ -10,7 +10,7 @@ const (
 	// OpenShift adds fields to its stored types and removes none, so the newest version describes all.
 	openShiftVersion = "v0.0.0-20260318185450-1f2fa3f09f4e"
 	// The resources that OpenShift's API servers store. Each line has the group and the kind as its second and third word.
-	openShiftResources = "../../../engine/src/kube/openshift.txt"
+	openShiftResources = "../../../engine/src/kubernetes/kube/openshift.txt"
 )
 
 // readOpenShift adds the kinds that OpenShift stores. The types of Kubernetes in them are those of the current release.

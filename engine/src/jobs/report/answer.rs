@@ -6,10 +6,10 @@ use serde::{Serialize, Serializer};
 
 use super::facts::Facts;
 use crate::{
-    diagnose::{Verdict, cluster::Answer},
-    finding::Severity,
-    jobs::{Input, StateRead, json},
-    member::Committed,
+    base::finding::Severity,
+    input::member::Committed,
+    jobs::{Input, StateRead, reading::json},
+    recovery::diagnose::{Verdict, cluster::Answer},
 };
 
 /// The answer about all inputs, with the result of rendering each of them.

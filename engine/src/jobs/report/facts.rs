@@ -7,26 +7,26 @@ use super::{
     saved,
 };
 use crate::{
-    bolt::{self, PageId, map::PageMap},
-    clock::Clock,
-    diagnose::{Diagnosis, Verdict},
+    base::finding::{self, Finding, Severity},
+    base::ids::MemberId,
+    base::progress::Progress,
     error::Error,
-    finding::{self, Finding, Severity},
-    ids::MemberId,
-    jobs::{Input, Words, verify::log_check},
-    mvcc::{
+    forensics::salvage,
+    formats::bolt::{self, PageId, map::PageMap},
+    formats::pb::etcdserverpb::AlarmMember,
+    input::clock::Clock,
+    jobs::{Input, Words, backup::verify::log_check},
+    keyspace::mvcc::{
         KeySpace,
         stats::{Grouping, Options, Readable, Usage, readable, usage},
     },
-    pb::etcdserverpb::AlarmMember,
-    progress::Progress,
-    salvage,
-    schema::{
+    keyspace::schema::{
         MetaRecords, Store, auth,
         members::{Member, members, removed},
         small,
     },
-    snapshot::Verification,
+    keyspace::snapshot::Verification,
+    recovery::diagnose::{Diagnosis, Verdict},
 };
 
 /// Number of parts of a key that form its prefix. For Kubernetes these are the root, the resource and the namespace.
@@ -125,12 +125,14 @@ pub fn grouping() -> Grouping {
 }
 
 /// The keys that decrypt Kubernetes objects.
-pub(super) struct Keys(#[cfg(feature = "kube")] Option<crate::kube::encryption::Configuration>);
+pub(super) struct Keys(
+    #[cfg(feature = "kube")] Option<crate::kubernetes::kube::encryption::Configuration>,
+);
 
 impl Keys {
     #[cfg(feature = "kube")]
     pub(super) fn read(file: Option<&Path>) -> Result<Self, Error> {
-        file.map(crate::jobs::kube_read::configuration).transpose().map(Self)
+        file.map(crate::jobs::kubernetes::kube_read::configuration).transpose().map(Self)
     }
 
     #[cfg(not(feature = "kube"))]

@@ -9,8 +9,11 @@ use rayon::prelude::*;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    archive::is_local, container::ReadAt, datadir::is_there, error::Error, jobs::input::of_archive,
-    member::Opened, progress::Progress, snapshot::Digest, source::Pieces,
+    base::{progress::Progress, source::Pieces},
+    error::Error,
+    input::{archive::is_local, container::ReadAt, datadir::is_there, member::Opened},
+    jobs::reading::input::of_archive,
+    keyspace::snapshot::Digest,
 };
 
 /// A file that was read.

@@ -5,24 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use rayon::prelude::*;
 
 use crate::{
-    clock::Clock,
+    base::{progress::Progress, time::Time},
     error::Error,
+    input::clock::Clock,
     jobs::{
         Input, Sink as _,
-        kube_certs::{Gathered, open},
-        kube_read::{BATCH, Closed, Stored, stored},
-        kube_store::{Layout, Run},
+        kubernetes::kube_certs::{Gathered, open},
+        kubernetes::kube_read::{BATCH, Closed, Stored, stored},
+        kubernetes::kube_store::{Layout, Run},
     },
-    kube::{
-        Fields, Object, ObjectKey, Prefixes, certs::Certificate, changes::authors,
-        encryption::Configuration, with_group,
-    },
-    mvcc::{
+    keyspace::mvcc::{
         self, Record, View,
         log::{Span, changes},
     },
-    progress::Progress,
-    time::Time,
+    kubernetes::kube::{
+        Fields, Object, ObjectKey, Prefixes, certs::Certificate, changes::authors,
+        encryption::Configuration, with_group,
+    },
 };
 
 /// Maximum number of deleted objects in the list.

@@ -7,11 +7,11 @@ use super::{
     facts::{Facts, Keys, gather},
 };
 use crate::{
-    diagnose::cluster::Examined,
+    base::progress::Progress,
     error::Error,
-    jobs::{Input, Words, ask::named, examine::Examiner},
-    member::{Options, until_still},
-    progress::Progress,
+    input::member::{Options, until_still},
+    jobs::{Input, Words, reading::ask::named, recovery::several_inputs::Examiner},
+    recovery::diagnose::cluster::Examined,
 };
 
 /// Reads every input and calls `show` with its index and its facts. The answer contains the values that `show` returns.

@@ -24,6 +24,6 @@ pub use look::report;
 
 // Types of the fields of the facts.
 pub use crate::{
-    bolt::map::{PageMap, PageUse},
-    schema::members::Member,
+    formats::bolt::map::{PageMap, PageUse},
+    keyspace::schema::members::Member,
 };

@@ -3,10 +3,10 @@
 use std::io::{self, Seek, SeekFrom, Write};
 
 use crate::{
+    base::progress::Progress,
     error::Error,
-    member::Opened,
-    progress::Progress,
-    salvage::{self, Options, Plan, Report, Survey},
+    forensics::salvage::{self, Options, Plan, Report, Survey},
+    input::member::Opened,
 };
 
 /// A writer that discards all bytes. Salvage completes its report only while it writes.

@@ -56,7 +56,7 @@ pub fn require_own(file: &Path, beginning: &str) -> Result<(), Error> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(0),
     };
-    read.map_err(crate::staging::IoError::at("read", file))?;
+    read.map_err(crate::base::staging::IoError::at("read", file))?;
     if !beginning.as_bytes().starts_with(&head) {
         let message = "the file exists and holds something else: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(file));

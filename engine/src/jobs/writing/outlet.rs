@@ -8,13 +8,13 @@ use std::{
 
 use super::{Output, Planned, new_object, refuse_dry_stream, target};
 use crate::{
-    archive::{Stores, Unpacking},
-    bulk::ReadBack,
+    base::large_file::ReadBack,
+    base::progress::Progress,
+    base::staging::{Filesystem, Space, Target},
     error::Error,
-    jobs::{Input, input::of_archive},
-    progress::Progress,
-    snapshot,
-    staging::{Filesystem, Space, Target},
+    input::archive::{Stores, Unpacking},
+    jobs::{Input, reading::input::of_archive},
+    keyspace::snapshot,
 };
 
 /// A checked place for a snapshot.

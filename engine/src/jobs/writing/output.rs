@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::{jobs::json, staging::Target};
+use crate::{base::staging::Target, jobs::reading::json};
 
 /// The output file of a job, whether or not it was written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -6,17 +6,16 @@ use serde::Serialize;
 
 use super::Outlet;
 use crate::{
-    archive::Recipients,
-    container::{self, Contents, DEFAULT_LEVEL},
-    datadir::Kind,
+    base::{progress::Progress, time::Time},
     error::{Cause, Error},
+    input::archive::Recipients,
+    input::container::{self, Contents, DEFAULT_LEVEL},
+    input::datadir::Kind,
     jobs::{
         Input,
-        described::{Origin, describe},
+        backup::manifest_facts::{Origin, describe},
     },
-    progress::Progress,
-    snapshot::{self, Digest},
-    time::Time,
+    keyspace::snapshot::{self, Digest},
 };
 
 /// Whether a snapshot is compressed and encrypted.

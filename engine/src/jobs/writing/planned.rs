@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-use crate::{error::Error, jobs::json, staging::Space};
+use crate::{base::staging::Space, error::Error, jobs::reading::json};
 
 /// The files that a job creates and the space that they need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -7,10 +7,9 @@ use std::{
 
 use super::{apart, directory, report_remains};
 use crate::{
+    base::{progress::Progress, staging::remains},
     error::{Error, Hint},
-    progress::Progress,
-    restore::{self, Options, Plan, Target},
-    staging::remains,
+    recovery::restore::{self, Options, Plan, Target},
 };
 
 /// Plans new data dirs from `options`, without looking at the contents of the input. `sources` are the paths of the

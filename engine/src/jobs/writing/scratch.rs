@@ -2,7 +2,7 @@
 
 use std::{fs::File, io, path::Path};
 
-use crate::{member::Opened, mvcc::rules::SMALL, staging::parent};
+use crate::{base::staging::parent, input::member::Opened, keyspace::mvcc::rules::SMALL};
 
 /// Creates an unnamed file on the filesystem of `output`.
 ///

@@ -3,13 +3,13 @@
 use std::{fs::File, path::Path};
 
 use crate::{
+    base::finding::{Finding, Severity},
+    base::limits::Limits,
+    base::progress::Progress,
     error::{Error, Hint},
-    finding::{Finding, Severity},
+    input::member,
     jobs::Input,
-    limits::Limits,
-    member,
-    progress::Progress,
-    snapshot::{self, Image, Verification, verify_spilling},
+    keyspace::snapshot::{self, Image, Verification, verify_spilling},
 };
 
 /// Returns the paths that a job reads: `path`, a separate WAL dir, and the files with its keys.

@@ -8,12 +8,11 @@ use std::{
 
 use super::apart;
 use crate::{
-    archive::is_url,
-    datadir::data_dir_of,
+    base::os,
+    base::progress::Progress,
+    base::staging::{IoError, Stage, Target, check_parent, followed, remains},
     error::{Cause, Error},
-    os,
-    progress::Progress,
-    staging::{IoError, Stage, Target, check_parent, followed, remains},
+    input::{archive::is_url, datadir::data_dir_of},
 };
 
 /// Resolves and checks the output path `out`. `sources` are the paths of the input.

@@ -8,11 +8,11 @@ use std::{
 
 use super::{Output, Planned, report_remains, require_plain_name};
 use crate::{
-    archive::{Stores, Unpacking, is_encrypted},
+    base::progress::Progress,
+    base::staging::{IoError, Stage},
     error::{Cause, Error},
-    jobs::input::of_archive,
-    progress::Progress,
-    staging::{IoError, Stage},
+    input::archive::{Stores, Unpacking, is_encrypted},
+    jobs::reading::input::of_archive,
 };
 
 /// How many bytes are sent between two looks for an interruption.

@@ -10,8 +10,8 @@ use std::{
 };
 
 use crate::{
+    base::progress::{Progress, Step},
     error::Error,
-    progress::{Progress, Step},
 };
 
 /// Runs `write` and `verify` in parallel. If the verification fails, stops `write` and drops its result.
@@ -104,7 +104,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::{error::Cause, progress::Silent};
+    use crate::{base::progress::Silent, error::Cause};
 
     #[test]
     fn a_failed_verification_stops_the_writing() {

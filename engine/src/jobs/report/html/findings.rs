@@ -11,8 +11,8 @@ use super::{
     text::{grouped, several, short, strange, time},
 };
 use crate::{
-    datadir::Kind,
-    finding::Severity,
+    base::finding::Severity,
+    input::datadir::Kind,
     jobs::{Input, report::Facts},
 };
 

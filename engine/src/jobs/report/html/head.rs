@@ -4,11 +4,11 @@ use maud::{Markup, html};
 
 use super::text::{grouped, percent, revision, several, strange};
 use crate::{
-    diagnose::cluster::Step,
+    base::text::{size, visible},
+    formats::pb::etcdserverpb::AlarmType,
+    input::replay::NotableKind,
     jobs::{Input, report::DbFacts},
-    pb::etcdserverpb::AlarmType,
-    replay::NotableKind,
-    text::{size, visible},
+    recovery::diagnose::cluster::Step,
 };
 
 /// Maximum number of alarms to show, and of notable entries.

@@ -9,10 +9,10 @@ use super::{
     text::{grouped, revision, several},
 };
 use crate::{
-    clock::{Bounds, Clock},
+    base::text::size,
+    input::clock::{Bounds, Clock},
     jobs::report::DbFacts,
-    mvcc::stats::{Part, Stretch, Timeline},
-    text::size,
+    keyspace::mvcc::stats::{Part, Stretch, Timeline},
 };
 
 /// Height of the SVG `viewBox`.

@@ -6,7 +6,7 @@ use super::{
     scope::Scope,
     text::{grouped, percent, several, strange},
 };
-use crate::{jobs::report::DbFacts, mvcc::stats::KeyUse, text::size};
+use crate::{base::text::size, jobs::report::DbFacts, keyspace::mvcc::stats::KeyUse};
 
 /// Maximum number of buckets to list.
 const LISTED: usize = 64;

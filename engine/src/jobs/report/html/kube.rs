@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     jobs::report::{History, KubeFacts},
-    kube::certs::Certificate,
+    kubernetes::kube::certs::Certificate,
 };
 
 /// Maximum number of resources, namespaces and certificates to list.

@@ -4,8 +4,8 @@
 use std::fmt::Write as _;
 
 use crate::{
-    bolt::map::{PageMap, PageUse},
-    schema::bucket::KEY,
+    formats::bolt::map::{PageMap, PageUse},
+    keyspace::schema::bucket::KEY,
 };
 
 /// Maximum number of squares. On a phone, more would be too small to distinguish.

@@ -2,7 +2,7 @@
 
 use super::map::Picture;
 use crate::{
-    finding::{Finding, Severity},
+    base::finding::{Finding, Severity},
     jobs::report::Facts,
 };
 

@@ -7,10 +7,10 @@ use super::{
     text::{grouped, several, strange},
 };
 use crate::{
+    formats::wal::LogEnd,
+    input::member::WalFacts,
     jobs::{Input, report::DbFacts},
-    member::WalFacts,
-    schema::{members::Member, meta::ConfState},
-    wal::LogEnd,
+    keyspace::schema::{members::Member, meta::ConfState},
 };
 
 /// Maximum number of members to show.

@@ -16,13 +16,13 @@ use super::{
     several, text,
 };
 use crate::{
+    base::progress::Progress,
     error::Error,
+    input::member::Options,
     jobs::{
         Words,
         report::{Report, report},
     },
-    member::Options,
-    progress::Progress,
 };
 
 const STYLE: &str = include_str!("page.css");

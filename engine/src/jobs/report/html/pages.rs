@@ -8,7 +8,10 @@ use super::{
     scope::Scope,
     text::{grouped, percent, several, short},
 };
-use crate::{finding::Severity, jobs::report::DbFacts, text::size};
+use crate::{
+    base::{finding::Severity, text::size},
+    jobs::report::DbFacts,
+};
 
 /// Renders the section with the page map.
 pub fn section(scope: &Scope, db: &DbFacts<'_>, picture: &Picture, marks: &[Mark<'_>]) -> Markup {

@@ -6,7 +6,7 @@ use super::{
     scope::Scope,
     text::{grouped, revision, several},
 };
-use crate::salvage::Report;
+use crate::forensics::salvage::Report;
 
 /// Renders the section. `saved` is `None` if salvage recognises no part of a key space.
 pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {

@@ -11,7 +11,7 @@ use super::{
     text::path, verdict::Judgement,
 };
 use crate::{
-    finding::Severity,
+    base::finding::Severity,
     jobs::{
         Input,
         report::{Facts, Part},

@@ -10,9 +10,9 @@ use super::{
     verdict::Judgement,
 };
 use crate::{
-    diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer},
-    finding::Finding,
+    base::finding::Finding,
     jobs::report::Part,
+    recovery::diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer},
 };
 
 /// Maximum number of findings to list from the comparison of the members.

@@ -1,6 +1,6 @@
 //! Computes how the bytes of a database are used.
 
-use crate::{jobs::report::DbFacts, mvcc::stats::Account};
+use crate::{jobs::report::DbFacts, keyspace::mvcc::stats::Account};
 
 /// The bytes with one use.
 pub struct Share {

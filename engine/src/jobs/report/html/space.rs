@@ -8,7 +8,7 @@ use super::{
     text::{percent, revision, several},
     tiles,
 };
-use crate::{jobs::report::DbFacts, text::size};
+use crate::{base::text::size, jobs::report::DbFacts};
 
 /// Renders the section on space.
 pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {

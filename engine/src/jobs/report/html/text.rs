@@ -7,7 +7,7 @@ use std::{
 
 use maud::{Markup, html};
 
-use crate::{text::visible, time::Time};
+use crate::base::{text::visible, time::Time};
 
 /// Maximum number of bytes to show of an untrusted text, so that no file can make the page large.
 const SHOWN: usize = 600;

@@ -11,9 +11,9 @@ use super::{
     treemap::{Rect, squarified},
 };
 use crate::{
+    base::text::size,
     jobs::report::{DbFacts, facts::grouping},
-    mvcc::stats::{PrefixUse, Tally},
-    text::size,
+    keyspace::mvcc::stats::{PrefixUse, Tally},
 };
 
 /// Usual and maximum number of groups of prefixes. See [`largest`].

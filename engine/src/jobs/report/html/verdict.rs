@@ -4,10 +4,10 @@ use maud::{Markup, html};
 
 use super::text::{PATH, cut, several, short};
 use crate::{
-    diagnose::{Verdict, cluster::Answer},
-    finding::{Code, Severity},
+    base::finding::{Code, Severity},
     jobs::{Input, report::Facts},
-    snapshot::Trailer,
+    keyspace::snapshot::Trailer,
+    recovery::diagnose::{Verdict, cluster::Answer},
 };
 
 /// A verdict in the words of the page.

@@ -1,0 +1,499 @@
+//! Fast writing of large files: one part is written while the next is prepared, and the page cache is bypassed if the
+//! file system allows it.
+//!
+//! The page cache copies the data once more and evicts what other processes use, and the final sync then waits for
+//! gigabytes at once. Small files do use the page cache, because that is faster for them, and so does a file that
+//! a server reads next.
+//!
+//! Long pieces that are aligned, as those of a mapped file are, go to the disk without a copy.
+//!
+//! A file can be read back while it is being written: see [`Bulk::reading_back`].
+
+mod pipeline;
+
+use std::{
+    fs::File,
+    io::{self, Seek, SeekFrom, Write},
+    path::Path,
+};
+
+use self::pipeline::{Piece, Pipeline, Reading};
+
+use crate::{
+    base::os::{self, FileExt as _, set_direct},
+    base::source::{begin_writeback, exceeds_cache, prefer_huge_pages},
+};
+
+/// How many bytes one system call writes.
+const STEP: usize = 4 << 20;
+/// Alignment of memory and offsets that direct I/O needs.
+const ALIGNMENT: usize = 4096;
+/// Size and alignment of a huge page on most processors.
+const HUGE_PAGE: usize = 2 << 20;
+/// How many pieces may be in progress while the next one is filled.
+const AHEAD: usize = 3;
+/// Files smaller than this use the page cache.
+const LARGE: u64 = 32 << 20;
+/// How many bytes that went through the page cache are kept in memory, to be compared with the disk after the sync.
+const KEPT: usize = 32 << 20;
+
+/// How much of a file is read back from the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadBack {
+    /// The parts that give the rest its meaning: the metas and the end of the file. This costs almost no time.
+    Ends,
+    /// Every byte. If the disk is the bottleneck, writing takes twice as long.
+    All,
+}
+
+/// How the bytes of a large file reach the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// Past the page cache.
+    Direct,
+    /// Through the page cache, which keeps them. The disk gets each piece at once, so the final sync is short.
+    Cached,
+}
+
+impl Route {
+    /// The route for files with this many bytes in all, which another program reads next.
+    pub fn to_reader(size_bytes: u64) -> Self {
+        if size_bytes >= LARGE && exceeds_cache(size_bytes) { Self::Direct } else { Self::Cached }
+    }
+}
+
+/// Receives the content of the file piece by piece, in the order of writing: offset and bytes.
+pub type Reader = Box<dyn FnMut(u64, &[u8]) -> io::Result<()> + Send>;
+
+/// A buffer with the alignment that direct I/O needs.
+struct Buffer {
+    memory: Vec<u8>,
+    start: usize,
+}
+
+impl Buffer {
+    fn new() -> Self {
+        let memory = vec![0; STEP + HUGE_PAGE];
+        let start = memory.as_ptr().align_offset(HUGE_PAGE).min(HUGE_PAGE);
+        Self { memory, start }
+    }
+
+    /// A buffer for a large file. With small pages, the kernel splits each write into many requests to the disk.
+    fn huge() -> Self {
+        let mut buffer = Self::new();
+        prefer_huge_pages(buffer.bytes());
+        buffer
+    }
+
+    fn bytes(&mut self) -> &mut [u8] {
+        self.memory.get_mut(self.start..self.start + STEP).unwrap_or_default()
+    }
+}
+
+impl std::fmt::Debug for Buffer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Buffer").finish_non_exhaustive()
+    }
+}
+
+/// Writes a file from its start, or from the position set with [`Seek`]. [`Write::flush`] waits until the kernel has
+/// all data; the caller must sync the file.
+#[derive(Debug)]
+pub struct Bulk<'f> {
+    file: &'f File,
+    pipeline: Pipeline,
+    buffer: Buffer,
+    filled: usize,
+    offset: u64,
+    /// The file may not become longer than this.
+    most: u64,
+    direct: bool,
+    /// Whether the file is large and takes [`Route::Cached`].
+    cached: bool,
+    /// Whether data that bypasses the page cache is read back.
+    all: bool,
+    /// Whether a reader receives the data.
+    is_followed: bool,
+    /// Whether the file was opened for direct I/O at first.
+    large: bool,
+    back: Option<Back>,
+}
+
+/// What to read back after the sync, and the file to read it from.
+#[derive(Debug)]
+struct Back {
+    file: File,
+    kept: Vec<(u64, Vec<u8>)>,
+    kept_bytes: usize,
+}
+
+impl<'f> Bulk<'f> {
+    /// Writes to `file`, whose final size will be about `size_bytes`.
+    ///
+    /// # Errors
+    /// If the file descriptor cannot be duplicated.
+    pub fn new(file: &'f File, size_bytes: u64) -> io::Result<Self> {
+        Self::routed(Route::Direct, file, size_bytes)
+    }
+
+    /// Like [`Bulk::new`], on the given route.
+    pub(crate) fn routed(route: Route, file: &'f File, size_bytes: u64) -> io::Result<Self> {
+        Self::begin(route, file, size_bytes, None)
+    }
+
+    /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of writing. It refuses to write more
+    /// than twice `size_bytes`. With [`ReadBack::All`], data that bypasses the page cache is first read back from
+    /// `path` and compared. Data that went through the cache (the end of the file, and whatever is written out of
+    /// order) is read back by [`Bulk::read_back_rest`] after the caller has synced the file.
+    ///
+    /// # Errors
+    /// If the file cannot be opened again.
+    pub fn reading_back(
+        file: &'f File,
+        path: &Path,
+        size_bytes: u64,
+        read_back: ReadBack,
+        reader: Option<Reader>,
+    ) -> io::Result<Self> {
+        Self::routed_back(Route::Direct, file, path, size_bytes, read_back, reader)
+    }
+
+    /// Like [`Bulk::reading_back`], on the given route.
+    pub(crate) fn routed_back(
+        route: Route,
+        file: &'f File,
+        path: &Path,
+        size_bytes: u64,
+        read_back: ReadBack,
+        reader: Option<Reader>,
+    ) -> io::Result<Self> {
+        let is_followed = reader.is_some();
+        let reader = reader.unwrap_or_else(|| Box::new(|_, _| Ok(())));
+        // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
+        // page cache, the second will not.
+        let back = (File::open(path)?, File::open(path)?, reader);
+        let mut bulk = Self::begin(route, file, size_bytes, Some(back))?;
+        bulk.all = read_back == ReadBack::All;
+        bulk.is_followed = is_followed;
+        Ok(bulk)
+    }
+
+    fn begin(
+        route: Route,
+        file: &'f File,
+        size_bytes: u64,
+        back: Option<(File, File, Reader)>,
+    ) -> io::Result<Self> {
+        let large = size_bytes >= LARGE;
+        let cached = large && route == Route::Cached;
+        // Some file systems refuse this here, others refuse the first write.
+        let direct = large && !cached && set_direct(file, true).is_ok();
+        let (reading, back) = match back {
+            None => (None, None),
+            Some((now, later, reader)) => (
+                Some(Reading::new(now, direct, reader)),
+                Some(Back { file: later, kept: Vec::new(), kept_bytes: 0 }),
+            ),
+        };
+        let most = if back.is_some() { size_bytes.saturating_mul(2) } else { u64::MAX };
+        let pipeline = Pipeline::new(file.try_clone()?, reading, large);
+        let buffer = if large { Buffer::huge() } else { Buffer::new() };
+        Ok(Self {
+            file,
+            pipeline,
+            buffer,
+            filled: 0,
+            offset: 0,
+            most,
+            direct,
+            cached,
+            all: false,
+            is_followed: false,
+            large: direct,
+            back,
+        })
+    }
+
+    /// Reads back what went through the page cache and compares it. Call this after everything is written and synced.
+    ///
+    /// # Errors
+    /// If the data cannot be read, or differs from what was written.
+    pub fn read_back_rest(&mut self) -> io::Result<()> {
+        self.flush()?;
+        let Some(back) = &mut self.back else { return Ok(()) };
+        let mut found = Vec::new();
+        for (offset, written) in std::mem::take(&mut back.kept) {
+            // Drop the range from the cache, so that the disk is read. If the kernel refuses, the cache answers.
+            os::drop_cache(&back.file, offset, written.len());
+            found.resize(written.len(), 0);
+            back.file.read_exact_at(&mut found, offset)?;
+            pipeline::compare(offset, &written, &found)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the first [`STEP`] bytes straight from the caller's memory, if the route allows it. Returns whether it did.
+    fn write_uncopied(&mut self, bytes: &[u8]) -> io::Result<bool> {
+        let Some(piece) = bytes.get(..STEP) else { return Ok(false) };
+        let offset = self.offset.saturating_add(self.filled as u64);
+        let end = offset.saturating_add(STEP as u64);
+        let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset]
+            .iter()
+            .all(|at| at.is_multiple_of(ALIGNMENT as u64));
+        if !(self.direct || self.cached)
+            || self.all
+            || self.is_followed
+            || !is_aligned
+            || end > self.most
+        {
+            return Ok(false);
+        }
+        if self.filled > 0 {
+            self.send(false)?;
+        }
+        match self.file.write_all_at(piece, offset) {
+            Ok(()) => self.offset = end,
+            // A copy lets the guard of a map note an unreadable page. The pipeline handles a refusal of direct I/O.
+            Err(error) if os::is_bad_buffer(&error) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        if self.cached {
+            begin_writeback(self.file, offset, STEP as u64);
+        }
+        Ok(true)
+    }
+
+    /// The length of the current piece when it is full. The page cache only gives huge pages to aligned writes.
+    fn piece_bytes(&self) -> usize {
+        STEP - if self.cached { (self.offset % HUGE_PAGE as u64) as usize } else { 0 }
+    }
+
+    /// Queues the current buffer for writing, and decides how it is read back.
+    fn emit(&mut self) -> io::Result<()> {
+        let (len, offset) = (self.filled, self.offset);
+        if self.direct && (len < STEP || !offset.is_multiple_of(ALIGNMENT as u64)) {
+            // Direct I/O cannot write the tail, or a piece that starts within a block.
+            self.pipeline.wait_all()?;
+            self.direct = false;
+            set_direct(self.file, false)?;
+        }
+        if offset.saturating_add(len as u64) > self.most {
+            // This happens, for example, if pages of the source overlap. The caller reports that damage.
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        let is_body = self.direct || self.cached && len == self.piece_bytes();
+        let mut now = is_body && self.all;
+        if let Some(back) = &mut self.back
+            && !is_body
+        {
+            // If this is too much to keep in memory, read it back now, from the page cache. This happens on file
+            // systems without direct I/O.
+            now = back.kept_bytes + len > KEPT;
+            if !now {
+                let bytes = self.buffer.bytes().get(..len).unwrap_or_default();
+                back.kept.push((offset, bytes.to_vec()));
+                back.kept_bytes += len;
+            }
+        }
+        self.send(now)
+    }
+
+    fn send(&mut self, read_back: bool) -> io::Result<()> {
+        let (len, offset) = (std::mem::take(&mut self.filled), self.offset);
+        self.offset = offset.saturating_add(len as u64);
+        let next = self.pipeline.free_buffer()?;
+        let buffer = std::mem::replace(&mut self.buffer, next);
+        self.pipeline.send(Piece { buffer, len, offset, read_back, write_back: self.cached })
+    }
+}
+
+impl Write for Bulk<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.write_uncopied(bytes)? {
+            return Ok(STEP);
+        }
+        let (filled, full) = (self.filled, self.piece_bytes());
+        let room = self.buffer.bytes().get_mut(filled..full).unwrap_or_default();
+        let len = room.len().min(bytes.len());
+        if let (Some(room), Some(bytes)) = (room.get_mut(..len), bytes.get(..len)) {
+            room.copy_from_slice(bytes);
+        }
+        self.filled += len;
+        if self.filled == full {
+            self.emit()?;
+        }
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.filled > 0 {
+            self.emit()?;
+        }
+        self.pipeline.wait_all()
+    }
+}
+
+impl Seek for Bulk<'_> {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        let SeekFrom::Start(offset) = position else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        self.flush()?;
+        self.offset = offset;
+        Ok(offset)
+    }
+}
+
+impl Drop for Bulk<'_> {
+    fn drop(&mut self) {
+        if self.large {
+            // The caller may continue to use the file, and expects normal I/O.
+            let _ = set_direct(self.file, false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::base::source::{self, FaultGuard, Source};
+
+    #[test]
+    fn what_is_written_is_what_was_given_at_any_size_and_offset() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        for (start, len) in [
+            (0, 0),
+            (0, 1),
+            (8192, 5000),
+            (2048, STEP * 3 + 17),
+            (8192, STEP * 4),
+            (0, LARGE as usize + 999),
+        ] {
+            for (route, hint) in
+                [(Route::Direct, len as u64), (Route::Direct, LARGE), (Route::Cached, LARGE)]
+            {
+                let file = File::create(&path).unwrap();
+                let mut expected = vec![0; start];
+                expected.extend((0..len).map(|at| (at / 7 % 251) as u8));
+                let mut bulk = Bulk::routed(route, &file, hint).unwrap();
+                bulk.seek(SeekFrom::Start(start as u64)).unwrap();
+                for piece in expected.get(start..).unwrap().chunks(100_003) {
+                    bulk.write_all(piece).unwrap();
+                }
+                // Like the metas: at the beginning, but written last.
+                if start >= 8 {
+                    bulk.seek(SeekFrom::Start(0)).unwrap();
+                    bulk.write_all(b"12345678").unwrap();
+                    expected[..8].copy_from_slice(b"12345678");
+                }
+                bulk.flush().unwrap();
+                drop(bulk);
+                (&file).write_all(b"").unwrap();
+                assert!(fs::read(&path).unwrap() == expected, "{start} {len} {hint}");
+                let flags = rustix::fs::fcntl_getfl(&file).unwrap();
+                assert!(!flags.contains(rustix::fs::OFlags::DIRECT), "left past the cache");
+            }
+        }
+    }
+
+    /// Such pieces are written without a copy, unless the map has lost them.
+    #[test]
+    fn aligned_pieces_of_a_map_arrive_and_a_lost_one_is_the_fault_of_the_source() {
+        let dir = tempfile::tempdir().unwrap();
+        let (input, output) = (dir.path().join("input"), dir.path().join("output"));
+        let bytes: Vec<u8> = (0..3 * STEP + 999).map(|at| (at / 7 % 251) as u8).collect();
+        for (head, kept) in
+            [(0, bytes.len()), (8192, bytes.len()), (100, bytes.len()), (0, STEP + 8192)]
+        {
+            fs::write(&input, &bytes).unwrap();
+            let source = Source::map(&input, FaultGuard::install().unwrap()).unwrap();
+            File::options().write(true).open(&input).unwrap().set_len(kept as u64).unwrap();
+            let file = File::create(&output).unwrap();
+            let mut bulk = Bulk::new(&file, LARGE).unwrap();
+            bulk.write_all(&bytes[..head]).unwrap();
+            source.bytes().chunks(STEP).for_each(|piece| bulk.write_all(piece).unwrap());
+            bulk.flush().unwrap();
+            let expected = [&bytes[..head], &bytes[..kept], &vec![0; bytes.len() - kept]].concat();
+            assert!(fs::read(&output).unwrap() == expected, "{head} {kept}");
+            let is_fault = matches!(source.check(), Err(source::Error::Fault { .. }));
+            assert_eq!(is_fault, kept < bytes.len());
+        }
+    }
+
+    fn read_back(dir: &Path, all: ReadBack, spoil: Option<u64>) -> io::Result<(Vec<u8>, Vec<u8>)> {
+        use std::sync::{Arc, Mutex};
+        let path = dir.join("back");
+        let _ = fs::remove_file(&path);
+        let file = File::create(&path)?;
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let (shown, spoiled) = (Arc::clone(&seen), File::options().write(true).open(&path)?);
+        let reader: Reader = Box::new(move |offset, bytes: &[u8]| {
+            let mut shown = shown.lock().unwrap();
+            let start = usize::try_from(offset).unwrap();
+            let end = shown.len().max(start + bytes.len());
+            shown.resize(end, 0);
+            shown[start..start + bytes.len()].copy_from_slice(bytes);
+            Ok(())
+        });
+        let bytes: Vec<u8> = (0..LARGE as usize + 999).map(|at| (at / 7 % 251) as u8).collect();
+        let mut bulk = Bulk::reading_back(&file, &path, bytes.len() as u64, all, Some(reader))?;
+        bulk.seek(SeekFrom::Start(8192))?;
+        bulk.write_all(&bytes[8192..])?;
+        bulk.seek(SeekFrom::Start(0))?;
+        bulk.write_all(&bytes[..8192])?;
+        bulk.flush()?;
+        file.sync_all()?;
+        if let Some(offset) = spoil {
+            spoiled.write_all_at(b"~", offset)?;
+            spoiled.sync_all()?;
+        }
+        bulk.read_back_rest()?;
+        drop(bulk);
+        let seen = seen.lock().unwrap().clone();
+        Ok((bytes, seen))
+    }
+
+    #[test]
+    fn what_is_read_back_is_what_was_written_and_the_rest_comes_from_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        for all in [ReadBack::Ends, ReadBack::All] {
+            let (bytes, seen) = read_back(dir.path(), all, None).unwrap();
+            assert!(bytes == seen && fs::read(dir.path().join("back")).unwrap() == bytes);
+            // Simulates a disk that changed data, in the metas and in the tail.
+            for offset in [4000, LARGE + 500] {
+                let error = read_back(dir.path(), all, Some(offset)).unwrap_err();
+                let place = format!("from offset {offset} on");
+                assert!(error.to_string().contains(&place), "{error}");
+            }
+        }
+        let (written, found) = ([1, 2, 3], [1, 2, 4]);
+        let error = pipeline::compare(10, &written, &found).unwrap_err();
+        assert!(error.to_string().contains("offset 12"), "{error}");
+    }
+
+    #[test]
+    fn who_reads_back_can_refuse() {
+        let dir = tempfile::tempdir().unwrap();
+        for len in [10, LARGE as usize + 1] {
+            let path = dir.path().join(len.to_string());
+            let file = File::create(&path).unwrap();
+            let refuse: Reader = Box::new(|_, _| Err(io::Error::other("refused")));
+            let mut bulk =
+                Bulk::reading_back(&file, &path, len as u64, ReadBack::Ends, Some(refuse)).unwrap();
+            let written = bulk.write_all(&vec![1; len]).and_then(|()| bulk.flush());
+            assert_eq!(written.unwrap_err().to_string(), "refused", "{len}");
+        }
+    }
+
+    #[test]
+    fn a_full_disk_is_an_error_of_the_writer() {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let mut bulk = Bulk::new(&full, LARGE).unwrap();
+        let piece = vec![1; STEP];
+        let written = (0..20).try_for_each(|_| bulk.write_all(&piece)).and_then(|()| bulk.flush());
+        assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+}

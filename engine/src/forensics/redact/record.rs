@@ -1,0 +1,241 @@
+//! Decides for each type of record which bytes to copy.
+
+use std::ops::Range;
+
+use prost::Message as _;
+
+use super::{
+    message::{ALARM, Field, KEY_VALUE, LEASE, ROLE, USER, message},
+    survey::Class,
+};
+use crate::{
+    base::raw::Raw,
+    formats::pb::{authpb, etcdserverpb::AlarmMember, leasepb, wire::KeyValueRef},
+    keyspace::schema::{RecordKey, SETTINGS, auth, bucket, meta, revision},
+};
+
+/// What to do with a range of bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Op {
+    /// Copy them.
+    Keep,
+    /// Replace them by a text.
+    Words,
+    /// Replace them by zeros.
+    Zero,
+    /// Replace a varint by zero, encoded in the same number of bytes.
+    ZeroVarint,
+    /// Keep or replace a key that a client wrote.
+    Key,
+    /// Replace the contents of strings in JSON.
+    Json,
+}
+
+/// The operations for a page. Bytes without an operation are not copied.
+#[derive(Debug, Default)]
+pub(super) struct Ops {
+    list: Vec<(Op, Range<usize>)>,
+    /// Operations for records that cannot be decoded. Those for intact records take precedence.
+    broken: Vec<(Op, Range<usize>)>,
+    into_broken: bool,
+}
+
+impl Ops {
+    pub(super) fn push(&mut self, op: Op, range: Range<usize>) {
+        if !range.is_empty() {
+            if self.into_broken { &mut self.broken } else { &mut self.list }.push((op, range));
+        }
+    }
+
+    /// Returns the operations in the order in which to apply them. Replacements come last, so that bytes which two
+    /// records claim are replaced.
+    pub(super) fn in_order(&self) -> impl Iterator<Item = &(Op, Range<usize>)> {
+        let keeps = |(op, _): &&(Op, Range<usize>)| *op == Op::Keep;
+        let replaces = move |op: &&(Op, Range<usize>)| !keeps(op);
+        let broken = self.broken.iter().filter(replaces).chain(self.broken.iter().filter(keeps));
+        broken.chain(self.list.iter().filter(keeps)).chain(self.list.iter().filter(replaces))
+    }
+}
+
+/// An element of a leaf: its key and value, and their offsets in the page.
+#[derive(Clone, Copy)]
+pub(super) struct Element<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
+    pub(super) at: usize,
+}
+
+/// Maximum length in bytes of the name of a bucket, user or role.
+const NAME: usize = 256;
+
+/// Adds the operations for a record of a bucket of class `class`.
+pub(super) fn record(class: Class, element: &Element<'_>, ops: &mut Ops) {
+    let Element { key, value, at } = *element;
+    let class = if class == Class::Unknown { guess(element) } else { class };
+    let value_at = at + key.len();
+    let Some(what) = value_of(class, key, value) else {
+        ops.into_broken = true;
+        broken(class, element, ops);
+        ops.into_broken = false;
+        return;
+    };
+    if class == Class::Alarm {
+        // In this bucket, the key contains the message.
+        message(key, at, ALARM, AlarmMember::decode(key).is_ok(), ops);
+    } else {
+        ops.push(key_op(class, key), at..value_at);
+    }
+    match what {
+        Value::Message(schema) => message(value, value_at, schema, true, ops),
+        Value::Bytes(op) => ops.push(op, value_at..value_at + value.len()),
+    }
+}
+
+enum Value {
+    Message(&'static [(u32, Field)]),
+    Bytes(Op),
+}
+
+/// Returns the type of the record's value, or `None` if the record is damaged or does not belong to this class.
+fn value_of(class: Class, key: &[u8], value: &[u8]) -> Option<Value> {
+    let name = |name: &str| key == name.as_bytes();
+    Some(match class {
+        Class::Key => {
+            RecordKey::parse(key).ok()?;
+            KeyValueRef::decode(value).ok()?;
+            Value::Message(KEY_VALUE)
+        }
+        Class::Lease => {
+            leasepb::Lease::decode(value).ok()?;
+            Value::Message(LEASE)
+        }
+        Class::Users => {
+            authpb::User::decode(value).ok()?;
+            Value::Message(USER)
+        }
+        Class::Roles => {
+            authpb::Role::decode(value).ok()?;
+            Value::Message(ROLE)
+        }
+        Class::Alarm => Value::Bytes(Op::Words),
+        Class::Members => Value::Bytes(json_or_words(value)),
+        Class::Removed if value == b"removed" => Value::Bytes(Op::Keep),
+        Class::Meta if name(meta::CONSISTENT_INDEX) || name(meta::TERM) => number(value, 8),
+        Class::Auth if name(auth::REVISION) => number(value, 8),
+        Class::Auth if name(auth::ENABLED) => number(value, 1),
+        Class::Meta if name(meta::CONF_STATE) => Value::Bytes(json_or_words(value)),
+        Class::Meta if name(meta::SCHEDULED_COMPACT) || name(meta::FINISHED_COMPACT) => {
+            Value::Bytes(if is_revision(value) { Op::Keep } else { Op::Words })
+        }
+        Class::Meta if name(meta::STORAGE_VERSION) => version(value),
+        Class::Cluster if name(meta::CLUSTER_VERSION) => version(value),
+        // These are versions in JSON, which only servers write.
+        Class::Cluster if name(meta::DOWNGRADE) => {
+            let plain = value.len() <= 64 && json_or_words(value) == Op::Json;
+            Value::Bytes(if plain { Op::Keep } else { Op::Words })
+        }
+        _ => Value::Bytes(Op::Words),
+    })
+}
+
+/// Returns whether this is an intact record of the bucket `key`.
+pub(super) fn is_record(element: &Element<'_>) -> bool {
+    value_of(Class::Key, element.key, element.value).is_some()
+}
+
+/// Adds the operations for a record that cannot be decoded. Enough of it stays to show the cause.
+fn broken(class: Class, element: &Element<'_>, ops: &mut Ops) {
+    let Element { key, value, at } = *element;
+    let value_at = at + key.len();
+    ops.push(key_op(class, key), at..value_at);
+    let schema = match class {
+        Class::Key => KEY_VALUE,
+        Class::Lease => LEASE,
+        Class::Users => USER,
+        Class::Roles => ROLE,
+        _ => return ops.push(Op::Words, value_at..value_at + value.len()),
+    };
+    message(value, value_at, schema, false, ops);
+}
+
+/// Returns the operation for the key of a leaf or branch element.
+pub(super) fn key_op(class: Class, key: &[u8]) -> Op {
+    let stays = match class {
+        Class::Key => is_revision(key),
+        Class::Lease => key.len() == 8,
+        Class::Members | Class::Removed => key.len() <= 16 && key.iter().all(u8::is_ascii_hexdigit),
+        Class::Meta | Class::Cluster | Class::Auth => {
+            SETTINGS.iter().any(|name| key == name.as_bytes())
+        }
+        Class::Buckets | Class::Users | Class::Roles => key.len() <= NAME,
+        Class::Other => true,
+        Class::Alarm => return Op::Zero,
+        Class::Unknown => {
+            is_revision(key)
+                || SETTINGS.iter().chain(&bucket::ALL).any(|name| key == name.as_bytes())
+        }
+        Class::Freelist => false,
+    };
+    if stays { Op::Keep } else { Op::Words }
+}
+
+/// Returns whether `key` is a revision, or a revision with one damaged byte. Revisions are small numbers in many
+/// bytes.
+fn is_revision(key: &[u8]) -> bool {
+    let length = revision::REVISION_LEN;
+    RecordKey::parse(key).is_ok()
+        || ((length..=length + 1).contains(&key.len())
+            && key.iter().filter(|byte| **byte == 0).count() >= 6)
+}
+
+fn number(value: &[u8], len: usize) -> Value {
+    Value::Bytes(if value.len() == len { Op::Keep } else { Op::Words })
+}
+
+fn version(value: &[u8]) -> Value {
+    let plain = value.len() <= 20 && value.first().is_some_and(u8::is_ascii_digit);
+    Value::Bytes(if plain { Op::Keep } else { Op::Words })
+}
+
+fn json_or_words(value: &[u8]) -> Op {
+    if value.starts_with(b"{") { Op::Json } else { Op::Words }
+}
+
+/// Guesses the class of a record on a page that no tree reaches.
+fn guess(element: &Element<'_>) -> Class {
+    let Element { key, value, .. } = *element;
+    let named = |name: &str| key == name.as_bytes();
+    if RecordKey::parse(key).is_ok() {
+        return Class::Key;
+    }
+    if named(meta::CLUSTER_VERSION) || named(meta::DOWNGRADE) {
+        return Class::Cluster;
+    }
+    if named(auth::ENABLED) || named(auth::REVISION) {
+        return Class::Auth;
+    }
+    if SETTINGS.iter().any(|name| named(name)) {
+        return Class::Meta;
+    }
+    let id = (key.len() == 8).then(|| Raw::new(key).u64_be(0)).flatten();
+    if id.is_some_and(|id| {
+        leasepb::Lease::decode(value).is_ok_and(|lease| lease.id.cast_unsigned() == id)
+    }) {
+        return Class::Lease;
+    }
+    if key_op(Class::Members, key) == Op::Keep {
+        if value == b"removed" {
+            return Class::Removed;
+        }
+        if value.starts_with(b"{\"id\":") {
+            return Class::Members;
+        }
+    }
+    if !key.is_empty() && authpb::User::decode(value).is_ok_and(|user| user.name == key) {
+        return Class::Users;
+    }
+    if !key.is_empty() && authpb::Role::decode(value).is_ok_and(|role| role.name == key) {
+        return Class::Roles;
+    }
+    Class::Unknown
+}

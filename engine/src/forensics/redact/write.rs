@@ -1,0 +1,308 @@
+//! Writes the copy and compares its findings with those of the original.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    ops::Range,
+    path::Path,
+};
+
+use rayon::prelude::*;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    keys::Keys,
+    page::{blank, rendered},
+    survey::{Segment, Survey, View},
+};
+use crate::{
+    base::finding::{Code, Finding, Severity},
+    base::large_file::Bulk,
+    base::limits::Limits,
+    base::progress::{Interrupted, Progress, Step},
+    base::source::{self, Access, Source},
+    base::staging::{self, Filesystem, IoError, Space, SpaceError, Stage, Staged, TargetError},
+    formats::bolt::{self, ReadError},
+    keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
+};
+
+/// Number of bytes that are rendered in parallel.
+const BATCH: usize = 16 << 20;
+/// Maximum number of ranges of blanked pages to report.
+const TOLD: usize = 1000;
+
+/// Why no copy was written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// This is not a bbolt file, or the work was interrupted.
+    #[error(transparent)]
+    Bolt(#[from] bolt::Error),
+    /// The filesystem has too little free space.
+    #[error(transparent)]
+    Space(#[from] SpaceError),
+    /// The target cannot be written.
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    /// A system call failed.
+    #[error(transparent)]
+    Io(#[from] IoError),
+    /// The written file cannot be read back.
+    #[error(transparent)]
+    Source(#[from] source::Error),
+    /// The original is sound but its copy is not, which is a bug.
+    #[error("the copy of a sound file is damaged, which is a bug; it was removed: {}", finding.message)]
+    NotSound {
+        /// The first finding in the copy.
+        finding: Box<Finding>,
+    },
+    /// The original changed while it was read. The engine leaves this check to its caller.
+    #[deprecated(note = "call `Source::check` before `Staged::publish`")]
+    #[error("the copy was not kept")]
+    Unsettled(#[source] io::Error),
+}
+
+bolt::from_read_error!(Error);
+
+/// The copy, and how it compares with the original.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Redacted {
+    /// Size of the copy in bytes, which equals that of the original.
+    pub bytes: u64,
+    /// SHA-256 of the copied database; `None` unless this is a snapshot whose digest was right.
+    pub digest: Option<Digest>,
+    /// The first thousand ranges of pages that could not be recognised. The copy has at most their headers.
+    pub blanked: Vec<Range<u64>>,
+    /// Number of all such pages.
+    pub blanked_pages: u64,
+    /// Findings of the original, except those about its digest. If the original cannot be opened, the only finding
+    /// says why.
+    pub findings: Vec<Finding>,
+    /// Findings that only the original has.
+    pub lost: Vec<Finding>,
+    /// Findings that only the copy has.
+    pub gained: Vec<Finding>,
+    /// Whether the original is damaged.
+    pub damaged: bool,
+}
+
+/// Writes the redacted copy of `image` to the file `target`, syncs and verifies it, and compares its findings with
+/// those of the original. `access` is how to read the copy back. The caller must publish the copy after checking that
+/// the original did not change.
+///
+/// The copy of a snapshot has a right digest if the original has one, and otherwise a wrong one.
+///
+/// # Errors
+/// If this is not a bbolt file, there is too little free space, a system call fails, or the caller stopped the
+/// operation.
+pub fn redact_file(
+    image: &Image<'_>,
+    keys: &Keys,
+    target: &Path,
+    access: Access,
+    progress: &dyn Progress,
+) -> Result<Staged<Redacted>, Error> {
+    let survey = Survey::new(image.database(), Limits::default(), progress)?;
+    let (before, mut redacted) = foreseen(image, &survey, progress)?;
+    let target = staging::Target::find(target)?;
+    let path = target.require_file()?;
+    Space::of([(&Filesystem::of(path), redacted.bytes)]).iter().try_for_each(Space::check)?;
+    progress.step(Step::Create, path);
+    let stage = Stage::of(&target)?;
+    progress.step(Step::Write, stage.path());
+    let mut file =
+        Bulk::new(stage.handle(), redacted.bytes).map_err(IoError::at("open", stage.path()))?;
+    let written = write(image, &survey, keys, before.digest_right, &mut file, progress);
+    redacted.digest = written.map_err(|error| match error {
+        Stopped::Io(source) => Error::Io(IoError::at("write", stage.path())(source)),
+        Stopped::Interrupted(interrupted) => interrupted.into(),
+    })?;
+    drop(file);
+    progress.step(Step::Sync, stage.path());
+    stage.handle().sync_all().map_err(IoError::at("sync", stage.path()))?;
+    let copy = Source::open(stage.path(), access)?;
+    let after = judged(&Image::split(copy.bytes()), progress)?;
+    copy.check()?;
+    if after.damaged && !before.damaged {
+        let first = after.findings.into_iter().find(|found| found.severity == Severity::Damage);
+        let unknown =
+            || Finding::damage(Code::Digest, crate::base::finding::Place::File, "its digest");
+        return Err(Error::NotSound { finding: Box::new(first.unwrap_or_else(unknown)) });
+    }
+    let same = |a: &Finding, b: &Finding| match keys {
+        Keys::Keep => a == b,
+        // The messages contain keys, so they differ.
+        Keys::Replace(_) => (a.severity, a.code, &a.place) == (b.severity, b.code, &b.place),
+    };
+    let missing = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
+        let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
+        let mut sorted: Vec<&Finding> = among.iter().collect();
+        sorted.sort_by(|a, b| order(a, b));
+        let is_among = |finding: &&Finding| {
+            let start = sorted.partition_point(|other| order(other, finding).is_lt());
+            let near = sorted.iter().skip(start);
+            near.take_while(|other| order(other, finding).is_eq()).any(|other| same(other, finding))
+        };
+        from.iter().filter(|finding| !is_among(finding)).cloned().collect()
+    };
+    redacted.lost = missing(&before.findings, &after.findings);
+    redacted.gained = missing(&after.findings, &before.findings);
+    Ok(Staged::new(stage, path.to_path_buf(), redacted))
+}
+
+/// Describes the copy that [`redact_file`] would write, without writing it or comparing findings.
+///
+/// # Errors
+/// If this is not a bbolt file or the caller stopped the operation.
+pub fn redact_nothing(image: &Image<'_>, progress: &dyn Progress) -> Result<Redacted, Error> {
+    let survey = Survey::new(image.database(), Limits::default(), progress)?;
+    Ok(foreseen(image, &survey, progress)?.1)
+}
+
+/// Collects the findings of the original, and what is known about the copy before it is written.
+fn foreseen(
+    image: &Image<'_>,
+    survey: &Survey<'_>,
+    progress: &dyn Progress,
+) -> Result<(Judged, Redacted), Interrupted> {
+    let before = judged(image, progress)?;
+    let mut redacted = Redacted {
+        bytes: length(image),
+        findings: before.findings.clone(),
+        damaged: before.damaged,
+        ..Redacted::default()
+    };
+    for segment in survey.segments() {
+        if matches!(segment.view, View::Blank | View::Header) && !is_zero(survey.bytes(&segment)) {
+            redacted.blanked_pages += segment.pages;
+            let range = segment.first..segment.first + segment.pages;
+            if let Some(last) = redacted.blanked.last_mut()
+                && last.end == range.start
+            {
+                last.end = range.end;
+            } else if redacted.blanked.len() < TOLD {
+                redacted.blanked.push(range);
+            }
+        }
+    }
+    Ok((before, redacted))
+}
+
+/// Returns the size of the whole file in bytes.
+fn length(image: &Image<'_>) -> u64 {
+    image.database().len() as u64
+        + match image.trailer() {
+            Trailer::Present(digest) => digest.0.len() as u64 + image.behind(),
+            Trailer::Absent | Trailer::Odd { .. } => 0,
+        }
+}
+
+/// The findings of a file, except those about its digest.
+struct Judged {
+    findings: Vec<Finding>,
+    damaged: bool,
+    digest_right: bool,
+}
+
+fn judged(image: &Image<'_>, progress: &dyn Progress) -> Result<Judged, Interrupted> {
+    match snapshot::verify(image, Limits::default(), progress) {
+        Ok(mut verification) => {
+            let is_digest = |finding: &Finding| finding.code == Code::Digest;
+            let digest_right = !verification.findings.iter().any(is_digest);
+            let damaged = !Verification::is_sound(&verification);
+            verification.findings.retain(|finding| !is_digest(finding));
+            Ok(Judged { findings: verification.findings, damaged, digest_right })
+        }
+        Err(ReadError::Interrupted(interrupted)) => Err(interrupted),
+        Err(ReadError::Bolt(error)) => {
+            let digest_right = match image.trailer() {
+                Trailer::Present(digest) => Digest::of(image.database()) == digest,
+                Trailer::Absent | Trailer::Odd { .. } => false,
+            };
+            let finding = Finding::damage(error.code(), error.place(), error.to_string());
+            Ok(Judged { findings: vec![finding], damaged: true, digest_right })
+        }
+    }
+}
+
+enum Stopped {
+    Io(io::Error),
+    Interrupted(Interrupted),
+}
+
+impl From<Interrupted> for Stopped {
+    fn from(interrupted: Interrupted) -> Self {
+        Stopped::Interrupted(interrupted)
+    }
+}
+
+impl From<io::Error> for Stopped {
+    fn from(error: io::Error) -> Self {
+        Stopped::Io(error)
+    }
+}
+
+/// Writes all bytes, and returns the digest if the original has a right one.
+fn write(
+    image: &Image<'_>,
+    survey: &Survey<'_>,
+    keys: &Keys,
+    digest_right: bool,
+    file: &mut Bulk<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<Digest>, Stopped> {
+    progress.begin("redact", image.database().len() as u64);
+    let mut hasher = Sha256::new();
+    let mut batch: Vec<Segment> = Vec::new();
+    let mut bytes = 0;
+    let mut segments = survey.segments().peekable();
+    while let Some(segment) = segments.next() {
+        bytes += survey.bytes(&segment).len();
+        batch.push(segment);
+        if bytes < BATCH && segments.peek().is_some() {
+            continue;
+        }
+        progress.go_on()?;
+        let pages: Vec<Vec<u8>> = batch
+            .par_iter()
+            .map(|segment| rendered(segment.view, segment.first, survey.bytes(segment), keys))
+            .collect();
+        for page in &pages {
+            file.write_all(page)?;
+            hasher.update(page);
+        }
+        progress.advance(bytes as u64);
+        batch.clear();
+        bytes = 0;
+    }
+    // The rest is less than a page, because the file was truncated.
+    let rest = usize::try_from(survey.paged_bytes()).unwrap_or(usize::MAX);
+    let rest = image.database().get(rest..).unwrap_or_default();
+    let mut blanked = vec![0; rest.len()];
+    blank(rest, &mut blanked);
+    file.write_all(&blanked)?;
+    hasher.update(&blanked);
+    let digest = Digest(hasher.finalize().into());
+    let digest = match image.trailer() {
+        Trailer::Present(_) if digest_right => {
+            file.write_all(&digest.0)?;
+            Some(digest)
+        }
+        // Any wrong digest shows the same finding.
+        Trailer::Present(_) => {
+            file.write_all(&digest.0.map(|byte| !byte))?;
+            None
+        }
+        Trailer::Absent | Trailer::Odd { .. } => None,
+    };
+    // The content after the digest does not matter.
+    io::copy(&mut io::repeat(0).take(image.behind()), file)?;
+    file.flush()?;
+    Ok(digest)
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
+}

@@ -1,0 +1,117 @@
+//! Checks whether bytes are a record of the bucket `key`, wherever they were found.
+
+use crate::{
+    formats::{bolt::Item, pb::wire::KeyValueRef},
+    keyspace::schema::{RecordKey, Revision},
+};
+
+/// Maximum number of changes in a transaction, higher than any real one.
+const MAX_SUB: i64 = 1 << 32;
+
+/// Returns the record in `item` if its key and value are consistent.
+pub(super) fn record<'a>(item: &Item<'a>) -> Option<(RecordKey, KeyValueRef<'a>)> {
+    if item.is_bucket() {
+        return None;
+    }
+    let key = revision(item.key)?;
+    let kv = KeyValueRef::decode(item.value).ok()?;
+    agrees(key, &kv).then_some((key, kv))
+}
+
+/// Parses a key of the bucket `key` if a server can have written it.
+pub(super) fn revision(key: &[u8]) -> Option<RecordKey> {
+    let key = RecordKey::parse(key).ok()?;
+    (key.revision.main >= 1 && key.revision.sub < MAX_SUB).then_some(key)
+}
+
+/// Returns whether `kv` can belong to a record with the key `key`.
+pub(super) fn agrees(key: RecordKey, kv: &KeyValueRef<'_>) -> bool {
+    if kv.key.is_empty() {
+        return false;
+    }
+    if key.tombstone {
+        let bare = KeyValueRef { key: kv.key, ..KeyValueRef::default() };
+        return *kv == bare;
+    }
+    let main = key.revision.main;
+    kv.mod_revision == main && (1..=main).contains(&kv.create_revision) && kv.version >= 1
+}
+
+/// Returns whether this is the record that `restore --bump-revision` writes: a revision with an empty value. This is
+/// only reliable for a record in a tree.
+pub(super) fn is_bump(item: &Item<'_>) -> bool {
+    item.value.is_empty()
+        && !item.is_bucket()
+        && revision(item.key).is_some_and(|key| !key.tombstone)
+}
+
+/// The smallest unit that a disk loses, in bytes.
+const SECTOR: usize = 512;
+
+/// Returns whether a sector of zeros begins within `part`, which must be a slice of `file`. Values rarely have one, but
+/// holes always do.
+pub(super) fn has_hole(file: &[u8], part: &[u8]) -> bool {
+    let start = usize::try_from(offset_of(file, part)).unwrap_or(usize::MAX).min(file.len());
+    let mut sectors = (start.next_multiple_of(SECTOR)..start + part.len()).step_by(SECTOR);
+    sectors.any(|at| file.iter().skip(at).take(SECTOR).all(|byte| *byte == 0))
+}
+
+/// Removes the last byte of `value` if it is the length of an empty protobuf field. Many values end so, and in a large
+/// file some of them have this zero as the only used byte of a sector.
+pub(super) fn without_empty_field(value: &[u8]) -> &[u8] {
+    match value {
+        [rest @ .., 0] if rest.last().is_some_and(|tag| tag & 0x87 == 2) => rest,
+        _ => value,
+    }
+}
+
+/// The lowest possible revision.
+pub(super) const START: RecordKey =
+    RecordKey { revision: Revision { main: 0, sub: 0 }, tombstone: false };
+
+/// Greater than every record.
+pub(super) const END: RecordKey =
+    RecordKey { revision: Revision { main: i64::MAX, sub: i64::MAX }, tombstone: true };
+
+/// Reads the client's key from the beginning of a record whose end may be missing.
+pub(super) fn user_key(value: &[u8]) -> Option<Vec<u8>> {
+    let kv = KeyValueRef::decode(value).map(|kv| kv.key).ok();
+    let kv = kv.or_else(|| {
+        let (tag, rest) = value.split_first()?;
+        let (len, rest) = rest.split_first()?;
+        // The length of a key with 128 bytes or more takes two bytes.
+        let (len, rest) = match (len, rest.split_first()) {
+            (low, Some((high, rest))) if *low >= 0x80 && *high < 0x80 => {
+                (usize::from(low & 0x7f) | usize::from(*high) << 7, rest)
+            }
+            (len, _) => (usize::from(*len), rest),
+        };
+        (*tag == 0x0a).then(|| rest.get(..len)).flatten()
+    });
+    kv.filter(|key| !key.is_empty()).map(<[u8]>::to_vec)
+}
+
+/// Returns the offset of `slice` in `file`.
+pub(super) fn offset_of(file: &[u8], slice: &[u8]) -> u64 {
+    slice.as_ptr().addr().wrapping_sub(file.as_ptr().addr()) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_hole;
+
+    #[test]
+    fn a_hole_may_end_after_the_value() {
+        // The value begins 24 bytes before a sector, and ends 3 bytes after the beginning of the next one.
+        let is_hit = |zeros: std::ops::Range<usize>| {
+            let mut file = vec![b'v'; 2048];
+            file[zeros].fill(0);
+            has_hole(&file, &file[488..1027])
+        };
+        assert!(is_hit(512..1024));
+        assert!(is_hit(1024..1536));
+        assert!(!is_hit(513..1024), "not a whole sector");
+        assert!(!is_hit(1024..1100), "the sector has other data");
+        assert!(!is_hit(1536..2048), "after the value");
+    }
+}

@@ -1,0 +1,145 @@
+//! The sources for the bucket `key`: a tree with gaps, and leaves that no tree reaches.
+
+use super::{
+    Zeros,
+    adjacent::Adjacent,
+    followed::KeyTree,
+    loose::LooseLeaf,
+    proof::written_twice,
+    record::{END, START, revision},
+    tree_records::Stored,
+};
+use crate::{
+    formats::bolt::salvage::{Gap, Pages},
+    keyspace::schema::{RecordKey, Revision},
+};
+
+/// What is known about the tree, and how reliable it is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Trust {
+    /// Whether the tree belongs to the newest commit.
+    pub(super) confirmed: bool,
+    /// Whether a meta page refers to the tree.
+    pub(super) of_meta: bool,
+    /// The revision of the last finished compaction that was found; −1 if none has finished.
+    pub(super) mark: Option<i64>,
+    /// The highest revision that a compaction, finished or not, can have reached; −1 if there was none.
+    pub(super) scheduled: i64,
+    /// Whether these are the values of the newest commit.
+    pub(super) mark_certain: bool,
+    /// Whether the older tree has the same finished compaction.
+    pub(super) marks_agree: bool,
+    /// Which records may have been on pages that could not be read.
+    pub(super) hidden: Hidden,
+    /// Whether to save records from free pages.
+    pub(super) include_freed: bool,
+    pub(super) zeros: Zeros,
+    /// Maximum number of records and of holes to list. The others are only counted.
+    pub(super) most_told: usize,
+    /// The last record of the tree that is known to be committed; `None` if all are.
+    pub(super) committed_to: Option<RecordKey>,
+    /// How many of the last main revisions in loose leaves may come from an unfinished commit; `None` if all may.
+    pub(super) most_unfinished: Option<u64>,
+}
+
+/// Which records the pages of unknown use may have had. A lost leaf is visible anyway if it had a whole transaction and
+/// a later one follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hidden {
+    Nothing,
+    /// Those after the last record that was found.
+    End,
+    Anything,
+}
+
+/// A range of records that the tree may lack, from the first to the exclusive end; the end is `None` for the end of
+/// the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Range {
+    pub(super) from: RecordKey,
+    pub(super) to: Option<RecordKey>,
+}
+
+impl Range {
+    pub(super) fn of(gap: &Gap<'_>) -> Self {
+        Self { from: revision(gap.from).unwrap_or(START), to: gap.to.and_then(revision) }
+    }
+}
+
+/// The sources of the bucket `key`.
+#[derive(Debug)]
+pub(super) struct Sources<'a> {
+    pub(super) pages: Pages<'a>,
+    pub(super) tree: KeyTree<'a>,
+    /// Ranges that the tree may lack. The last one may overlap the others.
+    pub(super) gaps: Vec<Range>,
+    /// Leaves that may contain the missing records, ordered by their first record.
+    pub(super) loose: Vec<LooseLeaf>,
+    /// Records from the remains of lost leaves, in order.
+    pub(super) headless: Vec<Stored<'a>>,
+    /// The history was certainly committed up to this record.
+    pub(super) committed: RecordKey,
+    pub(super) adjacent: Adjacent,
+    pub(super) trust: Trust,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn new(
+        pages: Pages<'a>,
+        tree: Option<KeyTree<'a>>,
+        mut loose: Vec<LooseLeaf>,
+        headless: Vec<Stored<'a>>,
+        adjacent: Adjacent,
+        trust: Trust,
+    ) -> Self {
+        let mut gaps: Vec<Range> =
+            tree.iter().flat_map(|tree| &tree.tree.gaps).map(Range::of).collect();
+        let end = tree.as_ref().and_then(|tree| tree.end(&pages));
+        let in_tree = match trust.of_meta {
+            true => gaps.iter().map(|gap| gap.from).chain(end).max(),
+            false => trust.committed_to.min(end),
+        };
+        let newest = tree.as_ref().filter(|_| trust.confirmed);
+        let high_water_mark = newest.map_or(u64::MAX, |tree| tree.high_water_mark);
+        match &tree {
+            None => gaps.push(Range { from: START, to: None }),
+            // An older tree lacks the changes of the newest commit.
+            Some(_) if !trust.confirmed => {
+                let last = end.unwrap_or(START);
+                gaps.push(Range { from: RecordKey { tombstone: true, ..last }, to: None });
+            }
+            Some(_) => {}
+        }
+        let may_fill = |leaf: &LooseLeaf, gap: &Range| {
+            gap.from <= leaf.last && gap.to.is_none_or(|to| leaf.first < to)
+        };
+        loose.retain(|leaf| trust.include_freed || gaps.iter().any(|gap| may_fill(leaf, gap)));
+        loose.sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
+        let last = loose.iter().filter(|leaf| leaf.whole).map(|leaf| leaf.last).max();
+        let finished = last.zip(trust.most_unfinished).map(|(last, most)| {
+            let main = last.revision.main.saturating_sub_unsigned(most);
+            last.min(RecordKey { revision: Revision { main, ..END.revision }, ..END })
+        });
+        let committed =
+            written_twice(&loose, high_water_mark).max(in_tree.max(finished).unwrap_or(START));
+        let tree = tree.unwrap_or_default();
+        Self { pages, tree, gaps, loose, headless, committed, adjacent, trust }
+    }
+
+    /// Returns the range of the leaf with a wrong id that should contain `key`, if there is one.
+    pub(super) fn misplaced_at(&self, key: RecordKey) -> Option<Range> {
+        let leaves = &self.tree.tree.misnamed_leaves;
+        let at = leaves.partition_point(|leaf| Range::of(leaf).from <= key).checked_sub(1)?;
+        leaves.get(at).map(Range::of).filter(|range| range.to.is_none_or(|to| key < to))
+    }
+
+    /// Returns the number of pages in the leaves that no tree reaches.
+    pub(super) fn loose_pages(&self) -> u64 {
+        self.loose.iter().map(|leaf| u64::from(leaf.candidate.pages)).sum()
+    }
+
+    /// Returns whether any damage is known.
+    pub(super) fn is_damaged(&self) -> bool {
+        !self.gaps.is_empty() || !self.trust.confirmed || !self.tree.tree.misnamed.is_empty()
+    }
+}

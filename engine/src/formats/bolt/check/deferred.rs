@@ -1,0 +1,139 @@
+//! Checks the largest bucket while a job scans it, so that the disk and the processor fetch each page once.
+//!
+//! The job reads the bucket through [`Bucket::subtrees`] as always. The first such scan checks each part just before it
+//! reads it. After an irregular page, all other parts appear empty, and [`check_during`] drops the job's result. So a
+//! parallel scan never enters an unchecked page, which could make a hostile file cost the square of its size.
+
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, Ordering},
+};
+
+use super::{
+    fast::{Checker, Irregular, Reached, Verdict, ensure},
+    meta_findings,
+};
+use crate::{
+    base::finding::{self, Finding, Severity},
+    base::page_cache::{self, Others},
+    base::progress::{Progress, Silent},
+    formats::bolt::{
+        Bucket, Db, PageId, bucket::Root, freelist::Freelist, map::Totals, page_set::PageSet,
+        walk::Subtree,
+    },
+};
+
+/// The result of a job on a file whose pages have no damage.
+#[derive(Debug)]
+pub struct Regular<T> {
+    /// The result of the job.
+    pub result: T,
+    /// The findings of [`check`](super::check), which are at most warnings about the metas.
+    pub findings: Vec<Finding>,
+    /// The use of the pages.
+    pub totals: Totals,
+    /// All pages that are not free.
+    pub used: PageSet,
+}
+
+/// Runs `job` on `db`, and checks all pages on the way. `job` should begin with a parallel scan of the whole top-level
+/// bucket `name`, and must have no other effect than its result.
+///
+/// Returns `None` if a page is irregular or the scan was incomplete. The caller must then call [`check`](super::check),
+/// and repeat the job if the findings allow it.
+pub fn check_during<T>(
+    db: &Db<'_>,
+    name: &[u8],
+    others: &Others,
+    progress: &dyn Progress,
+    job: impl FnOnce(&Db<'_>) -> T,
+) -> Option<Regular<T>> {
+    let mut findings = meta_findings(db);
+    finding::sort(&mut findings);
+    if db.missing_tail().is_some() || findings.iter().any(|it| it.severity == Severity::Damage) {
+        return None;
+    }
+    let Root::Page(root) = db.root().bucket(name).ok()??.root() else { return None };
+    page_cache::during(db.bytes(), others, |ahead| {
+        let deferred = Deferred {
+            root,
+            reached: Reached::new(db, ahead),
+            leaf_depth: OnceLock::new(),
+            parts: OnceLock::new(),
+            is_irregular: AtomicBool::new(false),
+        };
+        let checker = Checker { db: *db, reached: &deferred.reached, progress };
+        progress.begin("check", db.bytes_in_file());
+        checker.buckets(Some(root)).ok()?;
+        let result = job(&db.completing(&deferred));
+        ensure(deferred.has_passed()).ok()?;
+        let totals = checker.other_pages(Freelist::read(db).ok()?.as_ref()).ok()?;
+        Some(Regular { result, findings, totals, used: deferred.reached.pages })
+    })
+}
+
+/// The check of one bucket, which waits for a scan.
+#[derive(Debug)]
+pub(in crate::formats::bolt) struct Deferred {
+    root: PageId,
+    reached: Reached,
+    leaf_depth: OnceLock<usize>,
+    /// For each part of the first scan, whether it is regular.
+    parts: OnceLock<Vec<OnceLock<bool>>>,
+    is_irregular: AtomicBool,
+}
+
+impl Deferred {
+    /// Splits `bucket` into parts that check themselves. Returns `None` if the bucket has been checked.
+    pub(in crate::formats::bolt) fn split<'a>(
+        &self,
+        bucket: &Bucket<'a>,
+        wanted: usize,
+    ) -> Option<Vec<Subtree<'a>>> {
+        if !matches!(bucket.root(), Root::Page(root) if root == self.root) || self.has_passed() {
+            return None;
+        }
+        // A second scan fails too if the first one did not read all parts.
+        let mut parts = Vec::new();
+        self.note(|| {
+            parts = self.checker(bucket.db()).split(bucket, wanted)?;
+            self.parts.set(vec![OnceLock::new(); parts.len()]).map_err(|_| Irregular)
+        });
+        parts.iter_mut().enumerate().for_each(|(number, part)| part.unchecked = Some(number));
+        Some(parts)
+    }
+
+    /// Checks part `number` unless that has been done. Returns whether the scan may read it.
+    pub(in crate::formats::bolt) fn admits(&self, part: &Subtree<'_>, number: usize) -> bool {
+        // Nested buckets would have to be checked too. etcd has none, so they are left to the usual check.
+        let check = || ensure(self.checker(&part.db).part(part, &self.leaf_depth)?.is_empty());
+        self.note(|| {
+            let verdict = self.parts.get().and_then(|parts| parts.get(number)).ok_or(Irregular)?;
+            ensure(*verdict.get_or_init(|| check().is_ok()))
+        })
+    }
+
+    /// See [`Db::before_lookups`].
+    pub(in crate::formats::bolt) fn before_lookups(&self, db: &Db<'_>) {
+        self.reached.ahead.before_lookups(db.bytes());
+    }
+
+    fn has_passed(&self) -> bool {
+        let all = |parts: &Vec<OnceLock<bool>>| parts.iter().all(|it| it.get() == Some(&true));
+        !self.is_irregular.load(Ordering::Relaxed) && self.parts.get().is_some_and(all)
+    }
+
+    /// Runs `check` unless an earlier one has failed. Returns whether both passed.
+    fn note(&self, check: impl FnOnce() -> Verdict) -> bool {
+        let has_failed = self.is_irregular.load(Ordering::Relaxed) || check().is_err();
+        if has_failed {
+            self.is_irregular.store(true, Ordering::Relaxed);
+        }
+        !has_failed
+    }
+
+    /// The scan reports the progress, and looks for interruptions.
+    fn checker<'a>(&self, db: &Db<'a>) -> Checker<'a, '_> {
+        Checker { db: *db, reached: &self.reached, progress: &Silent }
+    }
+}

@@ -1,0 +1,159 @@
+//! Options for a file and its buckets.
+
+use super::{super::layout, WriteError};
+use crate::base::limits::Limits;
+
+/// The page size: a power of two from 1 KiB to 64 KiB.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PageSize(u32);
+
+impl PageSize {
+    /// 4 KiB, the page size of most machines and therefore of most files.
+    pub const DEFAULT: PageSize = PageSize(4096);
+
+    /// Creates a page size of `bytes` bytes.
+    ///
+    /// # Errors
+    /// [`WriteError::PageSize`] when it is not a power of two from 1024 to 65536.
+    pub fn new(bytes: u32) -> Result<Self, WriteError> {
+        if bytes.is_power_of_two() && layout::WRITTEN_PAGE_SIZES.contains(&bytes) {
+            Ok(Self(bytes))
+        } else {
+            Err(WriteError::PageSize { found: bytes })
+        }
+    }
+
+    /// The page size in bytes.
+    pub fn bytes(self) -> u32 {
+        self.0
+    }
+
+    /// The page size in bytes, as a `usize`.
+    pub(in crate::formats::bolt) fn len(self) -> usize {
+        self.0 as usize
+    }
+}
+
+impl Default for PageSize {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
+
+/// How full pages are made: 10 to 100 percent. The file does not store this value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Fill {
+    percent: u8,
+    pub(super) is_tight: bool,
+}
+
+impl Fill {
+    /// Full pages. This gives the smallest file and suits data that is only read.
+    pub const FULL: Fill = Fill { percent: 100, is_tight: false };
+    /// Full pages, and leaves that span several pages if that wastes less. Records of a few kilobytes need a fifth less space.
+    pub(crate) const TIGHT: Fill = Fill { percent: 100, is_tight: true };
+    /// 90 percent: little waste, and the first changes do not split pages.
+    pub const DENSE: Fill = Fill { percent: 90, is_tight: false };
+    /// 50 percent, bbolt's default, for keys in random order.
+    pub const HALF: Fill = Fill { percent: 50, is_tight: false };
+
+    /// Creates a fill of `percent` percent.
+    ///
+    /// # Errors
+    /// [`WriteError::Fill`] if it is not between 10 and 100; bbolt limits it to the same range.
+    pub fn new(percent: u8) -> Result<Self, WriteError> {
+        if (10..=100).contains(&percent) {
+            Ok(Self { percent, is_tight: false })
+        } else {
+            Err(WriteError::Fill { percent })
+        }
+    }
+
+    /// The number of bytes to use on a page of `page_size`.
+    pub(in crate::formats::bolt) fn threshold(self, page_size: PageSize) -> usize {
+        page_size.len() * usize::from(self.percent) / 100
+    }
+}
+
+impl Default for Fill {
+    fn default() -> Self {
+        Self::DENSE
+    }
+}
+
+/// Whether the file stores a freelist. A new file has no free pages in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum FreelistKind {
+    /// Not stored: bbolt finds free pages by walking the trees. This is what etcd writes on Linux.
+    #[default]
+    Absent,
+    /// An empty freelist page.
+    Stored,
+}
+
+/// Options for a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The page size.
+    pub page_size: PageSize,
+    /// Whether to store small buckets inline, by bbolt's rule.
+    pub inline: bool,
+    /// Whether to store an empty freelist.
+    pub freelist: FreelistKind,
+    /// Fill of the pages of the root bucket.
+    pub root_fill: Fill,
+    /// Sequence number of the root bucket, 0 in practice.
+    pub root_sequence: u64,
+    /// `max_depth` limits how deeply buckets can be nested.
+    pub limits: Limits,
+    /// Only compute where the pages will be. Leaves are not written, and the output is not a database.
+    pub sizes_only: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            page_size: PageSize::DEFAULT,
+            inline: true,
+            freelist: FreelistKind::Absent,
+            root_fill: Fill::default(),
+            root_sequence: 0,
+            limits: Limits::default(),
+            sizes_only: false,
+        }
+    }
+}
+
+/// Options for a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BucketOptions {
+    /// Fill of the bucket's pages.
+    pub fill: Fill,
+    /// The bucket's sequence number, which is 0 in etcd's files.
+    pub sequence: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_page_sizes_that_bbolt_reads_can_be_made() {
+        for size in [1024, 2048, 4096, 8192, 16384, 32768, 65536] {
+            assert_eq!(PageSize::new(size).unwrap().bytes(), size);
+        }
+        for size in [0, 512, 1000, 1025, 4095, 131_072, u32::MAX] {
+            assert!(
+                matches!(PageSize::new(size), Err(WriteError::PageSize { found }) if found == size)
+            );
+        }
+    }
+
+    #[test]
+    fn only_fills_that_bbolt_does_not_clamp_can_be_made() {
+        assert_eq!(Fill::new(10).unwrap().threshold(PageSize::DEFAULT), 409);
+        assert_eq!(Fill::new(100).unwrap(), Fill::FULL);
+        assert!(matches!(Fill::new(9), Err(WriteError::Fill { percent: 9 })));
+        assert!(matches!(Fill::new(101), Err(WriteError::Fill { percent: 101 })));
+    }
+}

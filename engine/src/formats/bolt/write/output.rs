@@ -1,0 +1,129 @@
+//! Writes pages in the order of their ids, through one buffer.
+
+use std::io::{self, BufWriter, Write};
+
+use byteorder::{ByteOrder, LittleEndian};
+
+use super::{
+    super::{layout, page::PageId},
+    PageSize, WriteError,
+};
+
+/// Size of the write buffer. It is small, so that the data is still in the processor's cache when it is written.
+const BUFFER: usize = 64 << 10;
+
+/// Zeros for the unused part of a page, which is always shorter than the largest page.
+static ZEROES: [u8; 65536] = [0; 65536];
+
+/// Writes pages one after the other.
+#[derive(Debug)]
+pub(in crate::formats::bolt) struct Output<W: Write> {
+    inner: BufWriter<W>,
+    page_size: PageSize,
+    next: u64,
+    broken: bool,
+}
+
+/// The number of pages of `page_size` that `len` bytes need.
+pub(super) fn pages(len: usize, page_size: PageSize) -> usize {
+    len.div_ceil(page_size.len()).max(1)
+}
+
+/// The header of a page.
+pub(super) fn header(id: u64, flags: u16, count: u16, overflow: u32) -> [u8; layout::PAGE_HEADER] {
+    let mut header = [0; layout::PAGE_HEADER];
+    LittleEndian::write_u64(&mut header[layout::PAGE_ID..], id);
+    LittleEndian::write_u16(&mut header[layout::PAGE_FLAGS..], flags);
+    LittleEndian::write_u16(&mut header[layout::PAGE_COUNT..], count);
+    LittleEndian::write_u32(&mut header[layout::PAGE_OVERFLOW..], overflow);
+    header
+}
+
+impl<W: Write> Output<W> {
+    /// Writes pages to `inner`, starting with page `next`. `inner` must be at the position of that page.
+    pub(in crate::formats::bolt) fn new(inner: W, page_size: PageSize, next: PageId) -> Self {
+        Self {
+            inner: BufWriter::with_capacity(BUFFER, inner),
+            page_size,
+            next: next.0,
+            broken: false,
+        }
+    }
+
+    /// The id of the next page. After the last page, this is the high water mark.
+    pub(in crate::formats::bolt) fn next(&self) -> PageId {
+        PageId(self.next)
+    }
+
+    /// Writes a page: header, element table, data and zeros. It uses as many physical pages as it needs.
+    pub(super) fn page(
+        &mut self,
+        flags: u16,
+        count: usize,
+        table: &[u8],
+        data: &[u8],
+    ) -> Result<PageId, WriteError> {
+        let used = layout::PAGE_HEADER + table.len() + data.len();
+        let id = PageId(self.next);
+        let (count, overflow) = self.advance(count, used)?;
+        let slack = pages(used, self.page_size) * self.page_size.len() - used;
+        let header = header(id.0, flags, count, overflow);
+        // If this write fails, the caller cannot repeat it, so no more pages may follow.
+        self.broken = true;
+        for part in [&header[..], table, data, &ZEROES[..slack]] {
+            self.inner.write_all(part).map_err(|source| WriteError::Io { page: id, source })?;
+        }
+        self.broken = false;
+        Ok(id)
+    }
+
+    /// Writes a freelist with these ascending page ids.
+    pub(in crate::formats::bolt) fn freelist(
+        &mut self,
+        ids: impl Iterator<Item = u64>,
+    ) -> Result<PageId, WriteError> {
+        let ids: Vec<u8> = ids.flat_map(u64::to_le_bytes).collect();
+        let (count, most) =
+            (ids.len() / layout::FREELIST_ENTRY, layout::FREELIST_COUNT_IN_BODY.into());
+        let in_body: &[u8] = if count < most { &[] } else { &(count as u64).to_le_bytes() };
+        self.page(layout::FLAG_FREELIST, count.min(most), in_body, &ids)
+    }
+
+    /// Skips a page with `used` bytes. Used if only the length of the file is needed.
+    pub(super) fn skip(&mut self, count: usize, used: usize) -> Result<PageId, WriteError> {
+        let id = PageId(self.next);
+        self.advance(count, used).map(|_| id)
+    }
+
+    /// Reserves pages for `used` bytes. Returns the count and overflow for the page header.
+    fn advance(&mut self, count: usize, used: usize) -> Result<(u16, u32), WriteError> {
+        if self.broken {
+            return Err(WriteError::Broken);
+        }
+        self.broken = true;
+        let id = PageId(self.next);
+        let pages = pages(used, self.page_size);
+        let too_large = || WriteError::TooLarge { page: id };
+        let overflow = u32::try_from(pages - 1).map_err(|_| too_large())?;
+        let count = u16::try_from(count).map_err(|_| too_large())?;
+        let next = id.0.checked_add(pages as u64).ok_or_else(too_large)?;
+        // File offsets are signed 64-bit integers, in operating systems and in bbolt.
+        let end = next.checked_mul(u64::from(self.page_size.bytes())).ok_or_else(too_large)?;
+        i64::try_from(end).map_err(|_| too_large())?;
+        self.broken = false;
+        self.next = next;
+        Ok((count, overflow))
+    }
+
+    /// Flushes the buffer and returns the output.
+    pub(in crate::formats::bolt) fn into_inner(mut self) -> Result<W, WriteError> {
+        if self.broken {
+            return Err(WriteError::Broken);
+        }
+        let page = PageId(self.next);
+        self.inner.flush().map_err(|source| WriteError::Io { page, source })?;
+        self.inner
+            .into_inner()
+            .map_err(|error| WriteError::Io { page, source: io::Error::from(error.error().kind()) })
+    }
+}

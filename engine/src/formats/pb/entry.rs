@@ -1,0 +1,84 @@
+//! Decodes the data of raft log entries.
+
+use prost::Message as _;
+
+use super::{
+    raftpb::{ConfChange, EntryType},
+    requestpb::{InternalRaftRequest, V2Request},
+};
+
+/// The decoded data of an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decoded {
+    /// No data. A new leader starts its term with such an entry.
+    Empty,
+    /// A request of the v3 API.
+    Request(Box<InternalRaftRequest>),
+    /// A request of the v2 API, in logs up to 3.6.
+    V2(Box<V2Request>),
+    /// A membership change.
+    ConfChange(ConfChange),
+    /// Data that etcd does not write.
+    Unknown,
+}
+
+impl Decoded {
+    /// Decodes the data of an entry of type `kind`. Source: etcd `applyEntryNormal`. Data that is not an
+    /// `InternalRaftRequest`, or contains a v2 request, belongs to the v2 API.
+    pub fn new(kind: i32, data: &[u8]) -> Self {
+        match EntryType::try_from(kind) {
+            Ok(EntryType::Normal) if data.is_empty() => Decoded::Empty,
+            Ok(EntryType::Normal) => Self::normal(data),
+            Ok(EntryType::ConfChange) => {
+                ConfChange::decode(data).map_or(Decoded::Unknown, Decoded::ConfChange)
+            }
+            Ok(EntryType::ConfChangeV2) | Err(_) => Decoded::Unknown,
+        }
+    }
+
+    fn normal(data: &[u8]) -> Self {
+        match InternalRaftRequest::decode(data) {
+            Ok(InternalRaftRequest { v2: Some(request), .. }) => Decoded::V2(Box::new(request)),
+            Ok(request) => Decoded::Request(Box::new(request)),
+            Err(_) => V2Request::decode(data)
+                .map_or(Decoded::Unknown, |request| Decoded::V2(Box::new(request))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::pb::kvpb::PutRequest;
+
+    #[test]
+    fn every_kind_of_entry_is_told_apart() {
+        let put = PutRequest { key: b"k".to_vec(), ..PutRequest::default() };
+        let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
+        let v2 =
+            V2Request { method: "PUT".into(), path: "/0/version".into(), ..V2Request::default() };
+        let wrapped =
+            InternalRaftRequest { v2: Some(v2.clone()), ..InternalRaftRequest::default() };
+        let change = ConfChange { node_id: Some(7), ..ConfChange::default() };
+        let normal = |bytes: &[u8]| Decoded::new(0, bytes);
+        assert_eq!(normal(&[]), Decoded::Empty);
+        assert_eq!(normal(&request.encode_to_vec()), Decoded::Request(Box::new(request)));
+        assert_eq!(normal(&v2.encode_to_vec()), Decoded::V2(Box::new(v2.clone())));
+        assert_eq!(normal(&wrapped.encode_to_vec()), Decoded::V2(Box::new(v2)));
+        assert_eq!(Decoded::new(1, &change.encode_to_vec()), Decoded::ConfChange(change));
+        assert_eq!(normal(&[0xff; 3]), Decoded::Unknown);
+        assert_eq!(Decoded::new(2, &[]), Decoded::Unknown);
+    }
+
+    /// Real servers of 3.4 to 3.6 apply these entries.
+    #[test]
+    fn names_that_are_no_text_are_taken() {
+        use crate::formats::pb::requestpb::AuthUserAddRequest;
+        let add = AuthUserAddRequest { name: b"a\xff".to_vec(), ..AuthUserAddRequest::default() };
+        let request = InternalRaftRequest { auth_user_add: Some(add), ..Default::default() };
+        let v2 = V2Request { method: b"PUT".to_vec(), val: vec![0xfe], ..V2Request::default() };
+        let normal = |bytes: &[u8]| Decoded::new(0, bytes);
+        assert_eq!(normal(&request.encode_to_vec()), Decoded::Request(Box::new(request)));
+        assert_eq!(normal(&v2.encode_to_vec()), Decoded::V2(Box::new(v2)));
+    }
+}

@@ -1,0 +1,117 @@
+//! Recognises what other programs have compressed, and decodes it.
+
+use std::io::{self, BufRead, Read};
+
+use super::stream::{is_database, is_delta};
+use crate::input::{container::zstd, datadir::is_tar};
+
+/// How a file is compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Compression {
+    Zstd,
+    #[cfg(feature = "deflate")]
+    Gzip,
+    #[cfg(feature = "deflate")]
+    Zlib,
+    #[cfg(feature = "archives")]
+    Xz,
+    #[cfg(feature = "archives")]
+    Bzip2,
+    /// As Go writes it with the lowest bit first. The program `compress` has another format.
+    #[cfg(feature = "archives")]
+    Lzw,
+}
+
+impl Compression {
+    /// The formats that have no reliable first bytes.
+    const UNMARKED: &[Self] = &[
+        #[cfg(feature = "deflate")]
+        Self::Zlib,
+        #[cfg(feature = "archives")]
+        Self::Lzw,
+    ];
+
+    /// Recognises a file by its first bytes.
+    pub fn marked(head: &[u8]) -> Option<Self> {
+        match head {
+            // pzstd begins with a skippable frame.
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Some(Self::Zstd),
+            #[cfg(feature = "deflate")]
+            [0x1f, 0x8b, ..] => Some(Self::Gzip),
+            #[cfg(feature = "archives")]
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
+            #[cfg(feature = "archives")]
+            [b'B', b'Z', b'h', b'1'..=b'9', b'1' | 0x17, ..] => Some(Self::Bzip2),
+            _ => None,
+        }
+    }
+
+    /// Recognises a file by its first bytes, or else by what they decode to.
+    pub fn of(head: &[u8]) -> Option<Self> {
+        let holds_backup = |one: &Self| {
+            let mut plain = Vec::new();
+            // `head` may end anywhere, so only what comes before an error counts.
+            let _cut = one.decoder(head).and_then(|it| it.take(16 << 10).read_to_end(&mut plain));
+            is_database(&plain) || is_tar(&plain) || is_delta(&plain)
+        };
+        Self::marked(head).or_else(|| Self::UNMARKED.iter().copied().find(holds_backup))
+    }
+
+    pub fn decoder<'i>(self, input: impl BufRead + 'i) -> io::Result<Box<dyn Read + 'i>> {
+        Ok(match self {
+            Self::Zstd => Box::new(zstd::decoder(input)?),
+            #[cfg(feature = "deflate")]
+            Self::Gzip => Box::new(Gzip(Some(flate2::bufread::GzDecoder::new(input)))),
+            #[cfg(feature = "deflate")]
+            Self::Zlib => Box::new(flate2::bufread::ZlibDecoder::new(input)),
+            #[cfg(feature = "archives")]
+            // `xz` allows a dictionary of 1.5 GiB.
+            Self::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(input, true, 2 << 20)),
+            #[cfg(feature = "archives")]
+            Self::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(input)),
+            #[cfg(feature = "archives")]
+            Self::Lzw => Box::new(Lzw(weezl::decode::Decoder::new(weezl::BitOrder::Lsb, 8), input)),
+        })
+    }
+}
+
+/// Decodes all members of a gzip file. Like `gzip`, it ignores what follows them: bsdtar pads its output, and kubectl adds a line.
+#[cfg(feature = "deflate")]
+struct Gzip<R>(Option<flate2::bufread::GzDecoder<R>>);
+
+#[cfg(feature = "deflate")]
+impl<R: BufRead> Read for Gzip<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            let len = member.read(buffer)?;
+            if len > 0 || buffer.is_empty() {
+                return Ok(len);
+            }
+            let rest = member.get_mut();
+            let goes_on = rest.fill_buf()?.first() == Some(&0x1f);
+            let rest = self.0.take().filter(|_| goes_on).map(|member| member.into_inner());
+            self.0 = rest.map(flate2::bufread::GzDecoder::new);
+        }
+        Ok(0)
+    }
+}
+
+#[cfg(feature = "archives")]
+struct Lzw<R>(weezl::decode::Decoder, R);
+
+#[cfg(feature = "archives")]
+impl<R: BufRead> Read for Lzw<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Self(decoder, input) = self;
+        while !decoder.has_ended() && !buffer.is_empty() {
+            let done = decoder.decode_bytes(input.fill_buf()?, buffer);
+            input.consume(done.consumed_in);
+            match done.status.map_err(io::Error::other)? {
+                _ if done.consumed_out > 0 => return Ok(done.consumed_out),
+                weezl::LzwStatus::NoProgress => return Err(io::ErrorKind::UnexpectedEof.into()),
+                weezl::LzwStatus::Ok | weezl::LzwStatus::Done => {}
+            }
+        }
+        Ok(0)
+    }
+}

@@ -1,0 +1,364 @@
+//! Finds the one backup among the files that a walk visits, and keeps it in temporary files.
+
+use std::{
+    collections::BTreeMap,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Error, Plaintext, Spool, Unpacking,
+    bounds::{Bounds, db_bytes},
+    names::{self, MemberFile},
+    stream::{Cursor, STEP, is_database, is_delta},
+    transit::Transit,
+    walk::{self, Walk},
+};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    base::limits::Limits,
+    base::progress::Progress,
+    base::source::{Access, Pieces},
+    input::container::{Checked, ReadAt},
+    input::datadir::foreign,
+    keyspace::schema::{Program, program},
+    keyspace::snapshot::{Digest, Image, TRAILER},
+};
+
+/// Maximum number of databases to unpack. An archive may hold databases of other programs beside its one backup.
+const KEPT: usize = 3;
+/// Maximum number of backups, and of files in one member, to remember.
+const MOST: usize = 10_000;
+
+/// A backup in temporary files.
+pub(super) enum Kept {
+    File(Spool),
+    /// The name of a member dir, and its files by their paths in it.
+    Member(String, BTreeMap<String, Spool>),
+}
+
+/// What a file holds.
+pub(super) struct Contents {
+    pub kept: Kept,
+    pub checked: Checked,
+    pub remarks: Vec<Finding>,
+}
+
+/// A file or a member that may be the backup.
+#[derive(Default)]
+struct Candidate {
+    /// A single file has the empty name. The content is `None` if it was not kept.
+    files: BTreeMap<String, Option<Spool>>,
+    transit: Vec<Transit>,
+}
+
+impl Candidate {
+    fn has_db(&self) -> bool {
+        self.files.contains_key("") || self.files.contains_key(MemberFile::DB)
+    }
+
+    fn has_log(&self) -> bool {
+        self.files.keys().any(|file| file.starts_with("wal/"))
+    }
+
+    fn is_of_other_program(&self, access: Access) -> bool {
+        let source =
+            self.files.get("").and_then(|file| file.as_ref()?.source(Path::new(""), access).ok());
+        source.is_some_and(|source| {
+            let db = Image::split(source.bytes()).db(Limits::default());
+            db.is_ok_and(|db| program(&db) != Program::Etcd)
+        })
+    }
+}
+
+/// Collects the candidates of one walk.
+struct Search<'s> {
+    walk: &'s Walk<'s>,
+    wanted: Option<&'s str>,
+    directory: Option<&'s Path>,
+    plaintext: &'s Plaintext,
+    /// By the name of the file or the member dir.
+    candidates: BTreeMap<String, Candidate>,
+    /// The number of other files, and what the first of them are.
+    others: (u64, Vec<String>),
+    deltas: u64,
+}
+
+/// Unpacks the backup in `file`, if possible in `directory`.
+pub(super) fn unpack(
+    file: &dyn ReadAt,
+    unpacking: &Unpacking,
+    (directory, access): (Option<&Path>, Access),
+    progress: &dyn Progress,
+) -> Result<Contents, Error> {
+    progress.begin("unpack", file.size());
+    let walk = &Walk::new(file.size(), unpacking, progress);
+    let (wanted, candidates) = (unpacking.entry.as_deref(), BTreeMap::new());
+    let mut search = Search {
+        walk,
+        wanted,
+        directory,
+        plaintext: &unpacking.plaintext,
+        candidates,
+        others: (0, Vec::new()),
+        deltas: 0,
+    };
+    walk.run(file, &mut |place, head, rest| search.visit(place, head, rest))?;
+    let (name, candidate) = search.choose(access)?;
+    search.contents(name, candidate, access)
+}
+
+/// Joins the `parts` of a split snapshot. Returns `None` unless its digest proves the result.
+pub(super) fn join(
+    parts: Vec<PathBuf>,
+    mut spool: Spool,
+    access: Access,
+    progress: &dyn Progress,
+) -> Result<Option<Contents>, Error> {
+    for part in &parts {
+        let part = Pieces::open(part)?;
+        progress.begin("unpack", part.size());
+        super::stream::append(Cursor::new(&part, progress), &mut spool, progress)?;
+    }
+    let remarks = vec![undone(&[Transit::Split(parts)], true)];
+    let is_proven = end_at_digest(&spool, access)?;
+    Ok(is_proven.then(|| Contents {
+        kept: Kept::File(spool),
+        checked: Checked::default(),
+        remarks,
+    }))
+}
+
+impl Search<'_> {
+    fn visit(
+        &mut self,
+        place: &walk::Place,
+        head: &[u8],
+        rest: &mut dyn Read,
+    ) -> Result<bool, Error> {
+        let (name, file) = match MemberFile::of(&place.name) {
+            Some(MemberFile { member, file }) => (member, file),
+            None if is_database(head) => (&*place.name, String::new()),
+            None => {
+                self.pass_over(&place.name, head);
+                return Ok(false);
+            }
+        };
+        let is_kept = match (self.candidates.get(name), self.wanted) {
+            (Some(known), _) if known.files.len() >= MOST => return Err(Error::TooMany(MOST)),
+            (Some(known), _) => known.files.values().all(Option::is_some),
+            (None, _) if self.candidates.len() >= MOST => return Err(Error::TooMany(MOST)),
+            (None, Some(wanted)) if !place.name.is_empty() => names::is_meant(name, wanted),
+            (None, _) => self.candidates.values().filter(|one| one.has_db()).count() < KEPT,
+        };
+        let directory = self.directory.filter(|_| file.is_empty());
+        let spool = is_kept.then(|| self.plaintext.spool(directory)).transpose()?;
+        let kept = spool.map(|spool| keep(head, rest, spool, self.walk.bounds)).transpose()?;
+        let candidate = self.candidates.entry(name.to_owned()).or_default();
+        candidate.transit.clone_from(&place.transit);
+        candidate.files.insert(file, kept);
+        Ok(is_kept)
+    }
+
+    fn pass_over(&mut self, name: &str, head: &[u8]) {
+        const NAMED: usize = 5;
+        self.deltas += u64::from(is_delta(head));
+        self.others.0 += 1;
+        if self.others.1.len() < NAMED {
+            let what = foreign(head).filter(|_| name.is_empty() || head.is_empty());
+            self.others.1.push(match (name, what) {
+                ("", Some(what)) => what.in_words(),
+                ("", None) => "data of an unknown format".to_owned(),
+                (name, Some(_)) => format!("{name} (0 bytes)"),
+                (name, None) => name.to_owned(),
+            });
+        }
+    }
+
+    fn choose(&mut self, access: Access) -> Result<(String, Candidate), Error> {
+        let mut all = Vec::from_iter(std::mem::take(&mut self.candidates));
+        all.retain(|(_, one)| one.has_db() || one.has_log());
+        if all.len() > 1 && self.wanted.is_none() {
+            all.retain(|(_, one)| !one.is_of_other_program(access));
+        }
+        // A server with a separate WAL dir leaves two directories.
+        if let [(_, one), (_, other)] = all.as_mut_slice() {
+            let (db, log) = if one.has_db() { (one, other) } else { (other, one) };
+            if db.files.contains_key(MemberFile::DB) && !db.has_log() && !log.has_db() {
+                db.files.append(&mut log.files);
+                all.retain(|(_, one)| one.has_db());
+            }
+        }
+        let names: Vec<String> =
+            all.iter().map(|(name, _)| names::data_dir(name).0.to_owned()).collect();
+        if names.is_empty() {
+            return Err(self.none());
+        }
+        if let Some(wanted) = self.wanted.filter(|_| self.walk.has_entries.get()) {
+            // A whole name wins over the end of a longer one.
+            let whole = names::joined("", wanted.as_bytes());
+            let is_whole = |name: &str| name == whole || names::data_dir(name).0 == whole;
+            let has_whole = all.iter().any(|(name, _)| is_whole(name));
+            all.retain(
+                |(name, _)| if has_whole { is_whole(name) } else { names::is_meant(name, wanted) },
+            );
+        }
+        match (all.pop(), all.is_empty()) {
+            (Some(only), true) if only.1.files.values().all(Option::is_some) => Ok(only),
+            (None, _) => Err(Error::NoSuchEntry {
+                wanted: self.wanted.unwrap_or_default().to_owned(),
+                names,
+            }),
+            (Some(_), _) => Err(Error::SeveralEntries { names }),
+        }
+    }
+
+    /// Why there is no backup.
+    fn none(&self) -> Error {
+        let (count, named) = &self.others;
+        let more = if *count > named.len() as u64 { ", …" } else { "" };
+        let damage = self.walk.damage.borrow();
+        let what = match (damage.first(), self.walk.closed.take()) {
+            (Some((_, why)), _) => return Error::Undecodable(why.clone()),
+            (None, Some(closed)) => return closed,
+            _ if !self.walk.has_entries.get() => format!("it unpacks to {}", named.concat()),
+            _ if *count == 0 => "the archive has no file".to_owned(),
+            _ => format!(
+                "the archive has {}: {}{more}",
+                counted(*count, "other file", "other files"),
+                named.join(", ")
+            ),
+        };
+        Error::NoBackup(what)
+    }
+
+    fn contents(
+        &self,
+        name: String,
+        candidate: Candidate,
+        access: Access,
+    ) -> Result<Contents, Error> {
+        let Candidate { files, transit } = candidate;
+        let mut files: BTreeMap<_, _> =
+            files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
+        let (what, entry, kept) = match files.remove("") {
+            Some(file) => ("entry", name.as_str(), Kept::File(file)),
+            None => ("data dir", names::data_dir(&name).0, Kept::Member(name.clone(), files)),
+        };
+        let mut checked = self.damage(&name, &kept, access)?;
+        let mut remarks = Vec::new();
+        if self.walk.has_entries.get() {
+            remarks.push(Finding::note(
+                Code::ArchiveEntry,
+                Place::File,
+                format!("read the {what} {entry} in the archive"),
+            ));
+        }
+        if self.deltas > 0 {
+            let deltas = counted(self.deltas, "delta", "deltas");
+            let message = format!(
+                "the archive also has {deltas} with writes that are left out: unpack it, and give the folder"
+            );
+            remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
+        }
+        if !transit.is_empty() {
+            let is_proven = matches!(&kept, Kept::File(file) if end_at_digest(file, access)?);
+            if is_proven || !transit.contains(&Transit::LineEnds) {
+                remarks.push(undone(&transit, is_proven));
+            } else {
+                let message =
+                    format!("{}; no digest proves the result of undoing that", causes(&transit));
+                checked = Checked {
+                    findings: vec![Finding::damage(Code::Transit, Place::File, message)],
+                    has_loss: true,
+                };
+            }
+        }
+        Ok(Contents { kept, checked, remarks })
+    }
+
+    /// The first damage in a layer around the backup, or in one of its files.
+    fn damage(&self, name: &str, kept: &Kept, access: Access) -> Result<Checked, Error> {
+        let is_member = matches!(kept, Kept::Member(..));
+        let damage = self.walk.damage.borrow();
+        let matters = |layer: &str| {
+            let is_own =
+                |file: MemberFile<'_>| file.member == name || file.file.starts_with("wal/");
+            names::is_within(name, layer)
+                || (is_member && MemberFile::of(layer).is_some_and(is_own))
+        };
+        let open_end =
+            (is_member && self.walk.is_open_ended.get()).then_some("the tar archive has no end");
+        let why = damage.iter().find(|(layer, _)| matters(layer)).map(|(_, why)| why.as_str());
+        let Some(why) = why.or(open_end) else { return Ok(Checked::default()) };
+        // In an archive, the damage may belong to another entry.
+        let is_complete = self.walk.has_entries.get()
+            && matches!(kept, Kept::File(file) if end_at_digest(file, access)?);
+        let message = match kept {
+            Kept::File(_) if is_complete => {
+                format!("the archive is damaged outside the snapshot: {why}")
+            }
+            Kept::File(file) => {
+                let done =
+                    counted(file.file.metadata().map_or(0, |file| file.len()), "byte", "bytes");
+                format!("decompression fails after {done} of the snapshot: {why}")
+            }
+            Kept::Member(..) => format!("files of the data dir are cut, changed or missing: {why}"),
+        };
+        Ok(Checked {
+            findings: vec![Finding::damage(Code::ArchiveCut, Place::File, message)],
+            has_loss: !is_complete,
+        })
+    }
+}
+
+/// Copies a file. Runs of zeros become holes.
+fn keep(
+    head: &[u8],
+    rest: &mut dyn Read,
+    mut spool: Spool,
+    bounds: Bounds,
+) -> Result<Spool, Error> {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    let db_bytes = db_bytes(head);
+    let (mut step, mut done) = (head.to_vec(), 0);
+    while !step.is_empty() {
+        spool.reserve(done + step.len() as u64)?;
+        if !step.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk)) {
+            spool.write_at(done, &step)?;
+        }
+        done += step.len() as u64;
+        bounds.require_near(db_bytes, done)?;
+        step.clear();
+        rest.take(STEP as u64).read_to_end(&mut step)?;
+    }
+    spool.set_len(done)?;
+    Ok(spool)
+}
+
+/// Returns whether `file` begins with a snapshot whose digest is right. If so, removes what follows it.
+fn end_at_digest(file: &Spool, access: Access) -> Result<bool, Error> {
+    let source = file.source(Path::new("the unpacked file"), access)?;
+    let end = db_bytes(source.bytes()).and_then(|bytes| {
+        let (database, rest) = source.bytes().split_at_checked(usize::try_from(bytes).ok()?)?;
+        (Digest(*rest.first_chunk()?) == Digest::of(database)).then_some(bytes + TRAILER as u64)
+    });
+    source.check()?;
+    drop(source);
+    Ok(end.map(|end| file.set_len(end)).transpose()?.is_some())
+}
+
+fn causes(transit: &[Transit]) -> String {
+    let mut causes: Vec<String> = transit.iter().map(ToString::to_string).collect();
+    causes.dedup();
+    causes.join("; ")
+}
+
+fn undone(transit: &[Transit], is_proven: bool) -> Finding {
+    let proof = if is_proven {
+        "this was undone, and the digest proves every byte"
+    } else {
+        "the text was skipped"
+    };
+    Finding::warning(Code::Transit, Place::File, format!("{}; {proof}", causes(transit)))
+}

@@ -1,0 +1,91 @@
+//! The entries of a tar archive.
+
+use std::{
+    cell::Cell,
+    io::{self, Read},
+};
+
+use tar::{Archive, Entry, EntryType};
+
+use super::sparse::Sparse;
+use crate::input::archive::{
+    Error,
+    walk::{Place, Visit, Walk},
+};
+
+/// The library holds long names and other extensions in memory, so the headers of one entry may only have this many bytes.
+const HEADERS: u64 = 4 << 20;
+
+/// Visits each file, and returns whether the visitor has kept one.
+pub(in crate::input::archive) fn tar(
+    walk: &Walk<'_>,
+    input: &mut dyn Read,
+    place: &Place,
+    visit: &mut Visit<'_>,
+) -> Result<bool, Error> {
+    walk.has_entries.set(true);
+    let (allowed, has_ended) = (Cell::new(HEADERS), Cell::new(false));
+    let mut archive = Archive::new(Metered { input, allowed: &allowed, has_ended: &has_ended });
+    let mut has_kept = false;
+    for entry in archive.entries()? {
+        let Ok(mut entry) = entry.map_err(|error| walk.failed(&place.name, error)) else { break };
+        allowed.set(u64::MAX);
+        walk.require(entry.size())?;
+        has_kept |= file(walk, &mut entry, place, visit)?;
+        // The rest of the entry must not count as the next header.
+        io::copy(&mut walk.reader(&mut entry, &place.name, false), &mut io::sink())?;
+        if has_ended.get() {
+            walk.failed(&place.name, io::Error::other("the tar archive ends within an entry"));
+            return Ok(has_kept);
+        }
+        allowed.set(HEADERS);
+    }
+    walk.is_open_ended.set(walk.is_open_ended.get() || has_ended.get());
+    Ok(has_kept)
+}
+
+fn file(
+    walk: &Walk<'_>,
+    entry: &mut Entry<'_, impl Read>,
+    place: &Place,
+    visit: &mut Visit<'_>,
+) -> Result<bool, Error> {
+    let name = entry.path_bytes().into_owned();
+    match entry.header().entry_type() {
+        EntryType::GNUSparse => {
+            walk.expand(entry.size())?;
+            return walk.entry(entry, (place, &name), false, visit);
+        }
+        EntryType::Regular | EntryType::Continuous => {}
+        _ => return Ok(false),
+    }
+    match Sparse::of(entry) {
+        Ok(None) => walk.entry(entry, (place, &name), false, visit),
+        Ok(Some(mut sparse)) => {
+            walk.expand(sparse.size)?;
+            let name = sparse.name.take().unwrap_or(name);
+            walk.entry(sparse.reader(entry), (place, &name), false, visit)
+        }
+        Err(error) => {
+            walk.failed(&place.name, error);
+            Ok(false)
+        }
+    }
+}
+
+/// Limits how much the `tar` crate reads, and records the end of the input, which that crate mistakes for a regular end.
+struct Metered<'m> {
+    input: &'m mut dyn Read,
+    allowed: &'m Cell<u64>,
+    has_ended: &'m Cell<bool>,
+}
+
+impl Read for Metered<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.input.read(buffer)?;
+        let allowed = self.allowed.get().checked_sub(len as u64);
+        self.allowed.set(allowed.ok_or_else(|| io::Error::other("a tar header is too long"))?);
+        self.has_ended.set(self.has_ended.get() || (len == 0 && !buffer.is_empty()));
+        Ok(len)
+    }
+}

@@ -1,0 +1,193 @@
+//! Errors of archives.
+
+use std::{io, path::PathBuf};
+
+use crate::{
+    base::finding::{counted, listed},
+    base::progress::Interrupted,
+    base::source,
+};
+
+/// Maximum number of backups that an error names.
+const NAMED: usize = 100;
+
+/// Why an archive cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// The file cannot be opened, or it changed.
+    #[error(transparent)]
+    Source(#[from] source::Error),
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Io(io::Error),
+    /// An object store failed. This says nothing about the archive.
+    #[error(transparent)]
+    Store(io::Error),
+    /// The temporary file cannot be written.
+    #[error("write a temporary copy of the snapshot to {} (TMPDIR chooses another directory)", directory.display())]
+    Spool {
+        /// The temporary directory.
+        directory: PathBuf,
+        /// The error of the system call.
+        source: io::Error,
+    },
+    /// The snapshot cannot be written to the file system of the output.
+    #[error("unpack the snapshot to {}", directory.display())]
+    Unpack {
+        /// A directory on that file system.
+        directory: PathBuf,
+        /// The error of the system call.
+        source: io::Error,
+    },
+    /// Not even the beginning of a compressed file can be read.
+    #[error("the compressed file is truncated or damaged: {0}")]
+    Undecodable(String),
+    /// A small file holds so much that reading it could fill the disk or the memory.
+    #[error(
+        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, like a decompression bomb"
+    )]
+    Bomb {
+        /// The length of the compressed file.
+        stored_bytes: u64,
+        /// How much a file of this length may hold.
+        most_bytes: u64,
+    },
+    /// A compressed file goes on long after the end of its database.
+    #[error(
+        "the meta pages describe a db of {db_bytes} bytes, but it expands to more than {plain_bytes}, like a decompression bomb"
+    )]
+    Endless {
+        /// The size of the database.
+        db_bytes: u64,
+        /// How much was unpacked.
+        plain_bytes: u64,
+    },
+    /// An archive has more than this many backups, or files of one member.
+    #[error(
+        "the archive has more than {0} databases or files of a member: unpack the one that you need with tar or unzip"
+    )]
+    TooMany(usize),
+    /// The file can be unpacked, but holds something else. The text says what.
+    #[error("there is no etcd database in this file; {0}")]
+    NoBackup(String),
+    /// An archive has several backups, and the caller chose none.
+    #[error("the archive has {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names, NAMED))]
+    SeveralEntries {
+        /// Their names.
+        names: Vec<String>,
+    },
+    /// An archive does not have the backup that the caller chose.
+    #[error("the archive has no backup {wanted:?}, only {}", listed(names, NAMED))]
+    NoSuchEntry {
+        /// The caller's choice.
+        wanted: String,
+        /// The names of the backups.
+        names: Vec<String>,
+    },
+    /// An entry of a zip archive has a password or a rare compression.
+    #[error("the entry {name} cannot be read ({why}): unpack it with `unzip` or `7z x`")]
+    Closed {
+        /// The name of the entry.
+        name: String,
+        /// What the decoder says.
+        why: String,
+    },
+    /// The path is a URL, and the caller has no object stores.
+    #[error("this build has no support for object stores")]
+    NoStores,
+    /// The file is encrypted, and the caller has no identity.
+    #[error("the file is age-encrypted, and no identity was given")]
+    NoIdentity,
+    /// The file was encrypted for other recipients.
+    #[error("wrong identity: the file is age-encrypted for another recipient")]
+    WrongIdentity,
+    /// The file was encrypted with another passphrase.
+    #[error("wrong passphrase: the file is age-encrypted with another one")]
+    WrongPassphrase,
+    /// An identity or recipient is not valid. The text never contains a secret.
+    #[error("{0}")]
+    Key(String),
+    /// The header of an encrypted file does not match its authentication code.
+    #[error(
+        "the age header fails authentication: the file was tampered with or damaged after it was encrypted"
+    )]
+    Header,
+    /// A block of an encrypted file does not match its authentication code.
+    #[error(
+        "the encrypted block with byte {offset} of the content fails authentication: the file was tampered with or damaged after it was encrypted"
+    )]
+    Tampered {
+        /// An offset in the decrypted content.
+        offset: u64,
+    },
+    /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
+    #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
+    Truncated,
+    /// The caller does not let the content of an encrypted backup go to a temporary file on a disk.
+    #[error("the content of an encrypted backup cannot stay in memory, and would go to {} in clear", directory.display())]
+    Plaintext {
+        /// The temporary directory.
+        directory: PathBuf,
+    },
+}
+
+impl Error {
+    /// Whether the file is encrypted for a key that the caller does not have.
+    pub(crate) fn lacks_key(&self) -> bool {
+        matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
+    }
+
+    /// Wraps the error of an object store, unless the caller interrupted it.
+    pub(super) fn of_store(error: io::Error) -> Self {
+        error.downcast().map_or_else(Self::Store, Self::Interrupted)
+    }
+
+    /// Whether an object store has the object, but does not hand out its bytes, as for an archived one.
+    pub(crate) fn is_withheld(&self) -> bool {
+        matches!(self, Self::Store(error) if error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    /// Whether the caller may not open or list a path.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    /// Whether an object store has no object of that name.
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// Whether a file could not be opened although its path is right, as on a failing disk.
+    pub(super) fn is_fault(&self) -> bool {
+        use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+        let Self::Source(source::Error::Open { source, .. }) = self else { return false };
+        !matches!(source.kind(), NotFound | NotADirectory | PermissionDenied)
+    }
+
+    /// Whether the archive is damaged.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Undecodable(_) | Self::Header | Self::Tampered { .. } | Self::Truncated
+        )
+    }
+}
+
+/// Decoders only pass on I/O errors, so our errors travel inside them.
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        let interrupted =
+            |error: io::Error| error.downcast().map_or_else(Self::Io, Self::Interrupted);
+        error.downcast().unwrap_or_else(interrupted)
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}

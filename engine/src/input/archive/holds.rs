@@ -1,0 +1,116 @@
+//! Looks into a file without keeping its backup.
+
+use std::path::Path;
+
+use super::{
+    Archive, Error, Unpacking,
+    names::MemberFile,
+    stream::{is_armoured, is_database, is_delta, is_encrypted},
+    walk::Walk,
+};
+use crate::{
+    base::progress::{Progress, Silent},
+    input::container::is_container,
+    input::datadir::{Advice, Foreign, foreign, is_blank},
+};
+
+/// How many bytes are read to recognise a file. They include both meta pages.
+pub(crate) const HEAD: u64 = 128 << 10;
+
+/// What a file holds, in the order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Holds {
+    /// Something that is neither a backup nor packed.
+    Unknown,
+    /// A sound archive or compressed file with something else.
+    Other,
+    /// Something that only another program unpacks or decrypts.
+    Foreign,
+    /// A delta of etcd-backup-restore.
+    Delta,
+    /// No bytes, or only zeros.
+    Blank,
+    /// An archive in which the backup is blank, or which cannot be unpacked.
+    Ruin,
+    /// Something encrypted that the caller cannot decrypt.
+    Secret,
+    /// A database or a member, which may be damaged.
+    Backup,
+}
+
+fn is_packing(file: Foreign) -> bool {
+    matches!(file.advice, Advice::Unpack(_) | Advice::Decrypt(_))
+}
+
+/// Whether an encrypted file cannot hold even a compressed empty database, as after a pipe whose first command failed.
+fn is_too_short(file: &[u8]) -> bool {
+    let content = memchr::memmem::find(file, b"\n--- ").map_or(0, |header| file.len() - header);
+    if is_armoured(file) { file.len() < 600 } else { content < 256 }
+}
+
+impl Unpacking {
+    /// Finds out what the file at `path` holds. It reads an archive up to its first backup.
+    pub(crate) fn holds(&self, path: &Path, progress: &dyn Progress) -> Result<Holds, Error> {
+        let file = self.bytes(path, progress)?;
+        let stored = file.read(0..HEAD)?;
+        if is_database(&stored) || is_container(&stored) {
+            return Ok(Holds::Backup);
+        } else if is_encrypted(&stored) && self.identities.files.is_empty() {
+            return Ok(if is_too_short(&stored) { Holds::Ruin } else { Holds::Secret });
+        }
+        let archive = match Archive::of(path, file, self) {
+            Err(error) if error.is_damage() => return Ok(Holds::Ruin),
+            Err(error) if error.lacks_key() => return Ok(Holds::Secret),
+            archive => archive?,
+        };
+        let (file, mut holds) = (&**archive.content(), Holds::Unknown);
+        let walk = Walk::new(file.size(), self, &Silent);
+        walk.run(file, &mut |place, head, _| {
+            progress.go_on()?;
+            let name = place.name.rsplit('/').next().unwrap_or_default();
+            let is_named =
+                name.ends_with(".db") || (name.contains("snapshot") && !name.contains('.'));
+            holds = holds.max(match () {
+                () if is_database(head) || MemberFile::of(&place.name).is_some() => Holds::Backup,
+                () if name.is_empty() && is_delta(head) => Holds::Delta,
+                () if name.is_empty() && is_blank(head) => Holds::Blank,
+                () if is_named && is_blank(head) => Holds::Ruin,
+                () if name.is_empty() && foreign(head).is_some_and(is_packing) => Holds::Foreign,
+                () if place.is_packed() || is_encrypted(&stored) => Holds::Other,
+                () => Holds::Unknown,
+            });
+            if holds == Holds::Backup {
+                walk.stop();
+            }
+            Ok(false)
+        })?;
+        let is_damaged = walk.damage.borrow().iter().any(|(layer, _)| layer.is_empty());
+        let of_archive = if walk.has_entries.get() { Holds::Other } else { Holds::Unknown };
+        // An entry that cannot be opened may be the backup.
+        let is_closed = walk.closed.borrow().is_some();
+        Ok(holds.max(if is_damaged || is_closed { Holds::Ruin } else { of_archive }))
+    }
+
+    /// Reads a small file that may be compressed or encrypted.
+    pub(crate) fn read_whole(
+        &self,
+        path: &Path,
+        progress: &dyn Progress,
+    ) -> Result<Vec<u8>, Error> {
+        let archive = Archive::of(path, self.bytes(path, progress)?, self)?;
+        let (file, mut bytes) = (&**archive.content(), Vec::new());
+        let walk = Walk::new(file.size(), self, &Silent);
+        walk.run(file, &mut |_, head, rest| {
+            bytes = head.to_vec();
+            rest.read_to_end(&mut bytes)?;
+            Ok(true)
+        })?;
+        progress.go_on()?;
+        archive.check()?;
+        walk.damage
+            .take()
+            .into_iter()
+            .next()
+            .map_or(Ok(bytes), |(_, why)| Err(Error::Undecodable(why)))
+    }
+}

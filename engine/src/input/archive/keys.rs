@@ -1,0 +1,252 @@
+//! Encrypts and decrypts files with age.
+
+use std::{
+    fmt,
+    fs::File,
+    io::{self, BufReader, Read, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
+
+use super::{Error, stream::Cursor, unpacking::BadBlock};
+use crate::{
+    base::edited::{self, Wanted},
+    base::progress::Silent,
+    input::container::ReadAt,
+};
+
+/// No file with keys is longer, in bytes. A device or pipe may never end.
+const LONGEST_KEYS: u64 = 1 << 20;
+/// age authenticates each block of this many bytes on its own.
+const BLOCK_BYTES: u64 = 64 << 10;
+/// The cost of trying a passphrase, as a power of two. This is the value of the program `age`, and needs 256 MiB.
+const WORK_FACTOR: u8 = 18;
+/// The highest cost that the program `age` accepts. The library's own limit depends on how busy the machine is.
+const HIGHEST_WORK_FACTOR: u8 = 22;
+
+type Identity = Arc<dyn age::Identity + Send + Sync>;
+type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+
+/// The keys that decrypt files.
+#[derive(Clone, Default)]
+pub struct Identities {
+    keys: Vec<Identity>,
+    /// The files that hold the keys. No output may replace them.
+    pub(crate) files: Vec<PathBuf>,
+    passphrase: Option<Arc<dyn Fn() -> io::Result<String> + Send + Sync>>,
+}
+
+impl fmt::Debug for Identities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identities").finish_non_exhaustive()
+    }
+}
+
+impl Identities {
+    /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a private SSH key without
+    /// a passphrase. Blank lines, blanks around a line, any line end and a byte order mark do no harm.
+    ///
+    /// # Errors
+    /// If the file cannot be read or has no such key.
+    pub fn add_file(&mut self, path: &Path) -> Result<(), Error> {
+        // Only capital letters, as `age-keygen` writes them: `age-secret-key-1.txt` is a likely name for a file.
+        if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
+            return Err(Error::Key(
+                "an identity is the name of a file, not the secret key itself".to_owned(),
+            ));
+        }
+        self.files.push(path.to_path_buf());
+        let invalid = |why: &dyn fmt::Display| Error::Key(format!("{}: {why}", path.display()));
+        let bytes = key_file(path).map_err(|error| invalid(&error))?;
+        let text = edited::lossy_text(&bytes);
+        #[cfg(feature = "ssh")]
+        {
+            let tidy = String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
+            if let Ok(key @ age::ssh::Identity::Unencrypted(_)) =
+                age::ssh::Identity::from_buffer(tidy.as_bytes(), None)
+            {
+                self.keys.push(Arc::new(key));
+                return Ok(());
+            }
+        }
+        let identities =
+            |line: &str| IdentityFile::from_buffer(line.as_bytes()).ok()?.into_identities().ok();
+        let keys = each_line(&text, identities).map_err(|problem| {
+            invalid(&Wanted::Identity.mistaken(&bytes).unwrap_or_else(|| {
+                format!("not an identity: {problem}; expected whole keys that begin with AGE-SECRET-KEY-, and comments that begin with #")
+            }))
+        })?;
+        self.keys.extend(keys.into_iter().flatten().map(Arc::from));
+        Ok(())
+    }
+
+    /// Calls `ask` whenever a file needs a passphrase.
+    pub fn ask_passphrase(&mut self, ask: impl Fn() -> io::Result<String> + Send + Sync + 'static) {
+        self.passphrase = Some(Arc::new(ask));
+    }
+
+    pub(super) fn decrypt(
+        &self,
+        file: Arc<dyn ReadAt>,
+        bad_block: BadBlock,
+    ) -> Result<Arc<dyn ReadAt>, Error> {
+        let stored_bytes = file.size();
+        let decryptor = Decryptor::new_buffered(BufReader::new(Cursor::new(file, &Silent)));
+        let (keys, wrong) = match (&decryptor, &self.passphrase) {
+            (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
+                let mut key = scrypt::Identity::new(ask()?.into());
+                key.set_max_work_factor(HIGHEST_WORK_FACTOR);
+                (vec![Arc::new(key) as Identity], Error::WrongPassphrase)
+            }
+            _ if self.keys.is_empty() => return Err(Error::NoIdentity),
+            _ => (self.keys.clone(), Error::WrongIdentity),
+        };
+        let keys = keys.iter().map(|key| &**key as &dyn age::Identity);
+        let mut reader =
+            decryptor.and_then(|one| one.decrypt(keys)).map_err(|error| match error {
+                DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong,
+                DecryptError::InvalidHeader | DecryptError::InvalidMac => Error::Header,
+                DecryptError::Io(error) => damage(error, Error::Truncated),
+                other => Error::Key(other.to_string()),
+            })?;
+        let size =
+            match reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated)) {
+                // The content is shorter than the file, and zeros follow it.
+                Err(Error::Truncated) if bad_block == BadBlock::Zeroed => stored_bytes,
+                size => size?,
+            };
+        Ok(Arc::new(Decrypted { reader: Mutex::new(reader), size, bad_block }))
+    }
+}
+
+/// Returns `damage` for an error of the decryption. Errors of the file itself stay as they are.
+fn damage(error: io::Error, damage: Error) -> Error {
+    match error.into() {
+        Error::Io(_) => damage,
+        other => other,
+    }
+}
+
+/// The content of an encrypted file.
+struct Decrypted<R> {
+    reader: Mutex<R>,
+    size: u64,
+    bad_block: BadBlock,
+}
+
+impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn read_into(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
+        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        while !buffer.is_empty() {
+            // A seek to the beginning of a block reads the end of the file, unless that block is already loaded.
+            let found = [offset | 1, offset]
+                .into_iter()
+                .try_for_each(|to| reader.seek(SeekFrom::Start(to)).map(drop));
+            let read = found.and_then(|()| reader.read(buffer));
+            let len = match read.map_err(|error| damage(error, Error::Tampered { offset })) {
+                Ok(0) | Err(Error::Tampered { .. }) if self.bad_block == BadBlock::Zeroed => {
+                    io::repeat(0).take(BLOCK_BYTES - offset % BLOCK_BYTES).read(buffer)?
+                }
+                len => len?,
+            };
+            buffer = buffer.get_mut(len..).filter(|_| len > 0).ok_or(Error::Truncated)?;
+            offset += len as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Those who can decrypt a file.
+#[derive(Clone)]
+pub struct Recipients(Vec<Recipient>);
+
+impl fmt::Debug for Recipients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recipients").finish_non_exhaustive()
+    }
+}
+
+impl Recipients {
+    /// Parses public keys such as `age1…`; with the feature `ssh`, also `ssh-ed25519 …` and `ssh-rsa …`. Any other word is
+    /// the path of a file with one public key on each line.
+    ///
+    /// # Errors
+    /// If a word is neither. The error does not repeat it, because it may be a secret key.
+    pub fn parse(words: &[String]) -> Result<Self, Error> {
+        let mut all = Vec::new();
+        for (number, word) in (1..).zip(words) {
+            if let Some(key) = recipient(edited::trimmed(word)) {
+                all.push(key);
+                continue;
+            }
+            let keys = key_file(word.as_ref()).map_err(|error| error.to_string()).and_then(|bytes| {
+                each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
+                    Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
+                        format!("{problem}; expected whole public keys (age1…), and comments that begin with #")
+                    })
+                })
+            });
+            // The name of an existing file is no secret.
+            all.extend(keys.map_err(|problem| match Path::new(word).exists() {
+                true => Error::Key(format!("{word}: {problem}")),
+                false => Error::Key(format!(
+                    "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
+                )),
+            })?);
+        }
+        Ok(Self(all))
+    }
+
+    /// Everyone who knows `passphrase`.
+    pub fn passphrase(passphrase: String) -> Self {
+        let mut recipient = scrypt::Recipient::new(passphrase.into());
+        recipient.set_work_factor(WORK_FACTOR);
+        Self(vec![Arc::new(recipient)])
+    }
+
+    /// Encrypts what `write` writes, and passes it to `out`.
+    pub(crate) fn encrypt<T>(
+        &self,
+        out: &mut (dyn Write + Send),
+        write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let keys = self.0.iter().map(|key| &**key as &dyn age::Recipient);
+        let encryptor = Encryptor::with_recipients(keys);
+        let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
+        let written = write(&mut out)?;
+        out.finish()?;
+        Ok(written)
+    }
+}
+
+#[expect(deprecated, reason = "X25519 is what `age-keygen` creates by default")]
+fn recipient(word: &str) -> Option<Recipient> {
+    #[cfg(feature = "ssh")]
+    if let Ok(key) = word.parse::<age::ssh::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    if let Ok(key) = word.parse::<age::pq::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    Some(Arc::new(word.parse::<age::x25519::Recipient>().ok()?))
+}
+
+/// Parses a file with one key on each line. The error names a line by its number, because its text may be a secret.
+fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>, String> {
+    let keys = edited::lines(text)
+        .map(|(number, line)| parse(line).ok_or_else(|| format!("line {number} is no valid key")));
+    let keys: Vec<K> = keys.collect::<Result<_, _>>()?;
+    if keys.is_empty() { Err("it has no key".to_owned()) } else { Ok(keys) }
+}
+
+fn key_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(LONGEST_KEYS).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}

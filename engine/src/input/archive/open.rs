@@ -1,0 +1,315 @@
+//! Recognises an archive, decrypts it, and unpacks it.
+
+use std::{
+    fmt,
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{
+    Error, HEAD, PackedMember, Plaintext, Spool, Unpacking,
+    bounds::{Bounds, db_bytes},
+    contents::{self, Contents, Kept},
+    hashing::Hashing,
+    is_local, is_url,
+    stream::{Cursor, STEP, copy, is_encrypted},
+    transit::{self, Transit},
+    walk::has_layer,
+};
+use crate::{
+    base::finding::Finding,
+    base::progress::Progress,
+    base::source::{Access, Pieces, Source},
+    input::container::{Checked, Container, Manifest, ReadAt},
+    input::datadir::Kind,
+    keyspace::snapshot::{Hashed, TRAILER},
+};
+
+/// Whether a file that begins with `head` is compressed, encrypted or archived in a way that this module reads.
+pub fn is_archive(head: &[u8]) -> bool {
+    has_layer(head)
+}
+
+impl ReadAt for Pieces {
+    fn size(&self) -> u64 {
+        self.len_bytes()
+    }
+
+    fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        Ok(self.read_at(offset, buffer).map_err(Error::Source)?)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        Ok(Pieces::check(self).map_err(Error::Source)?)
+    }
+}
+
+/// An opened file that may be compressed or encrypted.
+#[derive(Clone)]
+pub struct Archive {
+    path: PathBuf,
+    file: Arc<dyn ReadAt>,
+    bounds: Bounds,
+    /// Its content, if it is encrypted.
+    decrypted: Option<Arc<dyn ReadAt>>,
+    pub(crate) plaintext: Plaintext,
+}
+
+impl fmt::Debug for Archive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Archive").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// An archive whose content was read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unpacked {
+    /// The archive.
+    pub archive: Archive,
+    /// Its kind, or `None` if it was only copied from standard input or an object store.
+    pub kind: Option<Kind>,
+    /// Its manifest, if it has a sound one.
+    pub manifest: Option<Manifest>,
+    /// Its damage. The temporary file has zeros in place of lost pages.
+    pub checked: Checked,
+    /// The temporary file, if it is in the directory that the caller chose and can get a name there.
+    pub(crate) linkable: Option<File>,
+    /// The part of the temporary file that was hashed on the way.
+    pub(crate) hashed: Hashed,
+    /// Which entry was read, and what was undone.
+    pub(crate) remarks: Vec<Finding>,
+    /// All files, if the archive holds a member.
+    pub(crate) member: Option<Arc<PackedMember>>,
+}
+
+impl Unpacked {
+    pub(super) fn of(archive: Archive, kind: Option<Kind>) -> Self {
+        let (checked, hashed, remarks) = Default::default();
+        Self {
+            archive,
+            kind,
+            manifest: None,
+            checked,
+            linkable: None,
+            hashed,
+            remarks,
+            member: None,
+        }
+    }
+
+    /// Describes a sound compressed snapshot that is read where it is.
+    pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
+        let kind = Some(archive.kind());
+        Self { manifest: container.manifest().cloned(), ..Self::of(archive, kind) }
+    }
+}
+
+impl Archive {
+    /// Opens a file, an object, or standard input for `-`. Returns `None` for a path that is not a file or cannot be opened.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is encrypted and cannot be decrypted.
+    pub fn open(
+        path: &Path,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
+        let file = match unpacking.bytes(path, progress) {
+            Err(error) if is_local(path) && !error.is_fault() => return Ok(None),
+            file => file?,
+        };
+        Self::of(path, file, unpacking).map(Some)
+    }
+
+    pub(super) fn of(
+        path: &Path,
+        file: Arc<dyn ReadAt>,
+        unpacking: &Unpacking,
+    ) -> Result<Self, Error> {
+        let decrypted =
+            is_encrypted(&file.read(0..64)?).then(|| unpacking.decrypt(&file)).transpose()?;
+        Ok(Self {
+            path: path.to_path_buf(),
+            bounds: unpacking.bounds(file.size()),
+            file,
+            decrypted,
+            plaintext: unpacking.plaintext.clone(),
+        })
+    }
+
+    /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that reads it several times.
+    /// It stays compressed and encrypted. Returns any other archive as it is.
+    pub(crate) fn downloaded(
+        self,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        if !is_url(&self.path) || self.container()?.is_none() {
+            return Ok(self);
+        }
+        progress.begin("read", self.file.size());
+        let spool = copy(Cursor::new(self.stored(), progress), Spool::new()?, progress)?;
+        Self::of(&self.path, Arc::new(Pieces::of_file(&spool.file, &self.path)?), unpacking)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn content(&self) -> &Arc<dyn ReadAt> {
+        self.decrypted.as_ref().unwrap_or(&self.file)
+    }
+
+    /// The bytes of the file as it is stored.
+    pub fn stored(&self) -> &dyn ReadAt {
+        &*self.file
+    }
+
+    /// [`Kind::Encrypted`] or [`Kind::Compressed`].
+    pub fn kind(&self) -> Kind {
+        if self.decrypted.is_some() { Kind::Encrypted } else { Kind::Compressed }
+    }
+
+    /// Opens the compressed snapshot, or returns `None` if the file is anything else.
+    ///
+    /// # Errors
+    /// Those of [`Container::open`], and [`Error::Bomb`].
+    pub fn container(&self) -> Result<Option<Container>, Error> {
+        let container = Container::open(Arc::clone(self.content()))?;
+        self.bounds.require(
+            container.as_ref().map_or(0, Container::plain_bytes),
+            self.bounds.of_container(),
+        )?;
+        Ok(container)
+    }
+
+    /// Checks that the file did not change since it was opened.
+    ///
+    /// # Errors
+    /// Those of [`Source::check`].
+    pub fn check(&self) -> Result<(), Error> {
+        Ok(self.file.check()?)
+    }
+
+    /// Unpacks the backup to a temporary file, if possible in `directory`. Of a member, it returns the db alone, which is empty
+    /// if there is none. Returns `None` for a local file that has nothing to unpack.
+    ///
+    /// # Errors
+    /// If the file cannot be read or decrypted, changes meanwhile, expands too far or does not hold exactly one backup, or if
+    /// the temporary file cannot be written.
+    pub fn unpack(
+        self,
+        unpacking: &Unpacking,
+        directory: Option<&Path>,
+        access: Access,
+        progress: &dyn Progress,
+    ) -> Result<Option<(Source, Unpacked)>, Error> {
+        let (content, mut container) = (&**self.content(), self.container()?);
+        let head = match &container {
+            Some(container) if container.has_sound_ends() => Vec::new(),
+            _ => head_unless_whole(content)?,
+        };
+        container.take_if(|_| Transit::of(&head).is_some());
+        let plain =
+            |spool, checked| Contents { kept: Kept::File(spool), checked, remarks: Vec::new() };
+        let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
+        let Contents { kept, checked, remarks } = if let Some(container) = &container {
+            let (spool, checked);
+            (spool, checked, hashed) = decompress(container, &self.plaintext, directory, progress)?;
+            plain(spool, checked)
+        } else if let Some(contents) =
+            self.contents(&head, unpacking, (directory, access), progress)?
+        {
+            contents
+        } else {
+            kind = kind.filter(|_| self.decrypted.is_some());
+            if kind.is_none() && is_local(&self.path) {
+                return Ok(None);
+            } else if kind.is_none() && !is_url(&self.path) {
+                // Standard input is already in a temporary file.
+                plain(unpacking.standard_input(progress)?.try_clone()?, Checked::default())
+            } else {
+                progress.begin("unpack", content.size());
+                let mut spool = self.plaintext.spool(directory)?;
+                spool.reserve(content.size())?;
+                plain(copy(Cursor::new(content, progress), spool, progress)?, Checked::default())
+            }
+        };
+        self.check()?;
+        Ok(Some(match kept {
+            Kept::File(spool) => {
+                let source = spool.source(&self.path, access)?;
+                let (manifest, linkable) =
+                    (container.and_then(|one| one.manifest().cloned()), spool.into_linkable());
+                (
+                    source,
+                    Unpacked {
+                        manifest,
+                        checked,
+                        linkable,
+                        hashed,
+                        remarks,
+                        ..Unpacked::of(self, kind)
+                    },
+                )
+            }
+            Kept::Member(name, files) => {
+                let member = PackedMember::new(self, (&name, files), (checked, remarks), unpacking);
+                let db = member.source(&member.located().db, access).transpose()?;
+                (db.unwrap_or_else(|| Source::from_bytes(Vec::new())), member.unpacked())
+            }
+        }))
+    }
+
+    /// Takes apart what another program has packed. Returns `None` if the file, which begins with `head`, has no such layer.
+    fn contents(
+        &self,
+        head: &[u8],
+        unpacking: &Unpacking,
+        to: (Option<&Path>, Access),
+        progress: &dyn Progress,
+    ) -> Result<Option<Contents>, Error> {
+        let content = &**self.content();
+        if has_layer(head) {
+            return contents::unpack(content, unpacking, to, progress).map(Some);
+        }
+        let is_part =
+            !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());
+        let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
+        parts.map_or(Ok(None), |parts| {
+            contents::join(parts, self.plaintext.spool(to.0)?, to.1, progress)
+        })
+    }
+}
+
+/// Reads the beginning of a file. Returns no bytes for a db or snapshot of the right length, which most files are.
+fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
+    let after = db_bytes(&file.read(0..HEAD)?).and_then(|bytes| file.size().checked_sub(bytes));
+    let is_whole = after.is_some_and(|after| after == TRAILER as u64 || after % 4096 == 0);
+    if is_whole { Ok(Vec::new()) } else { file.read(0..STEP as u64) }
+}
+
+/// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
+pub(crate) fn decompress(
+    container: &Container,
+    plaintext: &Plaintext,
+    directory: Option<&Path>,
+    progress: &dyn Progress,
+) -> io::Result<(Spool, Checked, Hashed)> {
+    let mut spool = plaintext.spool(directory)?;
+    spool.require_space(container.plain_bytes())?;
+    progress.begin("unpack", container.plain_bytes());
+    // Only a caller that keeps the file is sure to verify it.
+    let hashed_bytes =
+        directory.map_or(0, |_| container.plain_bytes().saturating_sub(TRAILER as u64));
+    let hashing = Hashing::new(&spool.file, hashed_bytes);
+    let write = |offset, bytes: &[u8]| {
+        spool.write_at(offset, bytes).and_then(|()| hashing.add(offset, bytes))
+    };
+    let checked = container.check_chunks(0..container.chunks(), Some(&write), progress)?;
+    let hashed = hashing.finish();
+    Ok((spool, checked, hashed))
+}

@@ -1,0 +1,166 @@
+//! An unnamed temporary file for a snapshot. The system removes it however the process ends.
+
+use std::{
+    fs::File,
+    io::{self, Read, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
+};
+
+use super::{Error, Plaintext};
+use crate::{
+    base::os::{self, FileExt as _},
+    base::source::{Access, Source},
+};
+
+/// How far a file in memory may grow between two looks at the free memory, in bytes.
+const GROWTH: u64 = 8 << 20;
+
+/// An unnamed temporary file. Its I/O errors contain an [`Error::Spool`] or an [`Error::Unpack`].
+#[derive(Debug)]
+pub struct Spool {
+    pub(super) file: File,
+    /// The directory, if the caller chose it because the file will become its output.
+    chosen: Option<PathBuf>,
+    /// For plaintext in memory: the length that is known to fit, and the policy for a move to a disk.
+    memory: Option<(u64, Plaintext)>,
+}
+
+impl Spool {
+    /// Creates the file in the system's temporary directory. If that is not writable, as on a node whose disk has failed,
+    /// the file is in memory.
+    ///
+    /// # Errors
+    /// If both fail.
+    pub fn new() -> io::Result<Self> {
+        let file = tempfile::tempfile().or_else(|error| os::memory_file().map_err(|_| error));
+        Ok(Self { file: file.map_err(|error| failed(None, error))?, chosen: None, memory: None })
+    }
+
+    /// Creates a file that can later get a name on the file system of `directory`, if that file system can do that.
+    pub(super) fn linkable(directory: &Path) -> Option<Self> {
+        let file = os::unnamed_file(directory).ok()?;
+        Some(Self { file, chosen: Some(directory.into()), memory: None })
+    }
+
+    /// Creates a file that stays in memory as long as it fits.
+    pub(super) fn in_memory(plaintext: Plaintext) -> io::Result<Self> {
+        match os::memory_file() {
+            Ok(file) => Ok(Self { file, chosen: None, memory: Some((0, plaintext)) }),
+            Err(_) => plaintext.require_disk().map_err(io::Error::from).and_then(|()| Self::new()),
+        }
+    }
+
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self {
+            file: self.file.try_clone()?,
+            chosen: self.chosen.clone(),
+            memory: self.memory.clone(),
+        })
+    }
+
+    /// Returns the file if it can get a name.
+    pub(super) fn into_linkable(self) -> Option<File> {
+        self.chosen.map(|_| self.file)
+    }
+
+    pub(crate) fn into_file(self) -> File {
+        self.file
+    }
+
+    /// Lets the file grow to this many `bytes`. If it is in memory and would not fit, it moves to a disk.
+    pub(crate) fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        let Some((fitting, plaintext)) = &mut self.memory else { return Ok(()) };
+        if bytes <= *fitting {
+            return Ok(());
+        }
+        let wanted = bytes.saturating_add(GROWTH);
+        if fits(wanted, self.file.metadata()?.len(), os::free_memory()) {
+            *fitting = wanted;
+            return Ok(());
+        }
+        plaintext.require_disk()?;
+        let (mut on_disk, position) = (Self::new()?, self.file.stream_position()?);
+        self.file.rewind()?;
+        io::copy(&mut self.file, &mut on_disk)?;
+        on_disk.seek(SeekFrom::Start(position))?;
+        *self = on_disk;
+        Ok(())
+    }
+
+    /// Fails at once if this many `bytes` would fill the file system.
+    pub(super) fn require_space(&mut self, bytes: u64) -> io::Result<()> {
+        self.reserve(bytes)?;
+        match os::free_bytes_for(&self.file) {
+            Some(free) if free < bytes => {
+                Err(self
+                    .failed(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes within the length that was reserved.
+    pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, offset).map_err(|error| self.failed(error))?;
+        if self.chosen.is_some() {
+            // Linux begins to write dirty pages after this advice, and keeps them. The final sync then has little to do.
+            os::drop_cache(&self.file, offset, bytes.len());
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_len(&self, bytes: u64) -> io::Result<()> {
+        self.file.set_len(bytes).map_err(|error| self.failed(error))
+    }
+
+    /// Maps or reads what was written. `label` names it in errors.
+    ///
+    /// # Errors
+    /// Those of [`Source::open_file`].
+    pub fn source(&self, label: &Path, access: Access) -> Result<Source, Error> {
+        Ok(Source::open_file(&self.file, label, access)?.private())
+    }
+
+    fn failed(&self, source: io::Error) -> io::Error {
+        failed(self.chosen.clone(), source)
+    }
+}
+
+impl Write for Spool {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.memory.is_some() {
+            let end = self.file.stream_position()?.saturating_add(bytes.len() as u64);
+            self.reserve(end)?;
+        }
+        self.file.write_all(bytes).map(|()| bytes.len()).map_err(|error| self.failed(error))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Read for Spool {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read(buffer)
+    }
+}
+
+impl Seek for Spool {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}
+
+/// Whether a file that has `held` bytes in memory may grow to `wanted`. The job itself needs memory too, in proportion to the file.
+fn fits(wanted: u64, held: u64, free: Option<u64>) -> bool {
+    let needed = wanted.saturating_add(wanted / 4).saturating_add(64 << 20);
+    free.is_some_and(|free| needed <= free.saturating_add(held))
+}
+
+fn failed(chosen: Option<PathBuf>, source: io::Error) -> io::Error {
+    match chosen {
+        Some(directory) => Error::Unpack { directory, source }.into(),
+        None => Error::Spool { directory: std::env::temp_dir(), source }.into(),
+    }
+}

@@ -1,0 +1,113 @@
+//! Recognises streams by their first bytes, and reads them.
+
+use std::io::{
+    self,
+    ErrorKind::{Interrupted, WouldBlock},
+    Read, Seek, SeekFrom, Write as _,
+};
+
+use super::{Error, Spool};
+use crate::{
+    base::{os, progress::Progress},
+    formats::bolt::meta,
+    input::{container::ReadAt, datadir::is_tar},
+};
+
+/// How many bytes are read and written at a time.
+pub(super) const STEP: usize = 1 << 20;
+
+/// Whether age encrypted the file. Source: <https://age-encryption.org/v1>.
+pub(crate) fn is_encrypted(head: &[u8]) -> bool {
+    head.starts_with(b"age-encryption.org/") || is_armoured(head)
+}
+
+/// Whether age wrote the file as text.
+pub(crate) fn is_armoured(head: &[u8]) -> bool {
+    head.starts_with(b"-----BEGIN AGE ENCRYPTED FILE-----")
+}
+
+pub(super) fn is_zip(head: &[u8]) -> bool {
+    head.starts_with(b"PK\x03\x04")
+}
+
+/// Whether etcd-backup-restore wrote the file as a delta.
+pub(super) fn is_delta(head: &[u8]) -> bool {
+    head.starts_with(b"[{\"etcdEvent\"")
+}
+
+/// Whether `head` is the beginning of a database, which may be damaged.
+pub fn is_database(head: &[u8]) -> bool {
+    let metas = meta::choose(crate::base::raw::Raw::new(head));
+    !is_tar(head) && metas.map_or_else(|error| error.is_damage(), |_| true)
+}
+
+/// Copies everything from `input` to an empty temporary file.
+pub(super) fn copy(
+    input: impl Read,
+    mut spool: Spool,
+    progress: &dyn Progress,
+) -> Result<Spool, Error> {
+    append(input, &mut spool, progress).map(|()| spool)
+}
+
+/// Appends everything from `input` to a temporary file.
+pub(super) fn append(
+    mut input: impl Read,
+    spool: &mut Spool,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let mut step = vec![0; STEP];
+    loop {
+        progress.go_on()?;
+        match input.read(&mut step) {
+            Ok(0) => return Ok(()),
+            Ok(len) => spool.write_all(step.get(..len).unwrap_or_default())?,
+            Err(error) if matches!(error.kind(), Interrupted | WouldBlock) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Standard input. A read gives up after a moment, so that the caller can look for an interruption.
+pub(super) struct StandardInput;
+
+impl Read for StandardInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        os::read_standard_input(buffer)
+    }
+}
+
+/// Reads a [`ReadAt`] in order, and reports the progress.
+pub(super) struct Cursor<'p, F> {
+    file: F,
+    offset: u64,
+    progress: &'p dyn Progress,
+}
+
+impl<'p, F> Cursor<'p, F> {
+    pub fn new(file: F, progress: &'p dyn Progress) -> Self {
+        Self { file, offset: 0, progress }
+    }
+}
+
+impl<F: std::ops::Deref<Target: ReadAt>> Read for Cursor<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.file.size().saturating_sub(self.offset).min(buffer.len() as u64);
+        self.file.read_into(self.offset, buffer.get_mut(..len as usize).unwrap_or_default())?;
+        self.offset += len;
+        self.progress.advance(len);
+        Ok(len as usize)
+    }
+}
+
+impl<F: std::ops::Deref<Target: ReadAt>> Seek for Cursor<'_, F> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let offset = match to {
+            SeekFrom::Start(offset) => Some(offset),
+            SeekFrom::End(by) => self.file.size().checked_add_signed(by),
+            SeekFrom::Current(by) => self.offset.checked_add_signed(by),
+        };
+        self.offset = offset.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.offset)
+    }
+}

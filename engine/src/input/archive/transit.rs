@@ -1,0 +1,138 @@
+//! Damage on the way from the node: what a terminal, a shell or `split` does to a file, and how to undo it.
+
+use std::{
+    fmt,
+    io::{self, BufRead, Read},
+    path::{Path, PathBuf},
+};
+
+use memchr::{memchr, memchr_iter, memmem, memrchr};
+
+use super::{HEAD, bounds::db_bytes, compression::Compression, stream::is_zip};
+use crate::{
+    base::{raw::Raw, source::Pieces},
+    formats::bolt::{layout::MAGIC, meta::RawMeta},
+    input::{container::ReadAt as _, datadir::is_tar},
+    keyspace::snapshot::TRAILER,
+};
+
+/// What happened to a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Transit {
+    /// Each line feed got a carriage return.
+    LineEnds,
+    /// This many bytes of text come first.
+    Text(usize),
+    /// It is one of these parts.
+    Split(Vec<PathBuf>),
+}
+
+impl Transit {
+    /// Recognises the first two kinds by the beginning of a file.
+    pub fn of(head: &[u8]) -> Option<Self> {
+        let text = head.iter().position(|byte| !is_text(*byte))?;
+        if has_only_line_ends(head) {
+            return Some(Self::LineEnds);
+        }
+        // A database begins with zeros. Other formats begin with bytes that are text, too.
+        let line = memrchr(b'\n', head.get(..text)?).map_or(0, |end| end + 1);
+        let begins = |at: &usize| {
+            let rest = head.get(*at..).unwrap_or_default();
+            let meta = RawMeta::parse(Raw::new(rest), 0);
+            meta.is_some_and(|meta| meta.magic == MAGIC && meta.checksum == meta.computed)
+                || Compression::marked(rest).is_some()
+                || is_zip(rest)
+                || is_tar(rest)
+        };
+        [0, line, text].into_iter().find(begins).filter(|at| *at > 0).map(Self::Text)
+    }
+}
+
+impl fmt::Display for Transit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LineEnds => f.write_str(
+                "the file passed through a terminal, as with `kubectl exec -t` or `ssh -t`, which put a carriage return before each line feed",
+            ),
+            Self::Text(bytes) => write!(f, "a shell or a program printed {bytes} bytes of text in front of the file"),
+            Self::Split(parts) => {
+                let name = |part: Option<&PathBuf>| part.map(|it| it.display().to_string()).unwrap_or_default();
+                let (first, last) = (name(parts.first()), name(parts.last()));
+                write!(f, "the file is one of {} parts of a split file, {first} to {last}", parts.len())
+            }
+        }
+    }
+}
+
+fn is_text(byte: u8) -> bool {
+    // Prompts and progress bars use the bell, the backspace and escape sequences.
+    byte >= b' ' || matches!(byte, 7..=b'\r' | 0x1b)
+}
+
+/// Whether a carriage return precedes every line feed, as after a terminal. A sound db or compressed file has bare line feeds.
+fn has_only_line_ends(head: &[u8]) -> bool {
+    let is_pair = |at: usize| at.checked_sub(1).and_then(|at| head.get(at)) == Some(&b'\r');
+    let feeds = memchr_iter(b'\n', head).try_fold(0_usize, |n, at| is_pair(at).then_some(n + 1));
+    // A sound tar archive can begin with texts from Windows.
+    let has_db = || memmem::find(head, &MAGIC.to_le_bytes()).is_some();
+    feeds.is_some_and(|feeds| feeds > 1) && (!is_tar(head) || has_db())
+}
+
+/// Drops the carriage return before each line feed.
+pub(super) struct LineFeeds<R>(pub R);
+
+impl<R: BufRead> Read for LineFeeds<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.0.fill_buf()?;
+        let bytes = bytes.get(..buffer.len()).unwrap_or(bytes);
+        let len = memchr(b'\r', bytes).map_or(bytes.len(), |at| at + 1);
+        let done = buffer.get_mut(..len).unwrap_or_default();
+        self.0.read_exact(done)?;
+        if let Some(last @ b'\r') = done.last_mut()
+            && self.0.fill_buf()?.first() == Some(&b'\n')
+        {
+            *last = b'\n';
+            self.0.consume(1);
+        }
+        Ok(len)
+    }
+}
+
+/// The files around `path` that have the length of one snapshot together. `split` changes only the end of their names.
+pub(super) fn parts(path: &Path) -> Option<Vec<PathBuf>> {
+    let own = path.file_name()?.to_str()?;
+    let stem = own.get(..own.len().saturating_sub(3))?;
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let names = folder.unwrap_or(Path::new(".")).read_dir().ok()?;
+    let names = names.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let mut names: Vec<String> =
+        names.filter(|name| name.len() == own.len() && name.starts_with(stem)).collect();
+    names.sort();
+    let place = names.iter().position(|name| name == own)?;
+    let open = |at: usize| Pieces::open(&path.with_file_name(names.get(at)?)).ok();
+    let begins = |at: usize| Some((at, db_bytes(&open(at)?.read(0..HEAD).ok()?)?));
+    let (first, db_bytes) = (0..=place).rev().find_map(begins)?;
+    let (mut lacking, mut end) = (db_bytes.checked_add(TRAILER as u64)?, first);
+    while lacking > 0 {
+        lacking = lacking.checked_sub(open(end)?.size())?;
+        end += 1;
+    }
+    let parts = names.get(first..end).filter(|parts| parts.len() > 1 && place < end)?;
+    Some(parts.iter().map(|name| path.with_file_name(name)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_return_before_a_line_feed_goes_wherever_a_buffer_ends() {
+        for capacity in 1..12 {
+            let (input, mut plain) = (&b"\r\n\0\r\r\nab\r\r\0\r\n\r"[..], Vec::new());
+            LineFeeds(io::BufReader::with_capacity(capacity, input))
+                .read_to_end(&mut plain)
+                .unwrap();
+            assert_eq!(plain, b"\n\0\r\nab\r\r\0\n\r", "{capacity}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! What opening an archive needs, and where its bytes come from.
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::Path,
+    sync::{Arc, OnceLock},
+};
+
+use super::{
+    Error, Identities, Plaintext, Spool, Stores,
+    bounds::Bounds,
+    is_url,
+    member::Members,
+    stores::ReadAhead,
+    stream::{StandardInput, copy, is_armoured},
+};
+use crate::{
+    base::{progress::Progress, source::Pieces},
+    input::container::{Container, ReadAt},
+};
+
+/// What opening an archive needs besides its path.
+#[derive(Clone, Debug, Default)]
+pub struct Unpacking {
+    /// The keys for encrypted files.
+    pub identities: Identities,
+    /// The object stores, for paths that are URLs.
+    pub stores: Option<Arc<dyn Stores>>,
+    pub(super) entry: Option<String>,
+    most_bytes: Option<u64>,
+    /// Clones share the members, so that a job can open one again.
+    pub(super) members: Members,
+    /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
+    input: Arc<OnceLock<Spool>>,
+    bad_block: BadBlock,
+    pub(crate) plaintext: Plaintext,
+}
+
+/// What happens to an encrypted block that fails authentication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum BadBlock {
+    /// Reading it fails.
+    #[default]
+    Refused,
+    /// It reads as zeros.
+    Zeroed,
+}
+
+impl Unpacking {
+    /// Chooses the backup to read in a tar or zip archive that has several, by its name or the end of its name.
+    pub fn choose_entry(&mut self, name: Option<String>) {
+        self.entry = name;
+    }
+
+    /// Sets how many bytes a file may expand to. With `None`, that depends on its length and its meta pages.
+    pub fn limit(&mut self, most_bytes: Option<u64>) {
+        self.most_bytes = most_bytes;
+    }
+
+    /// Sets the callback that lets plaintext go to a disk. `ask` gets the temporary directory, and returns false to refuse.
+    ///
+    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. The job calls `ask` if
+    /// a file does not fit, and before it stages a plain output for an object store. Without a callback, the job goes on.
+    pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
+        self.plaintext.ask = Some(ask);
+    }
+
+    /// Whether a job with these options, or with a clone of them, has decrypted a file or encrypted its output.
+    pub fn has_plaintext(&self) -> bool {
+        self.plaintext.is_secret()
+    }
+
+    /// Creates a temporary file for what a job has read. It is in memory if [`Unpacking::has_plaintext`].
+    ///
+    /// # Errors
+    /// If no file can be created.
+    pub fn spool(&self) -> io::Result<Spool> {
+        self.plaintext.spool(None)
+    }
+
+    /// The same for a caller that takes what is left of a damaged file.
+    pub(crate) fn salvaging(&self) -> Self {
+        Self { bad_block: BadBlock::Zeroed, ..self.clone() }
+    }
+
+    /// The same for a caller that makes `path` its output in `directory`. If that is standard input and nobody has read
+    /// it yet, its copy goes there. The original options do not share this copy, because it will change.
+    pub(crate) fn keeping(
+        &self,
+        path: &Path,
+        directory: Option<&Path>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        if path != Path::new("-") || directory.is_none() || self.input.get().is_some() {
+            return Ok(self.clone());
+        }
+        let input = Arc::new(self.read_standard_input(directory, progress)?.into());
+        Ok(Self { input, ..self.clone() })
+    }
+
+    pub(super) fn bounds(&self, stored_bytes: u64) -> Bounds {
+        Bounds { stored_bytes, given_bytes: self.most_bytes }
+    }
+
+    pub(super) fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+        let file =
+            &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
+        let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
+        self.plaintext.keep_secret();
+        // Only the checksums of a compressed snapshot tell the zeros from data.
+        if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
+            return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
+        }
+        Ok(content)
+    }
+
+    pub(super) fn standard_input(&self, progress: &dyn Progress) -> Result<&Spool, Error> {
+        if let Some(known) = self.input.get() {
+            return Ok(known);
+        }
+        let spool = self.read_standard_input(None, progress)?;
+        Ok(self.input.get_or_init(|| spool))
+    }
+
+    fn read_standard_input(
+        &self,
+        directory: Option<&Path>,
+        progress: &dyn Progress,
+    ) -> Result<Spool, Error> {
+        if io::stdin().is_terminal() {
+            return Err(Error::Io(io::Error::other(
+                "standard input is a terminal, not a snapshot",
+            )));
+        }
+        copy(StandardInput, self.plaintext.spool(directory)?, progress)
+    }
+
+    /// Returns the stores if `path` is a URL.
+    ///
+    /// # Errors
+    /// If it is one, and there are no stores.
+    pub fn stores_for(&self, path: &Path) -> Result<Option<&dyn Stores>, Error> {
+        is_url(path).then(|| self.stores.as_deref().ok_or(Error::NoStores)).transpose()
+    }
+
+    /// Opens a file, an object or standard input, without decrypting it.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
+        Ok(match self.stores_for(path)? {
+            Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),
+            None if is_local(path) => Arc::new(Pieces::open(path)?),
+            None => Arc::new(Pieces::of_file(&self.standard_input(progress)?.file, path)?),
+        })
+    }
+
+    /// The first `bytes` of the file at `path` as they are stored, if it can be read.
+    pub(crate) fn head(&self, path: &Path, bytes: u64, progress: &dyn Progress) -> Option<Vec<u8>> {
+        self.bytes(path, progress).ok()?.read(0..bytes).ok()
+    }
+}
+
+/// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
+pub(crate) fn is_local(path: &Path) -> bool {
+    path != Path::new("-") && !is_url(path)
+}
+
+/// Whether `path` is a single file, an object or standard input.
+pub fn is_file(path: &Path) -> bool {
+    !is_local(path) || path.is_file()
+}
+
+/// Removes the armour of age. The result is still encrypted.
+#[cfg(feature = "age")]
+fn without_armour(file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+    use crate::base::progress::Silent;
+    let text = super::stream::Cursor::new(&**file, &Silent);
+    let spool =
+        copy(age::armor::ArmoredReader::new(text), Spool::new()?, &Silent).map_err(|error| {
+            match error {
+                Error::Io(why) => Error::Undecodable(format!("the armour of age: {why}")),
+                error => error,
+            }
+        })?;
+    Ok(Arc::new(Pieces::of_file(&spool.file, Path::new("the encrypted file"))?))
+}
+
+#[cfg(not(feature = "age"))]
+fn without_armour(_: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+    Err(Error::NoIdentity)
+}

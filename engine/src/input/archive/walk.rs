@@ -1,0 +1,283 @@
+//! Takes a file apart in one pass, layer by layer, and shows each innermost file to a visitor.
+//!
+//! No error passes through a decoder: the reader that meets one records it, and ends. So damage belongs to the layer that has
+//! it, and the layers around it go on.
+
+use std::{
+    cell::{Cell, RefCell},
+    io::{self, BufReader, Read},
+    path::Path,
+    sync::Arc,
+};
+
+use super::{
+    Error, Unpacking,
+    bounds::Bounds,
+    compression::Compression,
+    names::MemberFile,
+    stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
+    transit::{LineFeeds, Transit},
+};
+use crate::{
+    base::{progress::Progress, source::Pieces},
+    input::{container::ReadAt, datadir::is_tar},
+};
+
+/// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer than half as many.
+const DEEPEST: usize = 8;
+
+/// Where a file lies in the stored one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Place {
+    /// The names of the entries that lead to it, separated by slashes. Empty outside of an archive.
+    pub name: String,
+    /// What was undone on the way.
+    pub transit: Vec<Transit>,
+    depth: usize,
+}
+
+impl Place {
+    /// Whether the file was compressed or in an archive.
+    pub fn is_packed(&self) -> bool {
+        self.depth > self.transit.len()
+    }
+
+    fn deeper(&self) -> Self {
+        Self { depth: self.depth + 1, ..self.clone() }
+    }
+}
+
+/// Gets the place of a file, its beginning and its rest. Returns whether it has kept the file.
+pub(super) type Visit<'v> = dyn FnMut(&Place, &[u8], &mut dyn Read) -> Result<bool, Error> + 'v;
+
+/// A layer around a file.
+enum Layer {
+    Transit(Transit),
+    Compressed(Compression),
+    Encrypted,
+    #[cfg(feature = "archives")]
+    Tar,
+    #[cfg(feature = "deflate")]
+    Zip,
+}
+
+impl Layer {
+    fn of(head: &[u8]) -> Option<Self> {
+        match Transit::of(head) {
+            _ if is_encrypted(head) => Some(Self::Encrypted),
+            Some(transit) => Some(Self::Transit(transit)),
+            #[cfg(feature = "archives")]
+            None if is_tar(head) => Some(Self::Tar),
+            #[cfg(feature = "deflate")]
+            None if is_zip(head) => Some(Self::Zip),
+            None if is_tar(head) || is_zip(head) => None,
+            // Stored blocks of deflate can put a meta page where a db has its second one.
+            None if is_database(head) => Compression::marked(head).map(Self::Compressed),
+            None => Compression::of(head).map(Self::Compressed),
+        }
+    }
+}
+
+/// Whether a file that begins with `head` has a layer that a walk removes.
+pub(super) fn has_layer(head: &[u8]) -> bool {
+    Layer::of(head).is_some()
+}
+
+/// The state of one pass.
+pub(super) struct Walk<'w> {
+    unpacking: &'w Unpacking,
+    progress: &'w dyn Progress,
+    pub bounds: Bounds,
+    /// How much all layers together have expanded to.
+    plain_bytes: Cell<u64>,
+    /// Whether there is a tar or zip archive.
+    pub has_entries: Cell<bool>,
+    is_over: Cell<bool>,
+    error: RefCell<Option<Error>>,
+    /// The name of each damaged layer, and what is wrong with it.
+    pub damage: RefCell<Vec<(String, String)>>,
+    /// Why an entry could not be opened. This only matters if no other entry is a backup.
+    pub closed: RefCell<Option<Error>>,
+    /// Whether a tar archive has no mark at its end, so that whole entries may be missing.
+    pub is_open_ended: Cell<bool>,
+}
+
+impl<'w> Walk<'w> {
+    pub fn new(stored_bytes: u64, unpacking: &'w Unpacking, progress: &'w dyn Progress) -> Self {
+        Self {
+            unpacking,
+            progress,
+            bounds: unpacking.bounds(stored_bytes),
+            plain_bytes: Cell::new(0),
+            has_entries: Cell::new(false),
+            is_over: Cell::new(false),
+            error: RefCell::default(),
+            damage: RefCell::default(),
+            closed: RefCell::default(),
+            is_open_ended: Cell::new(false),
+        }
+    }
+
+    /// Visits the files in `file`.
+    pub fn run(&self, file: &dyn ReadAt, visit: &mut Visit<'_>) -> Result<(), Error> {
+        let walked = self.file(file, (&Place::default(), self.progress), visit);
+        self.error.take().map_or(walked.map(drop), Err)
+    }
+
+    /// Ends the pass early.
+    pub fn stop(&self) {
+        self.is_over.set(true);
+    }
+
+    #[cfg(feature = "deflate")]
+    pub fn is_over(&self) -> bool {
+        self.is_over.get()
+    }
+
+    /// Records the error of the layer `name`. Errors of the stored file have other variants than those of a decoder.
+    pub fn failed(&self, name: &str, error: impl Into<Error>) {
+        match error.into() {
+            _ if self.is_over.get() => {}
+            Error::Io(damage) => {
+                self.damage.borrow_mut().push((name.to_owned(), damage.to_string()))
+            }
+            error => {
+                self.error.replace(Some(error));
+                self.stop();
+            }
+        }
+    }
+
+    /// Refuses to expand beyond the bound.
+    pub fn require(&self, plain_bytes: u64) -> Result<(), Error> {
+        let Self { bounds, has_entries, .. } = self;
+        let most_bytes = if has_entries.get() { bounds.of_archive() } else { bounds.of_stream() };
+        bounds.require(plain_bytes, most_bytes)
+    }
+
+    /// Counts bytes that the stored file does not have.
+    pub fn expand(&self, bytes: u64) -> Result<(), Error> {
+        self.plain_bytes.set(self.plain_bytes.get().saturating_add(bytes));
+        self.require(self.plain_bytes.get())
+    }
+
+    /// Reads the layer `name`. If it `expands`, its bytes count towards the bound.
+    pub fn reader<'r, R: Read>(&'r self, inner: R, name: &'r str, expands: bool) -> Reader<'r, R> {
+        Reader { inner: Some(inner), walk: self, name, expands }
+    }
+
+    fn file(
+        &self,
+        file: &dyn ReadAt,
+        (place, progress): (&Place, &dyn Progress),
+        visit: &mut Visit<'_>,
+    ) -> Result<bool, Error> {
+        let input = Cursor::new(file, progress);
+        #[cfg(feature = "deflate")]
+        if matches!(Layer::of(&file.read(0..STEP as u64)?), Some(Layer::Zip)) {
+            return super::entries::zip(
+                self,
+                BufReader::with_capacity(64 << 10, input),
+                place,
+                visit,
+            );
+        }
+        self.stream(&mut self.reader(input, &place.name, false), place, visit)
+    }
+
+    /// Visits the entry `name` of the archive at `place`.
+    #[cfg(feature = "deflate")]
+    pub fn entry(
+        &self,
+        input: impl Read,
+        (place, name): (&Place, &[u8]),
+        expands: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool, Error> {
+        let place = Place { name: super::names::joined(&place.name, name), ..place.deeper() };
+        self.stream(&mut self.reader(input, &place.name, expands), &place, visit)
+    }
+
+    fn stream(
+        &self,
+        input: &mut dyn Read,
+        place: &Place,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool, Error> {
+        let mut head = Vec::new();
+        input.take(STEP as u64).read_to_end(&mut head)?;
+        let is_plain = place.depth >= DEEPEST || MemberFile::of(&place.name).is_some();
+        let Some(layer) = Layer::of(&head).filter(|_| !is_plain) else {
+            return visit(place, &head, input);
+        };
+        let mut input = BufReader::with_capacity(64 << 10, head.as_slice().chain(input));
+        let mut place = place.deeper();
+        match layer {
+            Layer::Transit(transit) => {
+                place.transit.push(transit.clone());
+                if let Transit::Text(bytes) = transit {
+                    io::copy(&mut input.by_ref().take(bytes as u64), &mut io::sink())?;
+                    return self.stream(&mut input, &place, visit);
+                }
+                self.stream(&mut LineFeeds(input), &place, visit)
+            }
+            Layer::Compressed(compression) => {
+                let mut plain = self.reader(compression.decoder(input)?, &place.name, true);
+                let has_kept = self.stream(&mut plain, &place, visit)?;
+                if has_kept {
+                    // The checksum comes last.
+                    io::copy(&mut plain, &mut io::sink())?;
+                }
+                Ok(has_kept)
+            }
+            Layer::Encrypted => match self.unpacking.decrypt(&self.spooled(input)?) {
+                Ok(plain) => self.file(&*plain, (&place, &crate::base::progress::Silent), visit),
+                Err(error) => {
+                    self.closed.replace(Some(error));
+                    Ok(false)
+                }
+            },
+            #[cfg(feature = "archives")]
+            Layer::Tar => super::entries::tar(self, &mut input, &place, visit),
+            #[cfg(feature = "deflate")]
+            Layer::Zip => {
+                self.file(&*self.spooled(input)?, (&place, &crate::base::progress::Silent), visit)
+            }
+        }
+    }
+
+    /// Copies a file that must be read at random.
+    fn spooled(&self, input: impl Read) -> Result<Arc<dyn ReadAt>, Error> {
+        let spool = copy(input, self.unpacking.spool()?, self.progress)?;
+        Ok(Arc::new(Pieces::of_file(&spool.file, Path::new("an entry"))?))
+    }
+}
+
+/// Reads a layer, and ends at the first error.
+pub(super) struct Reader<'r, R> {
+    inner: Option<R>,
+    walk: &'r Walk<'r>,
+    name: &'r str,
+    expands: bool,
+}
+
+impl<R: Read> Read for Reader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let walk = self.walk;
+        let Some(inner) = self.inner.as_mut().filter(|_| !walk.is_over.get()) else { return Ok(0) };
+        // A decoder drops what it has decoded in the call that fails.
+        let most = buffer.len().min(if self.expands { 32 << 10 } else { STEP });
+        let read = inner.read(&mut buffer[..most]).map_err(Error::from).and_then(|len| {
+            walk.progress.go_on()?;
+            if self.expands {
+                walk.expand(len as u64)?;
+            }
+            Ok(len)
+        });
+        Ok(read.unwrap_or_else(|error| {
+            walk.failed(self.name, error);
+            self.inner = None;
+            0
+        }))
+    }
+}

@@ -1,0 +1,39 @@
+//! Takes the place of `keys.rs` without the feature `age`: there are no keys, so nothing is encrypted or decrypted.
+
+use std::{
+    io::{self, Write},
+    sync::Arc,
+};
+
+use super::{Error, unpacking::BadBlock};
+use crate::input::container::ReadAt;
+
+/// The keys that decrypt files. There are none without the feature `age`.
+#[derive(Clone, Debug, Default)]
+pub struct Identities {
+    pub(crate) files: Vec<std::path::PathBuf>,
+}
+
+impl Identities {
+    pub(super) fn decrypt(
+        &self,
+        _: Arc<dyn ReadAt>,
+        _: BadBlock,
+    ) -> Result<Arc<dyn ReadAt>, Error> {
+        Err(Error::NoIdentity)
+    }
+}
+
+/// Those who can decrypt a file. No such value exists without the feature `age`.
+#[derive(Clone, Debug)]
+pub enum Recipients {}
+
+impl Recipients {
+    pub(crate) fn encrypt<T>(
+        &self,
+        _: &mut (dyn Write + Send),
+        _: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
+    ) -> io::Result<T> {
+        match *self {}
+    }
+}

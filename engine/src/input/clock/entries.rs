@@ -1,0 +1,108 @@
+//! Reads what the log says about times.
+
+use rayon::prelude::*;
+
+use super::{
+    evidence::{Evidence, Source},
+    requests::{Processes, Signed},
+};
+use crate::{
+    base::ids::MemberId,
+    formats::{pb::entry::Decoded, wal::LoggedEntry},
+    input::member::Opened,
+    input::replay::matching::origins::{Revision, Write, made},
+    keyspace::mvcc::Error,
+    keyspace::schema::{Store, members, small},
+};
+
+/// A log entry, reduced to what is needed here.
+struct Entry {
+    index: u64,
+    signed: Signed,
+    writes: Vec<Write>,
+}
+
+impl AsRef<[Write]> for Entry {
+    fn as_ref(&self) -> &[Write] {
+        &self.writes
+    }
+}
+
+/// The log entry that created a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MadeBy {
+    /// The raft index of the entry.
+    pub(crate) index: u64,
+    /// The member that proposed the entry, if its id is still known.
+    pub(crate) proposer: Option<MemberId>,
+    /// Whether it revokes a lease, most often because the lease expired.
+    pub(crate) revokes: bool,
+}
+
+/// The applied entries, and the server processes that proposed them.
+pub(super) struct Entries {
+    applied: Vec<Entry>,
+    pub processes: Processes,
+}
+
+impl Entries {
+    /// Reads the log that belongs to the db of `opened`. Other inputs have no entries.
+    pub(super) fn of(opened: &Opened, store: &Store<'_>) -> Result<Self, Error> {
+        let mut known: Vec<MemberId> =
+            members::members(store)?.records.iter().map(|member| member.id).collect();
+        known.extend(members::removed(store)?.records);
+        let leases: Vec<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
+        let log = opened.report().zip(opened.raft_files());
+        let log = log.map(|(report, raft)| (report.applied_to(), raft.log()));
+        let Some((applied_to, log)) = log else {
+            let processes = Processes::new(None, std::iter::empty(), known, &leases);
+            return Ok(Self { applied: Vec::new(), processes });
+        };
+        let read = |logged: &LoggedEntry<'_>| {
+            let decoded = Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data);
+            Entry {
+                index: logged.entry.index,
+                signed: Signed::of(&decoded),
+                writes: Write::all(&decoded),
+            }
+        };
+        let mut applied: Vec<Entry> = log.effective().par_iter().map(read).collect();
+        let signed = applied.iter().map(|entry| entry.signed);
+        let processes = Processes::new(Some(&log), signed, known, &leases);
+        applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));
+        Ok(Self { applied, processes })
+    }
+}
+
+impl Entries {
+    /// The number of entries, which is the highest number of revisions they can have created.
+    pub(super) fn len(&self) -> usize {
+        self.applied.len()
+    }
+
+    /// Finds the entry that created each of `revisions`. The result starts with the newest revision.
+    pub(super) fn made(&self, revisions: &[Revision<'_>]) -> Vec<Option<usize>> {
+        made(&self.applied, revisions)
+    }
+
+    /// Describes the entry at `place`.
+    pub(super) fn made_by(&self, place: usize) -> Option<MadeBy> {
+        let entry = self.applied.get(place)?;
+        let proposer = entry.signed.id.and_then(|id| self.processes.of(id)?.member_id);
+        let revokes = entry.writes.iter().any(Write::revokes);
+        Some(MadeBy { index: entry.index, proposer, revokes })
+    }
+
+    /// Adds the times of the requests that created the revisions up to `newest`. A request is made after the start of its server
+    /// process, and before the member's next process starts.
+    pub(super) fn add_to(&self, evidence: &mut Evidence, made: &[Option<usize>], newest: i64) {
+        for (place, revision) in made.iter().zip((0..=newest).rev()) {
+            let Some(entry) = place.and_then(|place| self.applied.get(place)) else { continue };
+            let Some(id) = entry.signed.id else { continue };
+            evidence.not_before(revision, id.time(), Source::Server);
+            if let Some(ended) = self.processes.ended_by(id) {
+                evidence.not_after(revision, ended, Source::Server);
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Determines when log entries were written. This also works for entries whose revisions are compacted.
+//!
+//! Entries are written one after the other, like revisions. So the same evidence counts, with the raft index instead of the
+//! revision.
+
+use std::time::SystemTime;
+
+use super::{
+    Bounds, Processes, Signed,
+    evidence::{Settled, Source, not_after, not_before},
+    records::{Found, Records},
+};
+use crate::formats::pb::kvpb::PutRequest;
+
+/// Collects evidence from the entries of a log, in their order.
+pub(crate) struct LogClock<'p> {
+    processes: &'p Processes,
+    records: Records<'p, 'static>,
+}
+
+/// The times of log entries.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogTimes(Settled);
+
+impl<'p> LogClock<'p> {
+    pub(crate) fn new(processes: &'p Processes) -> Self {
+        Self { processes, records: Records::new(processes) }
+    }
+
+    /// Adds the entry `index`: its server process had started by then, and the member's next process had not.
+    pub(crate) fn add(&mut self, index: u64, signed: Signed) {
+        let Some(id) = signed.id else { return };
+        let evidence = &mut self.records.evidence;
+        evidence.not_before(order(index), id.time(), Source::Server);
+        if let Some(ended) = self.processes.ended_by(id) {
+            evidence.not_after(order(index), ended, Source::Server);
+        }
+    }
+
+    /// Adds a put that succeeded in the entry `index`. `created` is the first known entry that wrote the same object.
+    pub(crate) fn add_put(&mut self, index: u64, created: u64, put: &PutRequest) {
+        self.records.add_times(&Found::of_put(put, order(index), order(created)));
+    }
+
+    /// Calculates the times.
+    pub(crate) fn finish(self) -> LogTimes {
+        LogTimes(self.records.evidence.settle(SystemTime::now().into()))
+    }
+}
+
+impl LogTimes {
+    /// Returns when the entry `index` was written.
+    pub(crate) fn written(&self, index: u64) -> Bounds {
+        Bounds {
+            not_before: not_before(&self.0.not_before, order(index)),
+            not_after: not_after(&self.0.not_after, order(index)),
+        }
+    }
+}
+
+fn order(index: u64) -> i64 {
+    i64::try_from(index).unwrap_or(i64::MAX)
+}

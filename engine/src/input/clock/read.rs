@@ -1,0 +1,181 @@
+//! Reads all evidence in a file.
+
+use std::time::{Duration, SystemTime};
+
+use super::{
+    Bounds, Start,
+    entries::{Entries, MadeBy},
+    evidence::{Settled, Source, not_after, not_before},
+    nodes::Nodes,
+    records::{Found, Records},
+};
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::progress::Progress,
+    base::time::Time,
+    input::in_place::Values,
+    input::member::{Opened, WalFacts},
+    keyspace::mvcc::{
+        Error, KeySpace, Record,
+        log::{Span, changes},
+    },
+    keyspace::schema::Store,
+};
+
+/// Smaller differences between clocks are not reported.
+const NOTICED: Duration = Duration::from_secs(5);
+
+/// The times of all revisions in a database.
+#[derive(Clone, Debug, Default)]
+pub struct Clock {
+    bounds: Settled,
+    /// The newest revision with a record.
+    newest: i64,
+    /// The log entries that created the newest revisions, starting with the newest.
+    made: Vec<Option<MadeBy>>,
+    starts: Vec<Start>,
+    findings: Vec<Finding>,
+}
+
+impl Clock {
+    /// Reads every record and the log of `opened`. The page tree must be sound. Memory use depends on the size of the log, but not
+    /// on the size of the database.
+    ///
+    /// # Errors
+    /// If a page or record is damaged, or the work was interrupted.
+    pub fn read(opened: &Opened, progress: &dyn Progress) -> Result<Self, Error> {
+        let store = Store::new(opened.database()?);
+        let space = KeySpace::open(&store)?;
+        let entries = Entries::of(opened, &store)?;
+        let most = i64::try_from(entries.len()).unwrap_or(i64::MAX);
+        let newest = space.current_revision();
+        let floor = space.compact_revision().max(newest.saturating_sub(most));
+        let mut records = Records::new(&entries.processes);
+        let first = entries.processes.starts().first().map(|start| start.time);
+        if let Some(first) = first.filter(|_| opened.wal().is_some_and(WalFacts::is_complete)) {
+            // The log is complete, so one of these processes proposed every revision.
+            records.evidence.not_before(0, first, Source::Server);
+        }
+        each_found(&space, opened.values(), floor, progress, |found| records.take(found))?;
+        let Records { mut evidence, nodes, revisions, newest: last, .. } = records;
+        let made = entries.made(&revisions);
+        entries.add_to(&mut evidence, &made, last);
+        let bounds = evidence.settle(SystemTime::now().into());
+        let findings = findings(&bounds, &nodes);
+        let made = made.into_iter().map(|place| entries.made_by(place?)).collect();
+        Ok(Self { bounds, newest: last, made, starts: entries.processes.starts(), findings })
+    }
+
+    /// Returns when `revision` was written.
+    pub fn written(&self, revision: i64) -> Bounds {
+        Bounds {
+            not_before: not_before(&self.bounds.not_before, revision),
+            not_after: not_after(&self.bounds.not_after, revision),
+        }
+    }
+
+    /// Returns a time at which `revision` may have been written. It is later for later revisions, by microseconds if the evidence is the same, so that
+    /// programs that sort by time keep their order.
+    #[cfg(feature = "kube")]
+    pub(crate) fn moment(&self, revision: i64) -> Option<Time> {
+        let steps = &self.bounds.not_before;
+        let behind = steps.partition_point(|step| step.revision <= revision);
+        let since = behind.checked_sub(1).and_then(|place| steps.get(place));
+        let Some(since) = since else {
+            return self.written(revision).not_after.map(|bound| bound.time);
+        };
+        let later = u64::try_from(revision.saturating_sub(since.revision)).unwrap_or_default();
+        let moment = since.bound.time.plus(Duration::from_micros(later));
+        let latest = self.written(revision).not_after;
+        Some(latest.map_or(moment, |latest| moment.min(latest.time)))
+    }
+
+    /// Returns the first time before which something was certainly not written.
+    pub fn earliest(&self) -> Option<Time> {
+        self.bounds.not_before.first().map(|step| step.bound.time)
+    }
+
+    /// Returns the log entry that created `revision`, if the log still contains it and no other entry is possible.
+    pub(crate) fn made_by(&self, revision: i64) -> Option<MadeBy> {
+        let place = usize::try_from(self.newest.checked_sub(revision)?).ok()?;
+        self.made.get(place).copied().flatten()
+    }
+
+    /// Returns the newest revision that may have been written by `time`, or `None` if this is true for all revisions.
+    pub(crate) fn newest_by(&self, time: Time) -> Option<i64> {
+        let steps = &self.bounds.not_before;
+        let later = steps.get(steps.partition_point(|step| step.bound.time <= time))?;
+        Some(later.revision.saturating_sub(1))
+    }
+
+    /// Returns the newest revision that was certainly written by `time`.
+    pub(crate) fn known_by(&self, time: Time) -> Option<i64> {
+        let steps = &self.bounds.not_after;
+        let later = steps.partition_point(|step| step.bound.time <= time);
+        steps.get(later.checked_sub(1)?).map(|step| step.revision)
+    }
+
+    /// Returns when the members' servers started, in ascending order. Only servers with requests in the log or existing leases are
+    /// known.
+    pub fn starts(&self) -> &[Start] {
+        &self.starts
+    }
+
+    /// Returns the problems with the clocks.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+}
+
+/// Passes what the records say to `take`, in the order of revisions.
+fn each_found<'a>(
+    space: &KeySpace<'a>,
+    values: Values<'_>,
+    floor: i64,
+    progress: &dyn Progress,
+    mut take: impl FnMut(&Found<'a>),
+) -> Result<(), Error> {
+    if values.are_compressed() {
+        let items = space.bucket().into_iter().flat_map(|bucket| bucket.items());
+        for batch in values.batches(items.map(|item| Record::decode(&item?)), |_| 0) {
+            let read = |record: &Record<'a>, value: &[u8]| Found::of(record, value, floor);
+            let found = values.map(&batch?, |record| record.kv.value, progress, read)?;
+            found.iter().flatten().for_each(&mut take);
+        }
+        return Ok(());
+    }
+    changes(
+        space,
+        &Span::default(),
+        progress,
+        |records| {
+            let found =
+                records.map(|record| record.map(|one| Found::of(&one, one.kv.value, floor)));
+            found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        },
+        |found| {
+            found.iter().for_each(&mut take);
+            Ok(())
+        },
+    )
+}
+
+fn findings(bounds: &Settled, nodes: &Nodes) -> Vec<Finding> {
+    let at = |main| Place::Revision { main, sub: 0 };
+    let warning = |revision, message| Finding::warning(Code::ClockSkew, at(revision), message);
+    let odd = bounds.odd.map(|(revision, time)| {
+        warning(revision, format!("an object contains the impossible time {time}"))
+    });
+    let conflict = bounds.conflict.and_then(|conflict| {
+        let by = conflict.first.since(conflict.then);
+        let message = format!(
+            "this revision was written at {} or later, but a later revision at {} or earlier: a clock was set back, or two \
+             clocks differ by at least {} s",
+            conflict.first,
+            conflict.then,
+            by.as_secs()
+        );
+        (by >= NOTICED).then(|| warning(conflict.revision, message))
+    });
+    odd.into_iter().chain(conflict).chain(nodes.finding()).collect()
+}

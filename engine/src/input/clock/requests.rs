@@ -1,0 +1,307 @@
+//! Decodes the ids of requests and leases: which member created them, and when its server process started.
+//!
+//! An id consists of 16 bits of the member id, 40 bits of milliseconds and an 8-bit counter. The last two count up from the
+//! start of the process. So the time in an id is not before the start and not after the request. Source: etcd
+//! `pkg/idutil/id.go`. Lease ids have the same format without the highest bit, unless the client chose the id.
+
+use prost::encoding::decode_varint;
+use rayon::prelude::*;
+use serde::Serialize;
+
+use crate::{
+    base::{ids::MemberId, time::Time},
+    formats::pb::{entry::Decoded, raftpb::ConfChange, wire::spans},
+    formats::wal::{Log, LoggedEntry},
+};
+
+/// The year 2014 in milliseconds since 1970. There are no older servers with such ids.
+const EARLIEST: u64 = 1_388_534_400_000;
+/// The number of milliseconds after which the time in ids repeats: 34.8 years.
+const WRAP: u64 = 1 << 40;
+/// If the first requests of a process are missing, ids that are this many seconds apart belong to different processes.
+const APART: u64 = 60;
+
+/// An id that a server created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RequestId(u64);
+
+impl RequestId {
+    /// The last 16 bits of the member id.
+    fn member(self) -> u16 {
+        (self.0 >> 48) as u16
+    }
+
+    /// The time in the id. It is always between 2014 and 2048.
+    pub(crate) fn time(self) -> Time {
+        let millis = (self.0 >> 8) % WRAP;
+        Time::from_millis(millis + WRAP * (EARLIEST - millis).div_ceil(WRAP))
+    }
+}
+
+/// What an entry says about the server that proposed it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Signed {
+    /// The id of the request. Empty entries of new leaders, and entries written by a restore, have none.
+    pub(crate) id: Option<RequestId>,
+    /// The member that the request is about.
+    member: Option<MemberId>,
+    /// Whether a member publishes its own attributes. This is one of the first requests of every process.
+    publishes: bool,
+}
+
+impl Signed {
+    /// Reads an entry.
+    pub(crate) fn of(entry: &Decoded) -> Self {
+        let (id, member, publishes) = match entry {
+            Decoded::Request(request) => {
+                let set = request.cluster_member_attr_set.as_ref().map(|set| set.member_id);
+                let id = request.header.as_ref().map_or(request.id, |header| header.id);
+                (id, set, set.is_some())
+            }
+            Decoded::V2(request) => {
+                let published = published(&request.path).filter(|_| request.method == b"PUT");
+                (request.id, published, published.is_some())
+            }
+            Decoded::ConfChange(ConfChange { id, node_id, .. }) => {
+                (id.unwrap_or_default(), *node_id, false)
+            }
+            Decoded::Empty | Decoded::Unknown => (0, None, false),
+        };
+        let id = (id != 0).then_some(RequestId(id));
+        Self { id, member: member.map(MemberId), publishes }
+    }
+}
+
+/// The sender of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sender {
+    /// The last 16 bits of the member's id.
+    pub member: u16,
+    /// The id of the request. Later requests of a member have higher ids.
+    pub id: u64,
+    /// Whether the member publishes its own attributes. A server does that when it starts, before it accepts clients.
+    pub publishes: bool,
+}
+
+impl Sender {
+    /// Reads only the id of a request, because logs are long. Old requests are decoded, because they have no header.
+    pub(crate) fn of(kind: i32, data: &[u8]) -> Option<Self> {
+        const ID: u32 = 1;
+        const HEADER: u32 = 100;
+        const SET_ATTRIBUTES: u32 = 1301;
+        let (mut header, mut publishes) = (None, false);
+        for span in spans(data).map_while(Result::ok) {
+            match span.field {
+                HEADER => header = data.get(span.value),
+                SET_ATTRIBUTES => publishes = true,
+                _ => {}
+            }
+        }
+        let Some(header) = header else {
+            let Signed { id, publishes, .. } = Signed::of(&Decoded::new(kind, data));
+            let id = id?;
+            return Some(Self { member: id.member(), id: id.0, publishes });
+        };
+        let id = spans(header).map_while(Result::ok).find(|span| span.field == ID)?;
+        let id = decode_varint(&mut header.get(id.value)?).ok().filter(|id| *id != 0)?;
+        Some(Self { member: RequestId(id).member(), id, publishes })
+    }
+}
+
+/// Returns the member id in the path that members up to 3.5 use to publish their attributes.
+fn published(path: &[u8]) -> Option<u64> {
+    let path = std::str::from_utf8(path).ok()?;
+    let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
+    u64::from_str_radix(id, 16).ok()
+}
+
+/// The start of a member's server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Start {
+    /// The member, or `None` if its id is no longer known.
+    pub member_id: Option<MemberId>,
+    /// The start time, by the clock of the member.
+    pub time: Time,
+    /// Whether the time is exact. If not, the server started at this time or earlier.
+    pub exact: bool,
+    #[serde(skip)]
+    member: u16,
+}
+
+/// The server processes that created the requests in a log, or existing leases.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Processes {
+    members: Vec<MemberId>,
+    /// Sorted by member and time.
+    starts: Vec<Start>,
+}
+
+impl Processes {
+    /// Finds the processes. `signed` are the entries of `log`, and `members` are additional known member ids.
+    pub(crate) fn new(
+        log: Option<&Log<'_>>,
+        signed: impl Iterator<Item = Signed> + Clone,
+        members: Vec<MemberId>,
+        leases: &[i64],
+    ) -> Self {
+        let mut found = Self { members, starts: Vec::new() };
+        if let Some(log) = log {
+            found.members.extend(log.metadata.map(|metadata| MemberId(metadata.node_id())));
+            let confs = log.snapshots.iter().filter_map(|mark| mark.conf_state.as_ref());
+            let ids = confs.flat_map(|conf| conf.voters.iter().chain(&conf.learners));
+            found.members.extend(ids.map(|id| MemberId(*id)));
+        }
+        found.members.extend(signed.clone().filter_map(|signed| signed.member));
+        found.members.sort_unstable();
+        found.members.dedup();
+        let mut requests: Vec<(u16, Time, bool)> = Vec::new();
+        let of_leases = leases.iter().filter_map(|lease| found.lease(*lease));
+        let of_leases = of_leases.map(|id| Signed { id: Some(id), ..Signed::default() });
+        for signed in signed.chain(of_leases) {
+            let Some(id) = signed.id else { continue };
+            let request = (id.member(), id.time(), signed.publishes);
+            // Most neighbours are equal.
+            if requests.last() != Some(&request) {
+                requests.push(request);
+            }
+        }
+        found.find_starts(requests);
+        found
+    }
+
+    /// Finds the processes in a log without its db.
+    pub(crate) fn of_log(log: &Log<'_>) -> Self {
+        let behind = log.behind.iter().flat_map(|behind| &behind.entries);
+        let entries: Vec<&LoggedEntry<'_>> = log.entries.iter().chain(behind).collect();
+        let signed = entries.par_iter().map(|logged| {
+            let entry = &logged.entry;
+            Signed::of(&Decoded::new(entry.r#type.unwrap_or_default(), entry.data))
+        });
+        let signed: Vec<Signed> = signed.collect();
+        Self::new(Some(log), signed.into_iter(), Vec::new(), &[])
+    }
+
+    fn find_starts(&mut self, mut requests: Vec<(u16, Time, bool)>) {
+        requests.sort_unstable_by_key(|(member, time, publishes)| (*member, *time, !publishes));
+        // The last request, and the last one that published attributes.
+        let (mut last, mut known) = (None, None);
+        for (member, time, publishes) in requests {
+            let starts = if publishes {
+                // After a timeout, a server publishes its attributes again.
+                known != Some((member, time))
+            } else {
+                known.is_none_or(|(of, _)| of != member)
+                    && last.is_none_or(|(of, at): (u16, Time)| {
+                        of != member || time.since(at).as_secs() >= APART
+                    })
+            };
+            last = Some((member, time));
+            known = if publishes { last } else { known };
+            if starts {
+                let member_id = self.members.iter().find(|id| id.0 as u16 == member).copied();
+                self.starts.push(Start { member_id, time, exact: publishes, member });
+            }
+        }
+    }
+
+    /// Returns all starts in ascending order.
+    pub(crate) fn starts(&self) -> Vec<Start> {
+        let mut starts = self.starts.clone();
+        starts.sort_unstable_by_key(|start| (start.time, start.member));
+        starts
+    }
+
+    /// Returns the id of a lease, or `None` if a client chose it.
+    pub(crate) fn lease(&self, lease: i64) -> Option<RequestId> {
+        /// Lease ids are positive, so they lack this bit.
+        const LOST: u64 = 1 << 63;
+        let lease = u64::try_from(lease).ok()?;
+        let member = self.members.iter().find(|id| (id.0 << 48) & !LOST == lease >> 48 << 48)?;
+        Some(RequestId((member.0 << 48) & LOST | lease))
+    }
+
+    /// Returns how many starts are sorted before a request.
+    fn place(&self, id: RequestId) -> usize {
+        self.starts.partition_point(|start| (start.member, start.time) <= (id.member(), id.time()))
+    }
+
+    /// Returns the process that created a request.
+    pub(crate) fn of(&self, id: RequestId) -> Option<Start> {
+        let start = self.starts.get(self.place(id).checked_sub(1)?)?;
+        (start.member == id.member()).then_some(*start)
+    }
+
+    /// Returns when the member's next process started. The process that created the request had stopped by then.
+    pub(crate) fn ended_by(&self, id: RequestId) -> Option<Time> {
+        let next = self.starts.get(self.place(id))?;
+        (next.member == id.member() && next.exact).then_some(next.time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MEMBER: MemberId = MemberId(0xca17_fdb0_abfc_a854);
+
+    /// A request with this distance from a real one, in milliseconds and in requests.
+    fn request(millis: u64, after: u64, publishes: bool) -> Signed {
+        let id = RequestId(0xa854_a20a_4c2d_5501 + (millis << 8) + after);
+        Signed { id: Some(id), member: None, publishes }
+    }
+
+    fn processes(signed: &[Signed], leases: &[i64]) -> Processes {
+        Processes::new(None, signed.iter().copied(), vec![MemberId(7), MEMBER], leases)
+    }
+
+    #[test]
+    fn an_id_tells_the_start_of_its_server() {
+        let id = request(0, 0, true).id.unwrap();
+        assert_eq!(
+            (id.member(), id.time().to_string()),
+            (0xa854, "2026-11-23T21:24:54.229Z".into())
+        );
+        for (id, time) in [(0, "2039-09-07T15:47:35.552Z"), (u64::MAX, "2039-09-07T15:47:35.551Z")]
+        {
+            assert_eq!(RequestId(id).time().to_string(), time);
+        }
+    }
+
+    #[test]
+    fn a_lease_is_known_by_its_member_and_one_that_a_client_chose_is_no_clock() {
+        let found = processes(&[], &[]);
+        let lease = found.lease(0x2854_a20a_4c2d_56f8).unwrap();
+        assert_eq!(lease, RequestId(0xa854_a20a_4c2d_56f8));
+        for chosen in [0, 1, 0x1234, -7, 0x2855_a20a_4c2d_56f8] {
+            assert_eq!(found.lease(chosen), None, "{chosen}");
+        }
+    }
+
+    #[test]
+    fn a_process_begins_where_its_member_publishes_itself() {
+        let signed = [
+            // A process whose first requests are missing.
+            request(0, 300, false),
+            request(0, 90_000, false),
+            // Published twice after a timeout.
+            request(5_000, 0, true),
+            request(5_000, 2, true),
+            request(5_000, 999, false),
+            request(6_000, 0, true),
+        ];
+        let found = processes(&signed, &[0x2854_a20a_4c2d_56f8 - (1 << 40)]);
+        let starts = found.starts();
+        let zero = request(0, 0, true).id.unwrap().time();
+        let since: Vec<_> = starts.iter().map(|start| start.time.since(zero).as_millis()).collect();
+        assert_eq!(since, [0, 1, 5_000, 6_000]);
+        let exact: Vec<bool> = starts.iter().map(|start| start.exact).collect();
+        assert_eq!(exact, [false, false, true, true]);
+        assert!(starts.iter().all(|start| start.member_id == Some(MEMBER)));
+        let of = |signed: Signed| found.of(signed.id.unwrap()).unwrap().time;
+        assert_eq!((of(signed[1]), of(signed[4])), (starts[1].time, starts[2].time));
+        assert_eq!(found.ended_by(signed[1].id.unwrap()), Some(starts[2].time));
+        assert_eq!(found.ended_by(signed[5].id.unwrap()), None);
+    }
+}

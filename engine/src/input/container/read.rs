@@ -1,0 +1,272 @@
+//! Reads a compressed snapshot at random.
+
+use std::{
+    fmt, io,
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
+
+use rayon::prelude::*;
+
+use super::{
+    Entry, Manifest,
+    frames::{Chunk, Frames},
+    index,
+    layout::{FORMAT, HEADER, HEADER_BYTES, Section},
+    window::Recent,
+    zstd,
+};
+use crate::base::raw::Raw;
+
+/// Bytes that several threads can read at any offset.
+pub trait ReadAt: Send + Sync {
+    /// The number of bytes.
+    fn size(&self) -> u64;
+
+    /// Fills `buffer` with the bytes at `offset`.
+    ///
+    /// # Errors
+    /// If the bytes do not exist or cannot be read.
+    fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// Checks that the bytes did not change while they were read.
+    ///
+    /// # Errors
+    /// If they did.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the part of `range` that exists.
+    ///
+    /// # Errors
+    /// If the bytes cannot be read.
+    fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let len = range.end.min(self.size()).saturating_sub(range.start);
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        if len > 0 {
+            self.read_into(range.start, &mut bytes)?;
+        }
+        Ok(bytes)
+    }
+}
+
+impl ReadAt for Vec<u8> {
+    fn size(&self) -> u64 {
+        self.len() as u64
+    }
+
+    fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let rest = usize::try_from(offset).ok().and_then(|offset| self.get(offset..));
+        io::Read::read_exact(&mut rest.unwrap_or_default(), buffer)
+    }
+}
+
+/// Whether `head` is the beginning of a compressed snapshot.
+pub(crate) fn is_container(head: &[u8]) -> bool {
+    head.starts_with(&HEADER.concat())
+}
+
+/// An opened compressed snapshot. Any of its parts may be damaged; methods fail only if the file cannot be read.
+pub struct Container {
+    pub(super) file: Arc<dyn ReadAt>,
+    pub(super) recent: Recent,
+    pub(super) frames: Frames,
+    pub(super) has_header: bool,
+    pub(super) has_table: bool,
+    manifest: Option<Manifest>,
+    chunk_sums: Option<Vec<u8>>,
+    /// Read when they are first needed, because they take a thousandth of the snapshot's size.
+    page_sums: OnceLock<Option<Vec<u8>>>,
+}
+
+impl fmt::Debug for Container {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Container").field("manifest", &self.manifest).finish_non_exhaustive()
+    }
+}
+
+/// A decompressed chunk.
+pub(super) struct Plain {
+    /// Its bytes, with zeros in place of lost ones.
+    pub bytes: Vec<u8>,
+    /// `None` if the chunk is sound. Otherwise the bytes of the snapshot that are lost, which may be none.
+    pub lost: Option<Vec<Range<u64>>>,
+}
+
+impl Container {
+    /// Opens `file`. Returns `None` if neither its beginning nor its end is that of a compressed snapshot.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or has a later version of the format.
+    pub fn open(shared: Arc<dyn ReadAt>) -> io::Result<Option<Self>> {
+        if cfg!(not(feature = "zstd")) {
+            // Every chunk would seem damaged.
+            return Ok(None);
+        }
+        let file = &*shared;
+        let head = file.read(0..HEADER_BYTES)?;
+        let has_header = !head.is_empty() && HEADER.concat().starts_with(&head);
+        let with = |frames: Frames, has_table| {
+            let manifest = section(file, &frames, Section::Manifest)?;
+            let manifest = manifest.map(|json| parse_manifest(&json)).transpose()?.flatten();
+            let chunk_sums = section(file, &frames, Section::ChunkSums)?;
+            let page_sums = OnceLock::new();
+            io::Result::Ok(Self {
+                file: Arc::clone(&shared),
+                recent: Recent::default(),
+                frames,
+                has_header,
+                has_table,
+                manifest,
+                chunk_sums,
+                page_sums,
+            })
+        };
+        let listed = Frames::listed(file)?.map(|frames| with(frames, true)).transpose()?;
+        match listed {
+            Some(one) if one.manifest().is_none_or(|said| said.size == one.plain_bytes()) => {
+                Ok(Some(one))
+            }
+            None if !has_header => Ok(None),
+            _ => with(Frames::walked(file)?, false).map(Some),
+        }
+    }
+
+    /// The manifest, or `None` if it is damaged or missing.
+    pub fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref()
+    }
+
+    /// Whether the parts that opening has read are sound: header, seek table, manifest and chunk checksums.
+    pub fn has_sound_ends(&self) -> bool {
+        let fits = self.manifest().is_some_and(|said| said.facts.total_size <= said.size);
+        self.has_header && self.has_table && fits && self.chunk_sums.is_some()
+    }
+
+    /// Length of the decompressed file in bytes.
+    pub fn plain_bytes(&self) -> u64 {
+        self.frames.plain_bytes()
+    }
+
+    /// The number of chunks.
+    pub fn chunks(&self) -> usize {
+        self.frames.chunks.len()
+    }
+
+    /// The size of a page in bytes, if the manifest has a possible one.
+    pub(super) fn page_size(&self) -> Option<u64> {
+        Some(u64::from(self.manifest()?.facts.page_size)).filter(|size| *size >= 512)
+    }
+
+    /// Whether `stored` matches the checksum of chunk `number`. True if the checksums are lost.
+    pub(super) fn matches(&self, number: usize, stored: &[u8]) -> bool {
+        self.chunk_sums.as_ref().is_none_or(|sums| has_sum(sums, number as u64, stored))
+    }
+
+    /// Decompresses a chunk into `bytes`. Of a damaged one, it keeps the pages that match their checksums.
+    pub(super) fn decompress(
+        &self,
+        number: usize,
+        chunk: &Chunk,
+        mut bytes: Vec<u8>,
+    ) -> io::Result<Plain> {
+        let stored = self.file.read(chunk.stored.clone())?;
+        bytes.resize((chunk.plain.end - chunk.plain.start) as usize, 0);
+        // After an error, the buffer has what zstd could decompress before it.
+        let filled = zstd::decompress_to_buffer(&stored, bytes.as_mut_slice()).ok();
+        if filled == Some(bytes.len()) && self.matches(number, &stored) {
+            return Ok(Plain { bytes, lost: None });
+        }
+        let (Some(sums), Some(page_size)) = (self.page_sums()?, self.page_size()) else {
+            bytes.fill(0);
+            return Ok(Plain { bytes, lost: Some(vec![chunk.plain.clone()]) });
+        };
+        let mut lost: Vec<Range<u64>> = Vec::new();
+        let starts = chunk.plain.clone().step_by(page_size as usize);
+        for (start, page) in starts.zip(bytes.chunks_mut(page_size as usize)) {
+            if !has_sum(sums, start / page_size, page) {
+                page.fill(0);
+                let first = lost.pop_if(|last| last.end == start).map_or(start, |last| last.start);
+                lost.push(first..start + page.len() as u64);
+            }
+        }
+        Ok(Plain { bytes, lost: Some(lost) })
+    }
+
+    /// Whether the page checksums are those of `snapshot`.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn has_sums_of(&self, snapshot: &[u8]) -> io::Result<bool> {
+        let (Some(sums), Some(page_size)) = (self.page_sums()?, self.page_size()) else {
+            return Ok(false);
+        };
+        let pages = snapshot.par_chunks(page_size as usize).enumerate();
+        Ok(pages.all(|(number, page)| has_sum(sums, number as u64, page)))
+    }
+
+    fn page_sums(&self) -> io::Result<Option<&[u8]>> {
+        if let Some(known) = self.page_sums.get() {
+            return Ok(known.as_deref());
+        }
+        let sums = section(&*self.file, &self.frames, Section::PageSums)?;
+        Ok(self.page_sums.get_or_init(|| sums).as_deref())
+    }
+
+    /// Calls `each` with the live keys from `from` on, in order, until it returns false. Returns false if a damaged part
+    /// of the index ended the list early.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn keys(&self, from: &[u8], mut each: impl FnMut(&Entry<'_>) -> bool) -> io::Result<bool> {
+        let directory = section(&*self.file, &self.frames, Section::Directory)?;
+        let (firsts, blocks) = (directory.as_deref().and_then(index::decode), self.frames.blocks());
+        let Some(firsts) = firsts.filter(|firsts| firsts.len() == blocks.len()) else {
+            return Ok(false);
+        };
+        let start = firsts.partition_point(|first| first.key <= from).saturating_sub(1);
+        for (first, place) in firsts.iter().zip(blocks).skip(start) {
+            let frame = self.file.read(place.clone())?;
+            let block = Section::Keys.payload(&frame).and_then(index::decompress);
+            let entries = block.as_deref().and_then(index::decode);
+            let Some(entries) = entries.filter(|entries| entries.first() == Some(first)) else {
+                return Ok(false);
+            };
+            if !entries.iter().filter(|entry| entry.key >= from).all(&mut each) {
+                break;
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Whether `range` shares a byte with one of `ranges`.
+pub(super) fn overlaps(ranges: &[Range<u64>], range: &Range<u64>) -> bool {
+    ranges.iter().any(|one| one.start < range.end && range.start < one.end)
+}
+
+/// Whether `bytes` match the checksum with this `number` in a list.
+fn has_sum(sums: &[u8], number: u64, bytes: &[u8]) -> bool {
+    let stored = usize::try_from(number * 4).ok().and_then(|at| Raw::new(sums).u32_le(at));
+    stored == Some(crc32fast::hash(bytes))
+}
+
+/// Reads one of [`Section::LAST`]. Returns `None` if it is damaged or missing.
+fn section(file: &dyn ReadAt, frames: &Frames, section: Section) -> io::Result<Option<Vec<u8>>> {
+    let Some(place) = frames.place(section) else { return Ok(None) };
+    Ok(section.payload(&file.read(place)?).map(<[u8]>::to_vec))
+}
+
+fn parse_manifest(json: &[u8]) -> io::Result<Option<Manifest>> {
+    #[derive(serde::Deserialize)]
+    struct Version {
+        format: u32,
+    }
+    match serde_json::from_slice(json) {
+        Ok(Version { format }) if format != FORMAT => Err(io::Error::other(format!(
+            "the compressed snapshot has format {format}, and this version reads format {FORMAT}; `zstd -d` decompresses every format"
+        ))),
+        _ => Ok(serde_json::from_slice(json).ok()),
+    }
+}

@@ -1,0 +1,185 @@
+//! Writes a compressed snapshot in one pass. Threads compress a wave of chunks while the previous wave is written.
+
+use std::{
+    io::{self, Write},
+    sync::mpsc::{SyncSender, sync_channel},
+};
+
+use rayon::prelude::*;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    Entry, Facts, Manifest, frames, index,
+    layout::{CHUNK_BYTES, FORMAT, HEADER, Section},
+    zstd,
+};
+use crate::{base::progress::Progress, keyspace::snapshot::Digest};
+
+/// The zstd level unless the caller chooses one. `benches/README.md` compares the levels.
+pub const DEFAULT_LEVEL: i32 = 1;
+/// How many chunks each thread compresses in one wave.
+const WAVE: usize = 4;
+/// No wave has more chunks. This limits the memory on machines with many cores.
+const LARGEST_WAVE: usize = 64;
+
+/// The bytes to compress.
+#[derive(Clone, Copy, Debug)]
+pub enum Contents<'a> {
+    /// A complete file.
+    File {
+        /// Its bytes.
+        bytes: &'a [u8],
+        /// Their SHA-256, if it is known.
+        sha256: Option<Digest>,
+    },
+    /// A database, to which the writer appends the digest.
+    Database {
+        /// The two meta pages.
+        metas: &'a [u8],
+        /// All other pages.
+        pages: &'a [u8],
+    },
+}
+
+/// Describes what was compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Written {
+    /// Length of the decompressed file in bytes.
+    pub plain_bytes: u64,
+    /// The digest that the writer appended, if any.
+    pub trailer: Option<Digest>,
+    /// SHA-256 of the whole decompressed file.
+    pub sha256: Digest,
+}
+
+/// Compresses `contents` at a zstd `level` and writes the result to `out`. `keys` must be sorted. The bytes do not depend
+/// on the number of threads.
+///
+/// # Errors
+/// If writing fails. If the work was interrupted, the error contains [`Interrupted`](crate::progress::Interrupted).
+pub fn write(
+    contents: Contents<'_>,
+    facts: &Facts,
+    keys: &[Entry<'_>],
+    level: i32,
+    out: &mut (dyn Write + Send),
+    progress: &dyn Progress,
+) -> io::Result<Written> {
+    let wave = (WAVE * rayon::current_num_threads()).min(LARGEST_WAVE);
+    let (frames, waiting) = sync_channel::<Vec<u8>>(wave);
+    let mut writer = Writer {
+        frames,
+        wave,
+        level,
+        page_size: facts.page_size.max(1) as usize,
+        sizes: Vec::new(),
+        page_sums: Vec::new(),
+        chunk_sums: Vec::new(),
+    };
+    std::thread::scope(|scope| {
+        let output = scope.spawn(|| waiting.into_iter().try_for_each(|one| out.write_all(&one)));
+        let written = writer.all(contents, facts, keys, progress);
+        drop(writer);
+        // If the output failed, its error is the reason why the writer stopped.
+        output.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(written)
+    })
+}
+
+struct Writer {
+    frames: SyncSender<Vec<u8>>,
+    /// Number of frames that are compressed together.
+    wave: usize,
+    level: i32,
+    page_size: usize,
+    /// The stored and the decompressed length of each frame so far.
+    sizes: Vec<(usize, usize)>,
+    page_sums: Vec<u8>,
+    chunk_sums: Vec<u8>,
+}
+
+impl Writer {
+    fn all(
+        &mut self,
+        contents: Contents<'_>,
+        facts: &Facts,
+        keys: &[Entry<'_>],
+        progress: &dyn Progress,
+    ) -> io::Result<Written> {
+        HEADER.iter().try_for_each(|frame| self.frame(frame.to_vec(), 0))?;
+        let written = self.snapshot(contents, progress)?;
+        self.index(keys)?;
+        let manifest = Manifest {
+            format: FORMAT,
+            tool: concat!("etcdsnap ", env!("CARGO_PKG_VERSION")).to_owned(),
+            size: written.plain_bytes,
+            sha256: written.sha256.to_string(),
+            facts: facts.clone(),
+        };
+        self.frame(Section::PageSums.frame(&self.page_sums)?, 0)?;
+        self.frame(Section::ChunkSums.frame(&self.chunk_sums)?, 0)?;
+        self.frame(Section::Manifest.frame(&serde_json::to_vec(&manifest)?)?, 0)?;
+        self.frame(frames::table(&self.sizes)?, 0)?;
+        Ok(written)
+    }
+
+    fn snapshot(&mut self, contents: Contents<'_>, progress: &dyn Progress) -> io::Result<Written> {
+        let (parts, known) = match contents {
+            Contents::File { bytes, sha256 } => ([&[][..], bytes], sha256),
+            Contents::Database { metas, pages } => ([metas, pages], None),
+        };
+        progress.begin("write", parts.iter().map(|part| part.len() as u64).sum());
+        let chunk_bytes = CHUNK_BYTES.next_multiple_of(self.page_size);
+        let wave_bytes = chunk_bytes * self.wave;
+        let mut hasher = Sha256::new();
+        for wave in parts.iter().flat_map(|part| part.chunks(wave_bytes)) {
+            progress.go_on().map_err(io::Error::other)?;
+            let hash = || known.is_none().then(|| hasher.update(wave));
+            rayon::join(hash, || self.chunks(wave, chunk_bytes)).1?;
+            progress.advance(wave.len() as u64);
+        }
+        let is_database = matches!(contents, Contents::Database { .. });
+        let trailer = is_database.then(|| Digest(hasher.clone().finalize().into()));
+        if let Some(Digest(trailer)) = &trailer {
+            hasher.update(trailer);
+            self.chunks(trailer, chunk_bytes)?;
+        }
+        let plain_bytes = self.sizes.iter().map(|(_, plain)| *plain as u64).sum();
+        Ok(Written {
+            plain_bytes,
+            trailer,
+            sha256: known.unwrap_or_else(|| Digest(hasher.finalize().into())),
+        })
+    }
+
+    fn chunks(&mut self, wave: &[u8], chunk_bytes: usize) -> io::Result<()> {
+        let sum = |bytes: &[u8]| crc32fast::hash(bytes).to_le_bytes();
+        let compress = |chunk: &[u8]| {
+            let page_sums: Vec<u8> = chunk.chunks(self.page_size).flat_map(sum).collect();
+            let frame = zstd::compress_with_checksum(chunk, self.level)?;
+            Ok((sum(&frame), frame, chunk.len(), page_sums))
+        };
+        let chunks: io::Result<Vec<_>> = wave.par_chunks(chunk_bytes).map(compress).collect();
+        for (sum, frame, plain, page_sums) in chunks? {
+            self.page_sums.extend(page_sums);
+            self.chunk_sums.extend(sum);
+            self.frame(frame, plain)?;
+        }
+        Ok(())
+    }
+
+    fn index(&mut self, keys: &[Entry<'_>]) -> io::Result<()> {
+        let (blocks, level) = (index::blocks(keys), self.level);
+        for wave in blocks.chunks(self.wave) {
+            let frame = |block: &&[Entry<'_>]| Section::Keys.frame(&index::compress(block, level)?);
+            let frames: io::Result<Vec<_>> = wave.par_iter().map(frame).collect();
+            frames?.into_iter().try_for_each(|frame| self.frame(frame, 0))?;
+        }
+        let firsts: Vec<_> = blocks.iter().filter_map(|block| block.first().cloned()).collect();
+        self.frame(Section::Directory.frame(&index::encode(&firsts))?, 0)
+    }
+
+    fn frame(&mut self, frame: Vec<u8>, plain_bytes: usize) -> io::Result<()> {
+        self.sizes.push((frame.len(), plain_bytes));
+        self.frames.send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}

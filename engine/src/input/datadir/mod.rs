@@ -1,0 +1,179 @@
+//! Determines what a path is: a data dir, a member dir, a file, or something else.
+//!
+//! Files are recognised by their content, not by their names.
+
+mod deprecated;
+mod foreign;
+mod identity;
+mod member;
+mod nearby;
+mod running;
+
+pub(crate) use foreign::is_tar;
+pub use foreign::{Advice, Foreign, foreign, is_blank};
+pub use identity::{RaftIdentity, raft_identity};
+pub use member::{MemberFiles, size_bytes};
+pub(crate) use nearby::is_member;
+pub use nearby::{Near, Nearby, data_dir_of};
+pub(crate) use running::is_in_use;
+pub use running::is_running;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use crate::base::{os::MetadataExt as _, staging::IoError};
+
+/// The type of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// An etcd data dir, which contains `member/`.
+    DataDir,
+    /// A member dir, which contains `snap/db`.
+    MemberDir,
+    /// A db file: a database without a digest.
+    Db,
+    /// A snapshot: a database followed by its digest.
+    Snapshot,
+    /// A compressed snapshot or db file.
+    Compressed,
+    /// An encrypted snapshot or db file, which is usually compressed too.
+    Encrypted,
+}
+
+impl serde::Serialize for Kind {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+impl Kind {
+    /// A stable name for scripts.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Kind::DataDir => "data-dir",
+            Kind::MemberDir => "member-dir",
+            Kind::Db => "db",
+            Kind::Snapshot => "snapshot",
+            Kind::Compressed => "compressed",
+            Kind::Encrypted => "encrypted",
+        }
+    }
+}
+
+/// The files that belong to a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Located {
+    /// The path as the caller gave it.
+    pub path: PathBuf,
+    /// The database file.
+    pub db: PathBuf,
+    /// The member directory, and the type of the given path. `None` for a file.
+    pub member: Option<(Kind, PathBuf)>,
+}
+
+impl Located {
+    /// A single file.
+    pub(crate) fn file(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), db: path.to_path_buf(), member: None }
+    }
+}
+
+/// Why a path contains nothing to read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A system call failed.
+    #[error(transparent)]
+    Io(#[from] IoError),
+    /// This user may not search one of the directories in the path.
+    #[error(
+        "{}: permission denied: this user may not search {} (mode {mode:04o}, owner uid {owner}); run as that owner or as root",
+        path.display(), directory.display()
+    )]
+    Denied {
+        /// The path that was accessed.
+        path: PathBuf,
+        /// The directory that denies access.
+        directory: PathBuf,
+        /// Its permission bits.
+        mode: u32,
+        /// The user id of its owner.
+        owner: u32,
+    },
+    /// A directory does not contain a database in the places where etcd stores it.
+    #[error(
+        "{}: neither a data dir (member/snap/db) nor a member dir (snap/db){}{nearby}",
+        path.display(), if nearby.is_empty() { "" } else { "; " }
+    )]
+    NoDatabase {
+        /// The directory.
+        path: PathBuf,
+        /// What was found near the directory.
+        nearby: Box<Nearby>,
+    },
+}
+
+/// Finds the database file of `path`. If the db of a member is missing, returns the path that it should have.
+///
+/// # Errors
+/// If there are no etcd files, or this user may not read the directory.
+pub fn locate(path: &Path) -> Result<Located, Error> {
+    let metadata = path.metadata().map_err(|source| refused(path, source))?;
+    if !metadata.is_dir() {
+        return Ok(Located::file(path));
+    }
+    for (kind, member) in
+        [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_path_buf())]
+    {
+        let db = member.join("snap").join("db");
+        if is_there(&db)? {
+            return Ok(Located { path: path.to_path_buf(), db, member: Some((kind, member)) });
+        }
+    }
+    // Accept a member without a db, because its WAL may contain everything.
+    for (kind, member) in
+        [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_path_buf())]
+    {
+        let is_member = match kind {
+            Kind::DataDir => member.join("snap").is_dir() || member.join("wal").is_dir(),
+            _ => MemberFiles::list(&member, None)?.is_some(),
+        };
+        if is_member {
+            let db = member.join("snap").join("db");
+            return Ok(Located { path: path.to_path_buf(), db, member: Some((kind, member)) });
+        }
+    }
+    Err(Error::NoDatabase { path: path.to_path_buf(), nearby: Box::new(Nearby::of(path)) })
+}
+
+/// Whether `path` exists. Missing permissions or a failing disk are an error, not a no.
+pub(crate) fn is_there(path: &Path) -> Result<bool, Error> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match path.metadata() {
+        Ok(_) => Ok(true),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
+        Err(error) => Err(refused(path, error)),
+    }
+}
+
+/// Converts an I/O error for `path`. If permission is denied, finds the directory that denies it.
+fn refused(path: &Path, source: io::Error) -> Error {
+    const PERMISSIONS: u32 = 0o7777;
+    let denied = (source.kind() == io::ErrorKind::PermissionDenied)
+        .then(|| {
+            let directory = path.ancestors().skip(1).find_map(|above| {
+                let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
+                Some((above, above.metadata().ok()?))
+            });
+            directory.map(|(directory, metadata)| Error::Denied {
+                path: path.to_path_buf(),
+                directory: directory.to_path_buf(),
+                mode: metadata.mode() & PERMISSIONS,
+                owner: metadata.uid(),
+            })
+        })
+        .flatten();
+    denied.unwrap_or_else(|| IoError::at("open", path)(source).into())
+}

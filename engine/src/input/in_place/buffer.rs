@@ -1,0 +1,82 @@
+//! Bytes that stay in memory unless they become too many.
+
+use std::{
+    io::{self, BufWriter, Cursor, Seek, SeekFrom, Write},
+    path::Path,
+};
+
+use crate::{
+    base::source::{Access, Source},
+    input::archive::{Error, Plaintext, Spool},
+};
+
+pub(super) enum Buffer {
+    /// With the most bytes that stay here.
+    Memory(Cursor<Vec<u8>>, Plaintext, usize),
+    File(BufWriter<Spool>),
+}
+
+impl Buffer {
+    pub fn new(plaintext: &Plaintext, memory_bytes: usize) -> Self {
+        Self::Memory(Cursor::default(), plaintext.clone(), memory_bytes)
+    }
+
+    /// Returns what was written. `label` names it in errors.
+    pub fn into_source(self, label: &Path, access: Access) -> Result<Source, Error> {
+        match self {
+            Self::Memory(bytes, ..) => Ok(Source::from_bytes(bytes.into_inner())),
+            Self::File(file) => file.into_inner().map_err(io::Error::from)?.source(label, access),
+        }
+    }
+}
+
+impl Write for Buffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Self::Memory(memory, plaintext, most) = self
+            && memory.get_ref().len() + bytes.len() > *most
+        {
+            let mut file = plaintext.spool(None)?;
+            file.write_all(memory.get_ref())?;
+            file.seek(SeekFrom::Start(memory.position()))?;
+            *self = Self::File(BufWriter::with_capacity(1 << 20, file));
+        }
+        match self {
+            Self::Memory(memory, ..) => memory.write(bytes),
+            Self::File(file) => file.write(bytes),
+        }
+    }
+
+    /// Nobody can read the bytes before [`Buffer::into_source`], which flushes them.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for Buffer {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        match self {
+            Self::Memory(memory, ..) => memory.seek(to),
+            Self::File(file) => file.seek(to),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moving_to_a_file_keeps_the_bytes_and_the_position() {
+        let (mut buffer, mut wanted) =
+            (Buffer::new(&Plaintext::default(), 1000), Cursor::new(Vec::new()));
+        for (byte, offset, len) in [(1, 100, 800), (2, 10, 200), (3, 900, 50), (4, 0, 5)] {
+            buffer.seek(SeekFrom::Start(offset)).unwrap();
+            buffer.write_all(&vec![byte; len]).unwrap();
+            wanted.set_position(offset);
+            wanted.write_all(&vec![byte; len]).unwrap();
+        }
+        assert!(matches!(buffer, Buffer::File(_)));
+        let source = buffer.into_source(Path::new(""), Access::Read).unwrap();
+        assert_eq!(source.bytes(), wanted.into_inner());
+    }
+}

@@ -1,0 +1,160 @@
+//! Gets the values of records, whether or not they come from an outline.
+
+use std::{borrow::Cow, io, ops::Range};
+
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::Outline;
+use crate::{
+    base::progress::{Progress, Silent},
+    formats::pb::wire::KeyValueRef,
+    input::{archive, container::Container},
+    keyspace::mvcc::Error,
+};
+
+/// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
+const BATCH_BYTES: usize = 96 << 20;
+/// About how many bytes a caller needs for a record besides its value.
+const RECORD_BYTES: usize = 400;
+
+/// What a record of an outline has in place of its value: the bytes of the snapshot that hold it. An empty value has none.
+#[derive(Default)]
+pub(super) struct Locator(pub Range<u64>);
+
+impl Locator {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        encode_varint(self.0.start, &mut bytes);
+        encode_varint(self.len_bytes() as u64, &mut bytes);
+        bytes
+    }
+
+    pub fn decode(mut field: &[u8]) -> Option<Self> {
+        let start = decode_varint(&mut field).ok()?;
+        Some(Self(start..start.checked_add(decode_varint(&mut field).ok()?)?))
+    }
+
+    pub fn len_bytes(&self) -> usize {
+        (self.0.end - self.0.start) as usize
+    }
+}
+
+/// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
+/// may be mixed with the others.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Values<'o> {
+    /// The compressed snapshot, and the database of its outline.
+    outlined: Option<(&'o Container, &'o [u8])>,
+}
+
+impl<'o> Values<'o> {
+    /// The values of the records in `database`, which may be that of an `outline`.
+    pub fn new(outline: Option<&'o Outline>, database: &'o [u8]) -> Self {
+        Self { outlined: outline.map(|outline| (&outline.container, database)) }
+    }
+
+    /// Whether reading values costs more than reading their records.
+    pub fn are_compressed(self) -> bool {
+        self.outlined.is_some()
+    }
+
+    /// The locator in `field`, or `None` if `field` is the value. This goes by the address, so no
+    /// value that a client writes can pass for a locator.
+    fn locator(self, field: &[u8]) -> Option<Locator> {
+        self.outlined.filter(|(_, database)| database.as_ptr_range().contains(&field.as_ptr()))?;
+        Locator::decode(field)
+    }
+
+    /// The length of a value in bytes. This reads nothing.
+    pub fn len_bytes(self, field: &[u8]) -> usize {
+        self.locator(field).map_or(field.len(), |locator| locator.len_bytes())
+    }
+
+    /// Divides `items` into batches for [`Values::map`]. The caller keeps about `kept_bytes` of each item's value.
+    pub fn batches<I, E>(
+        self,
+        items: impl Iterator<Item = Result<I, E>>,
+        kept_bytes: impl Fn(&I) -> usize,
+    ) -> impl Iterator<Item = Result<Vec<I>, E>> {
+        let most = if self.are_compressed() { BATCH_BYTES } else { 64 << 10 };
+        let mut items = items.peekable();
+        std::iter::from_fn(move || {
+            items.peek()?;
+            let mut bytes = 0;
+            let batch = std::iter::from_fn(|| {
+                let item = items.next_if(|_| bytes < most)?;
+                bytes += RECORD_BYTES + item.as_ref().map_or(0, &kept_bytes);
+                Some(item)
+            });
+            Some(batch.collect())
+        })
+    }
+
+    /// Calls `each` with every item and the value for its `field`. The results have the order of `items`.
+    ///
+    /// # Errors
+    /// If the compressed snapshot can no longer be read, or the work was interrupted.
+    pub fn map<I: Sync, T: Send>(
+        self,
+        items: &[I],
+        field: impl Fn(&I) -> &[u8] + Sync,
+        progress: &dyn Progress,
+        each: impl Fn(&I, &[u8]) -> T + Sync,
+    ) -> Result<Vec<T>, Error> {
+        let Some((container, _)) = self.outlined else {
+            return Ok(items.iter().map(|item| each(item, field(item))).collect());
+        };
+        // Values that are in memory go with the first chunk.
+        let offsets =
+            items.iter().map(|item| self.locator(field(item)).unwrap_or_default().0.start);
+        let results = container.visit(offsets, |at, window| {
+            progress.go_on().map_err(io::Error::other)?;
+            let item = &items[at];
+            Ok(match self.locator(field(item)) {
+                Some(Locator(place)) => window.get(&place)?.map(|value| each(item, &value)),
+                None => Some(each(item, field(item))),
+            })
+        });
+        match results.map_err(archive::Error::from) {
+            Ok(Some(results)) => Ok(results),
+            Ok(None) => {
+                Err(Error::Value { reason: "a chunk no longer matches its checksum".into() })
+            }
+            Err(archive::Error::Interrupted(interrupted)) => Err(interrupted.into()),
+            Err(error) => Err(Error::Value { reason: error.to_string() }),
+        }
+    }
+
+    /// Calls `each` with every one of `records`, completed with its value.
+    ///
+    /// # Errors
+    /// Those of [`Values::map`].
+    pub fn records<T: Send>(
+        self,
+        records: &[KeyValueRef<'_>],
+        progress: &dyn Progress,
+        each: impl Fn(KeyValueRef<'_>) -> T + Sync,
+    ) -> Result<Vec<T>, Error> {
+        self.map(records, |kv| kv.value, progress, |kv, value| each(KeyValueRef { value, ..*kv }))
+    }
+
+    /// Returns one value. [`Values::map`] is much faster for many.
+    ///
+    /// # Errors
+    /// Those of [`Values::map`].
+    pub fn get(self, field: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
+        if self.locator(field).is_none() {
+            return Ok(field.into());
+        }
+        let mut values = self.map(&[field], |field| field, &Silent, |_, value| value.to_vec())?;
+        Ok(values.pop().unwrap_or_default().into())
+    }
+
+    /// Encodes one record with its value.
+    ///
+    /// # Errors
+    /// Those of [`Values::map`].
+    pub fn encode(self, kv: KeyValueRef<'_>) -> Result<Vec<u8>, Error> {
+        Ok(KeyValueRef { value: &self.get(kv.value)?, ..kv }.encode())
+    }
+}

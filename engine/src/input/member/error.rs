@@ -1,0 +1,194 @@
+//! Errors of opening a path, and reasons why a log was not applied.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use crate::{
+    base::{progress::Interrupted, source},
+    formats::bolt,
+    input::{archive, datadir, replay},
+    keyspace::schema::NotEtcd,
+};
+
+/// Why a path could not be opened.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// The path does not contain etcd's files.
+    #[error(transparent)]
+    Locate(#[from] datadir::Error),
+    /// The database file cannot be opened.
+    #[error("open {}", path.display())]
+    Open {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: source::Error,
+    },
+    /// An archive cannot be read or decrypted.
+    #[error("{}", path.display())]
+    Archive {
+        /// The archive.
+        path: PathBuf,
+        /// The cause.
+        source: archive::Error,
+    },
+    /// A segment of the WAL or a snapfile cannot be opened.
+    #[error("open the WAL")]
+    Wal(#[source] source::Error),
+    /// There is not enough memory for the state that the WAL produces.
+    #[error("apply the WAL")]
+    Apply(#[source] source::Error),
+    /// A file changed while it was read, or part of it could not be read.
+    #[error("{}", path.display())]
+    Moved {
+        /// The database file.
+        path: PathBuf,
+        /// The cause.
+        source: source::Error,
+    },
+    /// The database belongs to another program, or is empty.
+    #[error("{} is {found}", path.display())]
+    NotEtcd {
+        /// The database file.
+        path: PathBuf,
+        /// What the file is instead.
+        found: NotEtcd,
+    },
+    /// The member has no database file.
+    #[error("{} does not exist", path.display())]
+    NoDb {
+        /// The path that it should have.
+        path: PathBuf,
+    },
+    /// The digest of a snapshot does not match its database, so no log is applied to it.
+    #[error(
+        "{}: the SHA-256 of the snapshot does not match its database: the snapshot is damaged, and no log was applied to it",
+        path.display()
+    )]
+    Digest {
+        /// The snapshot.
+        path: PathBuf,
+    },
+    /// The full snapshot of a chain is too damaged for its deltas.
+    #[error("{}: its deltas cannot be applied", path.display())]
+    Deltas {
+        /// The full snapshot.
+        path: PathBuf,
+        /// The cause.
+        source: Box<replay::Error>,
+    },
+    /// An option that needs a member's log was used with a file.
+    #[error("{} is a file, which has no log", path.display())]
+    NoMember {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The empty db could not be created.
+    #[error(transparent)]
+    Empty(#[from] bolt::write::WriteError),
+    /// A page of the database is damaged, or it cannot be opened at all.
+    #[error(transparent)]
+    Bolt(#[from] bolt::Error),
+}
+
+bolt::from_read_error!(Error);
+
+impl Error {
+    /// Converts an error of the archive at `path`. Errors that every file can have get their usual variants.
+    pub(crate) fn of_archive(path: &Path, error: archive::Error) -> Self {
+        let path = path.to_path_buf();
+        match error {
+            archive::Error::Interrupted(interrupted) => interrupted.into(),
+            archive::Error::Source(source) => Self::Open { path, source },
+            source => Self::Archive { path, source },
+        }
+    }
+
+    /// Whether a server changed, replaced or removed a file while it was read. If so, trying again may succeed.
+    pub fn has_moved(&self) -> bool {
+        match self {
+            Error::Moved { .. } => true,
+            Error::Open { source, .. } | Error::Wal(source) | Error::Apply(source) => {
+                match source {
+                    source::Error::Changed { .. } => true,
+                    source::Error::Open { source, .. } => source.kind() == io::ErrorKind::NotFound,
+                    _ => false,
+                }
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Why the log was not applied.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NotReplayed {
+    /// The reason.
+    pub error: Arc<replay::Error>,
+    /// Whether the member's files are damaged. Otherwise some are missing, or the requested entry is.
+    pub damage: bool,
+}
+
+impl std::fmt::Display for NotReplayed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.error.fmt(f)
+    }
+}
+
+impl std::error::Error for NotReplayed {}
+
+impl NotReplayed {
+    pub(crate) fn new(error: replay::Error) -> Self {
+        use replay::BootError;
+        let damage = match &error {
+            replay::Error::Boot(
+                BootError::NoLog { .. } | BootError::NoEntry { .. } | BootError::DbAhead { .. },
+            ) => false,
+            replay::Error::Bolt(error) => error.is_damage(),
+            _ => true,
+        };
+        Self { error: Arc::new(error), damage }
+    }
+
+    /// The reason why log and db do not fit together, or `None` if an entry or a record stopped the replay.
+    pub fn boot(&self) -> Option<&replay::BootError> {
+        match &*self.error {
+            replay::Error::Boot(error) => Some(error),
+            _ => None,
+        }
+    }
+}
+
+/// The log is damaged before its end. Unless the damage is bridged, the entries after it are missing from the state.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the WAL is damaged at {}: {}; {}", .0.at, .0.damage, loss(.0))]
+pub struct Lacking(pub replay::Broken);
+
+fn loss(broken: &replay::Broken) -> String {
+    let good_to = broken.good_to;
+    match (broken.bridged, broken.behind) {
+        (true, _) if broken.missing == 0 => format!(
+            "checksums prove that no entry is missing: everything up to entry {good_to} is good"
+        ),
+        (true, _) => {
+            format!(
+                "the db contains the entries that were lost there: everything up to entry {good_to} is good"
+            )
+        }
+        (false, Some((first, last))) if first == last => {
+            format!("entries up to {good_to} are good, entry {first} is lost")
+        }
+        (false, Some((first, last))) => {
+            format!("entries up to {good_to} are good, entries {first} to {last} are lost")
+        }
+        (false, None) => format!("entries up to {good_to} are good, what came after them is lost"),
+    }
+}

@@ -1,0 +1,30 @@
+//! Gives records of a db other values before its log is applied. The file does not change.
+
+use super::Error;
+use crate::{
+    base::{limits::Limits, source::Source},
+    keyspace::schema::{Store, bucket},
+    keyspace::snapshot::Image,
+};
+
+/// Keys in the bucket `key`, each with a new value of the same length.
+pub(crate) type Values = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Returns `db` with these values. Skips a record that it lacks, or that has another length.
+pub(super) fn with_values(db: Source, values: &Values) -> Result<Source, Error> {
+    if values.is_empty() {
+        return Ok(db);
+    }
+    let mut writes = Vec::new();
+    let store = Store::new(Image::of_member(db.bytes()).db(Limits::default())?);
+    if let Some(records) = store.bucket(bucket::KEY)? {
+        for (key, new) in values {
+            let old = records.get(key)?.filter(|old| old.len() == new.len());
+            let offset =
+                old.and_then(|old| old.as_ptr().addr().checked_sub(db.bytes().as_ptr().addr()));
+            writes.extend(offset.map(|offset| (offset as u64, new.as_slice())));
+        }
+    }
+    let len = db.len() as u64;
+    db.overlaid(len, &writes).map_err(Error::Apply)
+}

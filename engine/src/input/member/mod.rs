@@ -1,0 +1,40 @@
+//! Opens a path as a server would: reads the db and applies the log.
+//!
+//! [`open`] finds the files, maps or reads them, and uses the db that a leader sent if a server would. It then checks
+//! the pages and applies the log. If the db is missing or damaged and the log has all entries since the first, the
+//! state is created from the log alone, as a server does if it has no db.
+//!
+//! [`Opened`] contains the result. **Do not show any answer before [`Opened::check`] has passed**: it checks that all
+//! files could be read and did not change. [`with`] does this for you, and tries again if they changed.
+//!
+//! This module only reports what it did and found. `diagnose` draws the conclusions.
+
+mod chained;
+mod committed;
+mod error;
+mod foreign_files;
+mod mended;
+mod open;
+mod opened;
+mod received;
+mod restored;
+mod retry;
+mod strays;
+mod v2;
+
+pub use committed::Committed;
+pub use error::{Error, Lacking, NotReplayed};
+pub use open::{Options, open};
+pub use opened::{DbState, Opened, WalFacts};
+pub use received::ReceivedDb;
+pub use retry::with;
+pub(crate) use retry::{open_shared, still, until_still};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use strays::{Stray, StrayKind};
+
+// What options and reports are made of.
+pub use crate::{
+    formats::wal::LogEnd,
+    input::replay::{Base, Commit},
+};
+pub(crate) use open::Unpack;

@@ -1,0 +1,419 @@
+//! An opened path: the state, what happened to the log, and whether the files have changed.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use super::{Error, Lacking, NotReplayed};
+use crate::{
+    base::finding::Finding,
+    base::limits::Limits,
+    base::progress::Progress,
+    base::source::{self, Access, Change, Source},
+    formats::bolt::{self, Db, patch::Patched},
+    formats::pb::etcdserverpb::Metadata,
+    formats::wal::{LogEnd, Oversized, Summary},
+    input::archive::{self, Unpacked},
+    input::datadir::{Kind, Located, MemberFiles},
+    input::in_place::{Outline, Values},
+    input::replay::{Base, RaftFiles, Report, Requests},
+    input::v2store,
+    keyspace::schema::{
+        MetaRecords,
+        servers::{Obstacle, Server},
+    },
+    keyspace::snapshot::Image,
+};
+
+/// An opened path.
+#[derive(Debug)]
+pub struct Opened {
+    pub(super) located: Located,
+    /// The resulting state.
+    pub(super) source: Source,
+    /// The member's database file, if the state was created without it.
+    pub(super) unused: Option<Source>,
+    pub(super) raft: Option<Raft>,
+    /// The archive that held the file, if any.
+    pub(super) unpacked: Option<Unpacked>,
+    /// Set if `source` is only the outline of a compressed snapshot.
+    pub(super) outline: Option<Box<Outline>>,
+    pub(super) revisions: OnceLock<Option<(i64, i64)>>,
+    /// What was chosen, undone or applied to get the state.
+    pub(super) remarks: Vec<Finding>,
+    /// If a delta is lost: the last revision of the deltas after it.
+    pub(crate) deltas_lost_to: Option<i64>,
+}
+
+/// The raft files of a member, and what happened to the log.
+#[derive(Debug)]
+pub(super) struct Raft {
+    pub files: RaftFiles,
+    pub member: MemberFiles,
+    pub facts: WalFacts,
+    pub db_check: DbCheck,
+    pub state: State,
+    /// Results that require reading the whole log again.
+    pub full_read: OnceLock<FullRead>,
+}
+
+/// Facts about a log that only some questions need.
+#[derive(Debug)]
+pub(super) struct FullRead {
+    pub requests: Requests,
+    /// `None` if there cannot be a v2 store.
+    pub v2: Option<Result<v2store::Summary, v2store::Error>>,
+}
+
+/// The result of checking a member's database file.
+#[derive(Debug)]
+pub(super) struct DbCheck {
+    pub state: DbState,
+    /// Its settings, if they can be read.
+    pub meta: Option<MetaRecords>,
+    /// The findings in the file, if the state was created without it.
+    pub findings: Vec<Finding>,
+    /// The findings in its pages, or `None` if they were not checked.
+    pub pages: Option<Vec<Finding>>,
+    /// The error of opening it.
+    pub error: Option<bolt::Error>,
+}
+
+impl DbCheck {
+    pub fn of(state: DbState) -> Self {
+        Self { state, meta: None, findings: Vec::new(), pages: None, error: None }
+    }
+
+    /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
+    pub fn without_findings(self) -> Self {
+        Self { findings: Vec::new(), ..self }
+    }
+}
+
+/// What happened to the log.
+#[derive(Debug)]
+pub(super) enum State {
+    /// It was applied.
+    Replayed(Box<Report>),
+    /// The db is damaged, so the log was not applied to it.
+    DbDamaged,
+    /// It could not be applied.
+    Failed(NotReplayed),
+}
+
+/// The state of a member's database file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DbState {
+    /// Pages, records and history are sound, as far as they were checked.
+    Sound,
+    /// The file does not exist.
+    Missing,
+    /// The file contains only zeros.
+    Blank,
+    /// There is no valid meta page.
+    Unreadable,
+    /// Pages or records are damaged.
+    Damaged,
+}
+
+/// Facts about the log.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct WalFacts {
+    /// Index of the first entry.
+    pub first_index: Option<u64>,
+    /// Index of the last entry.
+    pub last_index: Option<u64>,
+    /// Commit index of the last hard state.
+    pub commit: Option<u64>,
+    /// Term of the last hard state.
+    pub term: Option<u64>,
+    /// Number of segments.
+    pub segments: usize,
+    /// How it ends.
+    pub end: Option<LogEnd>,
+    /// Its owner.
+    pub metadata: Option<Metadata>,
+    /// Whether it has all entries since the first.
+    pub begins_at_first: bool,
+    /// Index of the last entry that a restore wrote, if a restore created the log.
+    pub restored: Option<u64>,
+    /// Segments and snapfiles that have a different history than the beginning of the log.
+    pub foreign_files: Vec<PathBuf>,
+    /// A record that is too long for etcd 3.4.
+    pub oversized: Option<Oversized>,
+    /// The kinds of entries in the log. Only computed if there is no db.
+    pub summary: Option<Summary>,
+}
+
+impl WalFacts {
+    /// Whether the log can replace a db: it has all entries since the first, and was not created by a restore.
+    pub fn is_complete(&self) -> bool {
+        self.begins_at_first && self.restored.is_none()
+    }
+}
+
+impl AsRef<Opened> for Opened {
+    fn as_ref(&self) -> &Opened {
+        self
+    }
+}
+
+impl Opened {
+    /// A file without a log.
+    pub(crate) fn alone(located: Located, source: Source) -> Self {
+        Self {
+            located,
+            source,
+            unused: None,
+            raft: None,
+            unpacked: None,
+            outline: None,
+            revisions: OnceLock::new(),
+            remarks: Vec::new(),
+            deltas_lost_to: None,
+        }
+    }
+
+    /// Records the archive that this input was unpacked from.
+    pub(super) fn out_of(self, mut unpacked: Unpacked) -> Self {
+        Self { remarks: std::mem::take(&mut unpacked.remarks), unpacked: Some(unpacked), ..self }
+    }
+
+    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    pub fn remarks(&self) -> &[Finding] {
+        &self.remarks
+    }
+
+    /// Whether this is a member in an archive.
+    pub(crate) fn is_packed_member(&self) -> bool {
+        self.unpacked().is_some_and(|unpacked| unpacked.member.is_some())
+    }
+
+    /// Opens another file of the member.
+    pub(crate) fn open_beside(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
+        let packed =
+            self.unpacked().and_then(|unpacked| unpacked.member.as_ref()?.source(path, access));
+        packed.unwrap_or_else(|| Source::open(path, access))
+    }
+
+    /// The files that belong to the path.
+    pub fn located(&self) -> &Located {
+        &self.located
+    }
+
+    /// The type of the path.
+    pub fn kind(&self) -> Kind {
+        let of_member = self.located.member.as_ref().map(|(kind, _)| *kind);
+        let of_archive = self.unpacked().and_then(|unpacked| unpacked.kind);
+        let of_file = || if self.is_snapshot() { Kind::Snapshot } else { Kind::Db };
+        of_member.or(of_archive).unwrap_or_else(of_file)
+    }
+
+    /// Whether the path is a snapshot, or an archive that holds one.
+    pub fn is_snapshot(&self) -> bool {
+        let of_file = || self.located.member.is_none() && self.image().is_snapshot();
+        self.outline().map_or_else(of_file, Outline::has_digest)
+    }
+
+    /// The archive that held the file, and its damage.
+    pub fn unpacked(&self) -> Option<&Unpacked> {
+        self.unpacked.as_ref()
+    }
+
+    /// Describes the compressed snapshot if the database is only its outline.
+    pub(crate) fn outline(&self) -> Option<&Outline> {
+        self.outline.as_deref()
+    }
+
+    /// The values of the key space.
+    pub(crate) fn values(&self) -> Values<'_> {
+        Values::new(self.outline(), self.bytes())
+    }
+
+    /// Unpacks the compressed snapshot if the database is only its outline.
+    pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
+        let path = &self.located.db;
+        let unpack = |outline: &Outline| {
+            let (spool, checked, _) =
+                archive::decompress(&outline.container, &outline.plaintext, None, progress)?;
+            match checked.findings.into_iter().next() {
+                Some(finding) => Err(archive::Error::Undecodable(finding.message)),
+                None => Ok(Self::alone(self.located.clone(), spool.source(path, outline.access)?)),
+            }
+        };
+        self.outline().map(unpack).transpose().map_err(|error| Error::of_archive(path, error))
+    }
+
+    /// The database and its digest. For a member, the database with the log applied.
+    pub fn image(&self) -> Image<'_> {
+        match self.located.member {
+            Some(_) => Image::of_member(self.source.bytes()),
+            None => Image::split(self.source.bytes()),
+        }
+    }
+
+    /// All bytes of the file, including those after the database. If the log was applied, they include its changes.
+    pub fn bytes(&self) -> &[u8] {
+        self.source.bytes()
+    }
+
+    /// The size of the file in bytes, including what follows the database.
+    pub fn file_size(&self) -> u64 {
+        let unpacked = self.outline().map(|outline| outline.container.plain_bytes());
+        self.located
+            .db
+            .metadata()
+            .map_or(unpacked.unwrap_or(self.bytes().len() as u64), |file| file.len())
+    }
+
+    /// The database, whatever happened to the log.
+    ///
+    /// # Errors
+    /// If there is no valid meta page.
+    pub fn database(&self) -> Result<Db<'_>, bolt::Error> {
+        self.image().db(Limits::default())
+    }
+
+    /// Describes what was applied from the log, or `None` if the log was not read or could not be applied.
+    pub fn report(&self) -> Option<&Report> {
+        match &self.raft.as_ref()?.state {
+            State::Replayed(report) => Some(report),
+            State::DbDamaged | State::Failed(_) => None,
+        }
+    }
+
+    /// Why the log was not applied, if it should have been.
+    pub fn not_replayed(&self) -> Option<&NotReplayed> {
+        match &self.raft.as_ref()?.state {
+            State::Failed(why) => Some(why),
+            State::Replayed(_) | State::DbDamaged => None,
+        }
+    }
+
+    /// The findings in the member's database file that are not visible in the resulting state.
+    pub fn file_findings(&self) -> &[Finding] {
+        self.raft.as_ref().map_or(&[], |raft| &raft.db_check.findings)
+    }
+
+    /// The findings in the pages of the resulting state, if they were checked on opening and are sound.
+    pub fn known_pages(&self) -> Option<&[Finding]> {
+        let raft = self.raft.as_ref()?;
+        let of_file =
+            || raft.db_check.pages.as_deref().filter(|_| raft.db_check.state == DbState::Sound);
+        match &raft.state {
+            State::Replayed(report) => match report.base {
+                // Sound pages, plus the ones that the replay added.
+                Base::Db if report.applied > 0 => of_file().map(|_| &[][..]),
+                Base::Db => of_file(),
+                Base::Empty => Some(&[]),
+                Base::Received(_) => None,
+            },
+            State::Failed(_) => of_file().filter(|_| self.unused.is_none()),
+            State::DbDamaged => None,
+        }
+    }
+
+    /// A copy of [`Opened::bytes`] with further changes. The files stay as they are.
+    ///
+    /// # Errors
+    /// If the file cannot be read any more, or there is not enough memory.
+    pub(crate) fn changed(&self, patched: &Patched) -> Result<Source, Error> {
+        let changed = self.source.try_clone();
+        let changed = changed.and_then(|it| it.overlaid(patched.offset, &patched.writes()));
+        changed.map_err(|source| self.moved(source))
+    }
+
+    /// The error if the file can no longer be read.
+    pub(crate) fn moved(&self, source: source::Error) -> Error {
+        Error::Moved { path: self.located.db.clone(), source }
+    }
+
+    /// Whether the log could replace the db that is shown, if one of its records turns out to be damaged. Damage can
+    /// also be why the log does not seem to continue from the db.
+    pub fn is_replaceable(&self) -> bool {
+        let complete = self.wal().is_some_and(WalFacts::is_complete);
+        let uses_db = self.report().is_none_or(|report| report.base == Base::Db);
+        complete && uses_db && self.db_state() == Some(DbState::Sound)
+    }
+
+    /// The state of the member's database file, or `None` if the log was not read.
+    pub fn db_state(&self) -> Option<DbState> {
+        self.raft.as_ref().map(|raft| raft.db_check.state)
+    }
+
+    /// Why the member's database file cannot be opened, for example because it is big-endian.
+    pub fn db_error(&self) -> Option<&bolt::Error> {
+        self.raft.as_ref()?.db_check.error.as_ref()
+    }
+
+    /// The files of the member, if its log was read.
+    pub fn files(&self) -> Option<&MemberFiles> {
+        self.raft.as_ref().map(|raft| &raft.member)
+    }
+
+    /// The opened raft files, if the log was read.
+    pub fn raft_files(&self) -> Option<&RaftFiles> {
+        self.raft.as_ref().map(|raft| &raft.files)
+    }
+
+    /// Facts about the log, if it was read.
+    pub fn wal(&self) -> Option<&WalFacts> {
+        self.raft.as_ref().map(|raft| &raft.facts)
+    }
+
+    /// Which of the tested etcd releases start on the member's files as they are. Empty if the db cannot be read or the
+    /// log is damaged. The first call reads the whole log again.
+    pub fn starts(&self) -> Vec<(Server, Result<(), Obstacle>)> {
+        let Some(raft) = &self.raft else { return Vec::new() };
+        let Some(meta) = &raft.db_check.meta else { return Vec::new() };
+        let broken = self.report().is_some_and(|report| report.broken.is_some());
+        if broken || matches!(raft.facts.end, Some(LogEnd::Damaged(..))) {
+            return Vec::new();
+        }
+        let requests = &self.full_read(raft).requests;
+        Server::ALL.into_iter().map(|server| (server, requests.starts(server, meta))).collect()
+    }
+
+    /// Describes the damage if the log is damaged before its end, unless an earlier end was requested.
+    pub fn lacking(&self) -> Option<Lacking> {
+        let report = self.report().filter(|report| report.target.to.is_none())?;
+        report.broken.clone().map(Lacking)
+    }
+
+    /// Checks that all files could be read and did not change. Call this before you show any answer.
+    ///
+    /// # Errors
+    /// [`Error::Moved`]
+    pub fn check(&self) -> Result<(), Error> {
+        // Jobs add the revisions to their answers after this check, so it must cover them.
+        self.known_revisions();
+        let raft = self.raft.as_ref().map_or(Ok(()), |raft| {
+            raft.files.check()?;
+            if raft.member.has_new_segment() {
+                let path = raft.member.wal_dir.clone();
+                return Err(source::Error::Changed { path, change: Change::Written });
+            }
+            Ok(())
+        });
+        let unused = self.unused.as_ref().map_or(Ok(()), Source::check);
+        self.check_state()?;
+        unused.and(raft).map_err(|source| self.moved(source))
+    }
+
+    /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the log is not read
+    /// again, and much cheaper if the member has thousands of segments.
+    ///
+    /// # Errors
+    /// [`Error::Moved`]
+    pub fn check_state(&self) -> Result<(), Error> {
+        self.source.check().map_err(|source| self.moved(source))?;
+        // An outline still reads its archive.
+        let in_use = self.unpacked().filter(|_| self.outline.is_some());
+        in_use.map_or(Ok(()), |one| one.archive.check()).map_err(|error| match error {
+            archive::Error::Source(source) => self.moved(source),
+            error => Error::of_archive(&self.located.db, error),
+        })
+    }
+}

@@ -1,0 +1,69 @@
+//! Reads files until they hold still, and keeps them open for as long as they do.
+
+use std::{
+    path::Path,
+    sync::{Arc, PoisonError},
+};
+
+use super::{Error, Opened, Options, Unpack, open};
+use crate::{base::progress::Progress, input::archive, keyspace::snapshot::Depth};
+
+/// How many times to read the files if they keep changing.
+const ATTEMPTS: usize = 3;
+
+/// Repeats `attempt` while it returns `None`, which means that a file has changed. Its argument says when to give up on that file.
+pub(crate) fn until_still<T>(mut attempt: impl FnMut(bool) -> Option<T>) -> T {
+    (1..).find_map(|number| attempt(number >= ATTEMPTS)).expect("the numbers have no end")
+}
+
+/// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running
+/// server do with every commit, it tries again, at most three times. `I` is [`Opened`] or your own type that wraps it.
+///
+/// # Errors
+/// Those of [`open`], and [`Error::Moved`] if the files changed every time. Errors of `question` are part of its
+/// result.
+pub fn with<I: From<Opened> + AsRef<Opened>, T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl Fn(&I) -> T,
+) -> Result<(I, T), Error> {
+    still(|| open(path, options, progress).map(I::from), question)
+}
+
+/// Like [`with`], for an input that `open` gives.
+pub(crate) fn still<I: AsRef<Opened>, T>(
+    open: impl Fn() -> Result<I, Error>,
+    question: impl Fn(&I) -> T,
+) -> Result<(I, T), Error> {
+    until_still(|is_last| {
+        let answered = open().and_then(|input| {
+            let answer = question(&input);
+            input.as_ref().check().map(|()| (input, answer))
+        });
+        (is_last || !answered.as_ref().is_err_and(Error::has_moved)).then_some(answered)
+    })
+}
+
+/// Like [`open()`]. If `options` keep inputs open, an unchanged one that suits the job serves again.
+pub(crate) fn open_shared(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Arc<Opened>, Error> {
+    let Some(kept) = &options.kept else { return open(path, options, progress).map(Arc::new) };
+    // The pool may run another question while this one opens, so the lock must be free by then.
+    let kept = || kept.lock().unwrap_or_else(PoisonError::into_inner);
+    let has_log = options.wal_dir.is_some() || !archive::is_file(path);
+    let key = (path.to_owned(), options.no_wal && has_log, options.wal_dir.clone());
+    let suits = |it: &Opened| it.outline().is_none() || matches!(options.unpack, Unpack::Records);
+    let known = kept().iter().find(|(own, _)| *own == key).map(|(_, opened)| Arc::clone(opened));
+    if let Some(opened) = known.filter(|opened| suits(opened) && opened.check().is_ok()) {
+        return Ok(opened);
+    }
+    kept().retain(|(own, _)| *own != key);
+    // A later question may need all records.
+    let opened = Arc::new(open(path, &Options { depth: Depth::All, ..options.clone() }, progress)?);
+    kept().push((key, Arc::clone(&opened)));
+    Ok(opened)
+}

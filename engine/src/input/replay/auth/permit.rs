@@ -1,0 +1,283 @@
+//! Checks whether the user of a request has permission for it, as servers do when they apply the request.
+//!
+//! [`Asking`] has one function for each kind of request. A replay calls them for the entries of a log, and `api` for the
+//! requests of clients.
+
+use std::collections::HashMap;
+
+use super::{
+    Auth, has_root_role, permission,
+    permission::{Coverage, Held},
+};
+use crate::{
+    formats::pb::{
+        authpb::PermissionType,
+        kvpb::PutRequest,
+        requestpb::{InternalRaftRequest, RequestHeader},
+        txnpb::{Request, RequestOp, TxnRequest},
+    },
+    input::replay::{
+        Line, Refusal,
+        kv::{Keys, LeaseKeys},
+        txn::Reads,
+    },
+    keyspace::mvcc::Error,
+};
+
+/// Either the db is damaged or the request is refused.
+pub(crate) enum Stop {
+    Error(Error),
+    Refused(Refusal),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Stop::Error(error)
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Stop::Refused(refusal)
+    }
+}
+
+impl Auth {
+    /// Whether the user in the request's header has permission for it. Source: etcd `apply_auth.go`.
+    ///
+    /// # Errors
+    /// If the db is damaged. `Ok(Err(_))` means that the request is refused.
+    pub(in crate::input::replay) fn permits(
+        &self,
+        line: Line,
+        reads: Reads,
+        request: &InternalRaftRequest,
+        keys: &dyn Keys,
+    ) -> Result<Result<(), Refusal>, Error> {
+        if !self.is_enabled() {
+            return Ok(Ok(()));
+        }
+        let nobody = RequestHeader::default();
+        let who = request.header.as_ref().unwrap_or(&nobody);
+        let asking = Asking { line, reads, auth: self, keys, who };
+        match asking.request(request) {
+            Ok(()) => Ok(Ok(())),
+            Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
+            Err(Stop::Error(error)) => Err(error),
+        }
+    }
+
+    fn may_administer(&self, who: &RequestHeader) -> Result<(), Refusal> {
+        if who.username.is_empty() {
+            return Err(Refusal::UserEmpty);
+        }
+        match self.user(&who.username) {
+            None => Err(Refusal::UserNotFound),
+            Some(user) if has_root_role(user) => Ok(()),
+            Some(_) => Err(Refusal::PermissionDenied),
+        }
+    }
+
+    fn may(
+        &self,
+        who: &RequestHeader,
+        key: &[u8],
+        range_end: &[u8],
+        wanted: PermissionType,
+    ) -> Result<(), Refusal> {
+        let span = permission::Span::new(key, range_end);
+        self.check(who, wanted, |coverage, _| coverage.holds(&span))
+    }
+
+    /// Like [`Auth::may`] for each key of `lease`, which must have keys. A key is only checked once, as long as the
+    /// user's permissions are not reduced.
+    fn may_write_all(
+        &self,
+        who: &RequestHeader,
+        lease: i64,
+        own: &LeaseKeys,
+    ) -> Result<(), Refusal> {
+        self.check(who, PermissionType::Write, |coverage, asked| {
+            let done = asked.entry(lease).or_default();
+            let new = own.attached.get(*done..).unwrap_or_default().iter();
+            let held = new.take_while(|key| {
+                coverage.holds(&permission::Span::new(key, &[])) || !own.keys.contains(*key)
+            });
+            *done = done.saturating_add(held.count());
+            *done >= own.attached.len()
+        })
+    }
+
+    /// Whether the user has signed in since the last auth change, and `holds` returns true. `holds` receives everything
+    /// that the user's roles allow, and the number of keys of each lease that were already checked. The permissions are
+    /// computed once, and again after some were revoked.
+    fn check(
+        &self,
+        who: &RequestHeader,
+        wanted: PermissionType,
+        holds: impl FnOnce(&Coverage, &mut HashMap<i64, usize>) -> bool,
+    ) -> Result<(), Refusal> {
+        if who.auth_revision == 0 {
+            return Err(Refusal::UserEmpty);
+        }
+        if who.auth_revision < self.revision {
+            return Err(Refusal::OldRevision);
+        }
+        let user = self.user(&who.username).ok_or(Refusal::PermissionDenied)?;
+        if has_root_role(user) {
+            return Ok(());
+        }
+        let mut allowed = self.allowed.lock();
+        let own = allowed.entry(user.name.clone()).or_default();
+        let coverage = if wanted == PermissionType::Write { &mut own.write } else { &mut own.read };
+        let coverage = coverage.get_or_insert_with(|| {
+            let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+            Coverage::of(roles.flat_map(Held::iter), wanted)
+        });
+        if holds(coverage, &mut own.leases) { Ok(()) } else { Err(Refusal::PermissionDenied) }
+    }
+}
+
+/// The user of a request, and everything needed to check it.
+#[derive(Clone, Copy)]
+pub(crate) struct Asking<'q> {
+    /// The release line of the server.
+    pub line: Line,
+    /// Whether reads in a transaction are checked.
+    pub reads: Reads,
+    /// The users and roles. Authentication must be enabled.
+    pub auth: &'q Auth,
+    /// The keys, for those that are attached to a lease.
+    pub keys: &'q dyn Keys,
+    /// The user, or the default for a request without a user.
+    pub who: &'q RequestHeader,
+}
+
+impl Asking<'_> {
+    fn request(&self, request: &InternalRaftRequest) -> Result<(), Stop> {
+        if administers(request) {
+            self.administer()?;
+        } else if let Some(range) = &request.range {
+            self.read(&range.key, &range.range_end)?;
+        } else if let Some(put) = &request.put {
+            self.put(put)?;
+        } else if let Some(delete) = &request.delete_range {
+            self.delete(&delete.key, &delete.range_end, delete.prev_kv)?;
+        } else if let Some(txn) = &request.txn {
+            self.txn(txn)?;
+        } else if let Some(revoke) = &request.lease_revoke {
+            self.lease(revoke.id)?;
+        } else if let Some(get) = &request.auth_user_get {
+            self.read_user(&get.name)?;
+        } else if let Some(get) = &request.auth_role_get {
+            self.read_role(&get.role)?;
+        }
+        Ok(())
+    }
+
+    /// Only users with the role `root` may do this.
+    pub fn administer(&self) -> Result<(), Refusal> {
+        self.auth.may_administer(self.who)
+    }
+
+    /// Users may read their own roles.
+    pub fn read_user(&self, name: &[u8]) -> Result<(), Refusal> {
+        if name == self.who.username { Ok(()) } else { self.administer() }
+    }
+
+    /// Users may read the permissions of their own roles.
+    pub fn read_role(&self, name: &[u8]) -> Result<(), Refusal> {
+        let own = self.auth.user(&self.who.username);
+        let has_role = own.is_some_and(|user| user.roles.iter().any(|role| role == name));
+        if has_role { Ok(()) } else { self.administer() }
+    }
+
+    /// Reads a key or a range.
+    pub fn read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Refusal> {
+        self.auth.may(self.who, key, range_end, PermissionType::Read)
+    }
+
+    fn write(&self, key: &[u8], range_end: &[u8]) -> Result<(), Refusal> {
+        self.auth.may(self.who, key, range_end, PermissionType::Write)
+    }
+
+    /// Writes a key, and attaches it to a lease if the request has one.
+    pub fn put(&self, put: &PutRequest) -> Result<(), Stop> {
+        self.write(&put.key, &[])?;
+        self.lease(put.lease)?;
+        if put.prev_kv {
+            self.read(&put.key, &[])?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a key or a range, and reads it with `prev_kv`.
+    pub fn delete(&self, key: &[u8], range_end: &[u8], prev_kv: bool) -> Result<(), Refusal> {
+        self.write(key, range_end)?;
+        if prev_kv { self.read(key, range_end) } else { Ok(()) }
+    }
+
+    /// To attach a key to a lease, or to revoke the lease, a user needs write permission for all keys of the lease.
+    /// Root does not need it, but up to 3.4.23 even root must have signed in since the last auth change.
+    pub fn lease(&self, lease: i64) -> Result<(), Stop> {
+        let root = self.line >= Line::V3_5 && self.administer().is_ok();
+        if lease == 0 || root {
+            return Ok(());
+        }
+        match self.keys.keys_of_lease(lease)? {
+            Some(own) if !own.keys.is_empty() => {
+                Ok(self.auth.may_write_all(self.who, lease, &own)?)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs a transaction. All of its conditions and operations are checked, whichever would be chosen.
+    pub fn txn(&self, txn: &TxnRequest) -> Result<(), Stop> {
+        // 3.4 checks nested transactions only since 3.4.42, and the files do not show which patch release wrote them.
+        // Refusing fewer requests cannot lose an acknowledged write.
+        let levels = if self.line > Line::V3_4 { usize::MAX } else { 1 };
+        for (_, id, own) in txn.iter().filter(|(level, ..)| *level <= levels) {
+            for compare in &own.compare {
+                self.read(&compare.key, &compare.range_end)?;
+            }
+            for op in own.ops() {
+                if !self.reads.ignore(id, op) {
+                    self.op(op)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Nested transactions are checked separately.
+    fn op(&self, op: &RequestOp) -> Result<(), Stop> {
+        match &op.request {
+            Some(Request::Range(range)) => self.read(&range.key, &range.range_end)?,
+            Some(Request::Put(put)) => self.put(put)?,
+            Some(Request::DeleteRange(delete)) => {
+                self.delete(&delete.key, &delete.range_end, delete.prev_kv)?;
+            }
+            Some(Request::Txn(_)) | None => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether only the role `root` may make this request.
+fn administers(request: &InternalRaftRequest) -> bool {
+    request.auth_enable.is_some()
+        || request.auth_disable.is_some()
+        || request.auth_status.is_some()
+        || request.auth_user_add.is_some()
+        || request.auth_user_delete.is_some()
+        || request.auth_user_change_password.is_some()
+        || request.auth_user_grant_role.is_some()
+        || request.auth_user_revoke_role.is_some()
+        || request.auth_user_list.is_some()
+        || request.auth_role_add.is_some()
+        || request.auth_role_delete.is_some()
+        || request.auth_role_grant_permission.is_some()
+        || request.auth_role_revoke_permission.is_some()
+        || request.auth_role_list.is_some()
+}

@@ -1,0 +1,529 @@
+//! Determines how a server would start on a member's files: from which snapshot, on which db, and up to which entry.
+
+use super::{Broken, Line, membership, reach};
+use crate::{
+    base::ids::MemberId,
+    formats::pb::{entry::Decoded, raftpb},
+    formats::snapfile::{self, SnapfileName},
+    formats::wal::{IndexGap, Log, LoggedEntry},
+    input::datadir::MemberFiles,
+    keyspace::schema::{MetaRecords, meta::ConfState},
+};
+
+/// Which entries of the log to apply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Commit {
+    /// Only entries that the member's own files prove to be committed.
+    Known,
+    /// All entries of the log. A member writes its commit index to disk late, so any of them may have been acknowledged
+    /// to a client.
+    #[default]
+    All,
+}
+
+/// Where to stop applying entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Until {
+    /// Which entries count.
+    pub commit: Commit,
+    /// Raft index of the last entry to apply, or `None` for no limit.
+    pub to: Option<u64>,
+}
+
+/// The db to which entries are applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Base {
+    /// The member's own db.
+    Db,
+    /// The db that a leader sent with its snapshot at this raft index, and that the member has not started to use.
+    Received(u64),
+    /// An empty db, because the log has all entries since the first.
+    Empty,
+}
+
+/// The content of a snapfile.
+#[derive(Clone, Debug)]
+pub struct ReadSnapfile {
+    /// Its name.
+    pub name: SnapfileName,
+    /// Its message, or the error of reading it.
+    pub content: Result<raftpb::Snapshot, snapfile::Error>,
+    /// Whether the db that a leader sent with this snapshot is still there.
+    pub is_received: bool,
+}
+
+impl ReadSnapfile {
+    /// Whether it shows that the end of `log` is lost: a member only writes a snapfile for entries in its log, or for those
+    /// that a leader sends. In that case it writes the snapfile before its log. A snapfile that does not list the owner of
+    /// `log` was left by another member and shows nothing.
+    pub(crate) fn shows_lost_end(&self, log: &Log<'_>) -> bool {
+        let marks = log.snapshots.iter().map(|mark| mark.index());
+        let last = marks.chain(log.last_index()).max().unwrap_or_default();
+        let content = self.content.as_ref().ok();
+        let conf = content.and_then(|content| content.metadata.as_ref()?.conf_state.as_ref());
+        let own = log.metadata.map(|owner| owner.node_id());
+        let lists = |id: u64| {
+            conf.is_some_and(|conf| conf.voters.contains(&id) || conf.learners.contains(&id))
+        };
+        self.name.index > last
+            && !self.is_received
+            && log.restored().is_none()
+            && own.is_some_and(lists)
+    }
+}
+
+/// Why the log cannot be applied to the db.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BootError {
+    /// There is no log.
+    #[error("there are no WAL segments in {}: the WAL may be in another directory", wal_dir.display())]
+    NoLog {
+        /// The directory in which it should be.
+        wal_dir: std::path::PathBuf,
+    },
+    /// Entries are missing.
+    #[error(transparent)]
+    Gap(#[from] IndexGap),
+    /// The log belongs to another member.
+    #[error(
+        "the log belongs to member {member}, which the db does not list: the log or the db is another member's"
+    )]
+    Foreign {
+        /// The member in the log.
+        member: MemberId,
+    },
+    /// The log starts after the end of the db: its beginning is missing, or it belongs to another db.
+    #[error(
+        "the db contains entries up to {db}, but the log begins after entry {start}: the entries between are in neither"
+    )]
+    DbBehind {
+        /// Consistent index of the db.
+        db: u64,
+        /// Index of the snapshot from which the log starts.
+        start: u64,
+    },
+    /// There is no usable db, and the log does not start at the first entry.
+    #[error(
+        "there is no usable db, and the log lacks its beginning: it begins after entry {start}"
+    )]
+    NoBase {
+        /// Index of the last entry before the log.
+        start: u64,
+    },
+    /// The log was created by a restore, and no entry contains the restored data.
+    #[error(
+        "a restore created this log, so no entry contains the restored data, and the db that did is missing, damaged or older"
+    )]
+    RestoredLog {
+        /// Index of the last entry that the restore wrote.
+        index: u64,
+    },
+    /// The db has more revisions than the entries of the log can have created.
+    #[error(
+        "the db is at revision {revision}, but the entries that it says it contains, up to {consistent_index}, give at most \
+         revision {}: the db was restored, and the log is from before the restore", consistent_index.saturating_add(1)
+    )]
+    OtherHistory {
+        /// Revision of the db.
+        revision: i64,
+        /// Consistent index of the db.
+        consistent_index: u64,
+    },
+    /// The log did not write the newest values in the db.
+    #[error(
+        "the log did not write {values} of the newest values in the db: db and log have different histories"
+    )]
+    OtherValues {
+        /// How many of the newest values it did not write.
+        values: u64,
+    },
+    /// According to the db, its last entry has a later term than the log says.
+    #[error(
+        "the db has entry {index} in term {db}, and the log has it in term {log} at most: db and log have different histories"
+    )]
+    OtherTerm {
+        /// Consistent index of the db.
+        index: u64,
+        /// The term in the db.
+        db: u64,
+        /// The highest term that the entry can have according to the log.
+        log: u64,
+    },
+    /// The db lacks values that the log wrote before the last entry in the db.
+    #[error(
+        "the log wrote {keys} keys up to entry {index}, the last entry in the db, and the db has the logged value of {found} \
+         of them: db and log have different histories"
+    )]
+    NotKin {
+        /// Consistent index of the db.
+        index: u64,
+        /// How many keys were compared.
+        keys: u64,
+        /// How many of them have a value from the log.
+        found: u64,
+    },
+    /// The db already contains entries after the requested one.
+    #[error(
+        "the db already contains entries up to {db}: to show the state at entry {to}, the log must begin at entry 1"
+    )]
+    DbAhead {
+        /// Consistent index of the db.
+        db: u64,
+        /// Index of the requested entry.
+        to: u64,
+    },
+    /// The requested entry does not exist.
+    #[error("the log ends at entry {last}; there is no entry {to}")]
+    NoEntry {
+        /// Index of the log's last entry.
+        last: u64,
+        /// Index of the requested entry.
+        to: u64,
+    },
+    /// The log ends before the last committed entry.
+    #[error(
+        "entries up to {committed} were committed, but the log ends at entry {last}: its end is missing, or it belongs to another db"
+    )]
+    LogBehind {
+        /// Index up to which entries are known to be committed.
+        committed: u64,
+        /// Index of the log's last entry.
+        last: u64,
+    },
+    /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.
+    #[deprecated(note = "a damaged log is no error; see `Boot::broken`")]
+    #[error("the log is damaged at {at}: {damage}; entries up to {good_to} are good")]
+    Damaged {
+        /// The place of the damage.
+        at: crate::formats::wal::At,
+        /// The kind of damage.
+        damage: crate::formats::wal::Damage,
+        /// Index of the last intact entry.
+        good_to: u64,
+    },
+}
+
+/// Describes how a server would start.
+#[derive(Clone, Debug)]
+pub struct Boot<'a> {
+    /// The release line whose rules apply.
+    pub line: Line,
+    /// The db to which entries are applied.
+    pub base: Base,
+    /// Entries after this index are read. 0 means the beginning of the log.
+    pub start: u64,
+    /// Index of the snapshot from which a server would start, or 0 for none. It is greater than `start` if the db is
+    /// older than that snapshot and the log has the entries between.
+    pub snapshot: u64,
+    /// Raft's configuration at `snapshot`.
+    pub start_conf: raftpb::ConfState,
+    /// The v2 store at `start` as JSON, up to 3.6.
+    pub v2_store: Option<Vec<u8>>,
+    /// The entries after `start`.
+    pub entries: Vec<LoggedEntry<'a>>,
+    /// The damage in the log. Unless it is bridged, `entries` ends before it.
+    pub broken: Option<Broken>,
+    /// Whether the log does not start at entry 1 and the snapfile before it is missing. No server up to 3.6 starts on
+    /// such a log. The db contains the earlier entries.
+    pub without_snapfile: bool,
+}
+
+/// The last entry to apply, and how it was determined.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// The requested choice of entries.
+    pub commit: Commit,
+    /// The requested last entry.
+    pub to: Option<u64>,
+    /// Index of the last entry to apply.
+    pub index: u64,
+    /// Index of the last entry that is known to be committed.
+    pub known: u64,
+    /// Index of the log's last entry.
+    pub last: u64,
+    /// Raft's configuration at `known`, or at `to` if that is earlier.
+    pub conf: ConfState,
+    /// Raft's configuration at `index`.
+    #[cfg_attr(not(feature = "low-level"), doc(hidden))]
+    pub applied_conf: ConfState,
+    /// Whether this member is the only voter. If so, it commits all entries of its log when it starts.
+    pub alone: bool,
+}
+
+/// The snapshot from which a server would start.
+pub(super) struct Chosen<'s> {
+    pub(super) index: u64,
+    conf: raftpb::ConfState,
+    pub(super) content: Option<&'s raftpb::Snapshot>,
+}
+
+impl<'a> Boot<'a> {
+    /// Determines where a server would start, given the settings `db` of its db, or `None` if there is no usable db.
+    /// Source: etcd `bootstrap.go`.
+    ///
+    /// Servers refuse a db that is older than their snapshot. Here that is allowed if the log has the entries between,
+    /// because then nothing is missing.
+    ///
+    /// # Errors
+    /// If there is no log, or entries are missing.
+    pub fn new(
+        files: &MemberFiles,
+        log: &Log<'a>,
+        db: Option<&MetaRecords>,
+        snapfiles: &[ReadSnapfile],
+    ) -> Result<Self, BootError> {
+        let line = Self::line(files, log, db)?;
+        let contained = db.map(|meta| meta.consistent_index.unwrap_or_default());
+        let chosen = Chosen::of(log, line, snapfiles);
+        let marked = chosen
+            .mark_instead(log, snapfiles, contained.unwrap_or_default())
+            .or_else(|| chosen.db_instead(log, db?));
+        let without_snapfile = marked.as_ref().is_some_and(|marked| marked.content.is_none());
+        let chosen = marked.unwrap_or(chosen);
+        let lost_end = lost_end(log, snapfiles);
+        let received = files.received.iter().any(|(index, _)| *index == chosen.index);
+        let (base, start) = match contained {
+            Some(contained) if contained >= chosen.index => (Base::Db, chosen.index),
+            _ if received => (Base::Received(chosen.index), chosen.index),
+            Some(contained) if log.entries_behind(contained).is_ok() => (Base::Db, contained),
+            Some(db) => return Err(BootError::DbBehind { db, start: chosen.index }),
+            None if log.begins_at_first() => (Base::Empty, 0),
+            None => return Err(chosen.no_base(log)),
+        };
+        if let Some(index) = log.restored()
+            && !matches!(base, Base::Received(_))
+            && contained.unwrap_or_default() < index
+        {
+            return Err(BootError::RestoredLog { index });
+        }
+        let contained = if base == Base::Db { contained.unwrap_or_default() } else { start };
+        let boot = Self::on(base, (start, contained), line, log, chosen, lost_end)?;
+        Ok(Self { without_snapfile, ..boot })
+    }
+
+    /// Determines how to create the state from the log alone, starting with an empty db.
+    ///
+    /// # Errors
+    /// If there is no log, or it does not start at entry 1.
+    pub fn from_log(
+        files: &MemberFiles,
+        log: &Log<'a>,
+        db: Option<&MetaRecords>,
+        snapfiles: &[ReadSnapfile],
+    ) -> Result<Self, BootError> {
+        let line = Self::line(files, log, db)?;
+        let chosen = Chosen::of(log, line, snapfiles);
+        if !log.begins_at_first() {
+            return Err(chosen.no_base(log));
+        }
+        Self::on(Base::Empty, (0, 0), line, log, chosen, lost_end(log, snapfiles))
+    }
+
+    fn line(
+        files: &MemberFiles,
+        log: &Log<'_>,
+        db: Option<&MetaRecords>,
+    ) -> Result<Line, BootError> {
+        if files.segments.is_empty() {
+            return Err(BootError::NoLog { wal_dir: files.wal_dir.clone() });
+        }
+        Ok(db.map_or_else(
+            || Line::detect(&MetaRecords::default(), log),
+            |meta| Line::detect(meta, log),
+        ))
+    }
+
+    fn on(
+        base: Base,
+        (start, contained): (u64, u64),
+        line: Line,
+        log: &Log<'a>,
+        chosen: Chosen<'_>,
+        lost_end: Option<u64>,
+    ) -> Result<Self, BootError> {
+        let plain = log.entries_behind(start)?;
+        let (entries, broken) = match reach::damage(log, contained, lost_end) {
+            Some(damage) => {
+                let (entries, broken) = reach::across(log, damage, (start, contained), plain);
+                (entries, Some(broken))
+            }
+            None => (plain, None),
+        };
+        let at_start = chosen.content.filter(|_| start == chosen.index);
+        Ok(Self {
+            line,
+            base,
+            start,
+            snapshot: chosen.index,
+            start_conf: chosen.conf,
+            v2_store: at_start.and_then(|snapshot| snapshot.data.clone()),
+            entries,
+            broken,
+            without_snapfile: false,
+        })
+    }
+
+    /// Index of the last entry.
+    pub fn last(&self) -> u64 {
+        self.entries.last().map_or(self.start, |last| last.entry.index)
+    }
+
+    /// Whether a server refuses to start, because the db is missing or older than its snapshot, even though the log has
+    /// all entries that are needed.
+    pub fn is_refused(&self) -> bool {
+        self.snapshot > self.start
+    }
+
+    /// Determines the last entry to apply to a db that contains the entries up to `consistent_index`.
+    ///
+    /// # Errors
+    /// If there is a gap between db and log, or the requested last entry does not exist.
+    pub fn target(
+        &self,
+        log: &Log<'_>,
+        consistent_index: u64,
+        until: Until,
+    ) -> Result<Target, BootError> {
+        if self.start > consistent_index {
+            return Err(BootError::DbBehind { db: consistent_index, start: self.start });
+        }
+        let mut last = self.last();
+        let mut known = log.hard_state.commit().max(consistent_index).max(self.snapshot);
+        if let Some(broken) = &self.broken {
+            let behind = log.behind.as_ref().filter(|_| broken.bridged);
+            let state = behind.and_then(|behind| behind.hard_state);
+            known = known.max(state.map_or(0, |state| state.commit()));
+            // A commit index after the damage is lost with it.
+            last = last.max(consistent_index);
+            known = known.min(last);
+        }
+        if known > last {
+            return Err(BootError::LogBehind { committed: known, last });
+        }
+        let conf = self.conf_at(until.to.map_or(known, |to| known.min(to)));
+        let own = log.metadata.map(|metadata| metadata.node_id());
+        let alone = own.is_some_and(|own| conf.voters == [own]);
+        let mut index = match until.commit {
+            Commit::Known => known,
+            Commit::All => last,
+        };
+        if let Some(to) = until.to {
+            if to > last {
+                return Err(BootError::NoEntry { last, to });
+            }
+            if to < consistent_index {
+                return Err(BootError::DbAhead { db: consistent_index, to });
+            }
+            index = index.min(to);
+        }
+        let (commit, to) = (until.commit, until.to);
+        let applied_conf = self.conf_at(index);
+        Ok(Target { commit, to, index, known, last, conf, applied_conf, alone })
+    }
+
+    /// Raft's configuration after the entry `index`, which must not be before `snapshot`.
+    fn conf_at(&self, index: u64) -> ConfState {
+        let mut members = membership::Membership::default();
+        members.begin(None, &self.start_conf);
+        let within = self.snapshot.saturating_add(1)..=index;
+        for logged in self.entries.iter().filter(|logged| within.contains(&logged.entry.index)) {
+            let kind = logged.entry.r#type.unwrap_or_default();
+            if kind != raftpb::EntryType::Normal as i32
+                && let Decoded::ConfChange(change) = Decoded::new(kind, logged.entry.data)
+            {
+                members.note_applied(self.line, &change);
+            }
+        }
+        members.conf_state()
+    }
+}
+
+/// Index up to which the log had entries, if its end is lost.
+fn lost_end(log: &Log<'_>, snapfiles: &[ReadSnapfile]) -> Option<u64> {
+    let showing = snapfiles.iter().filter(|snapfile| snapfile.shows_lost_end(log));
+    showing.map(|snapfile| snapfile.name.index).max()
+}
+
+impl<'s> Chosen<'s> {
+    /// The error if `log` cannot be used alone because it does not start at the first entry.
+    fn no_base(&self, log: &Log<'_>) -> BootError {
+        if let Some(first) = log.entries.first()
+            && first.entry.index == 1
+            && let Err(gap) = log.entries_behind(0)
+        {
+            return gap.into();
+        }
+        let before = |logged: &LoggedEntry<'_>| logged.entry.index.saturating_sub(1);
+        BootError::NoBase { start: log.entries.first().map_or(self.index, before) }
+    }
+
+    /// Finds a snapshot mark to start from if the beginning of the log is missing, and either the snapfile too or all
+    /// marks before the first damage. The db must contain the entries up to that mark, and the mark or its snapfile must
+    /// include raft's configuration.
+    fn mark_instead(
+        &self,
+        log: &Log<'_>,
+        snapfiles: &'s [ReadSnapfile],
+        contained: u64,
+    ) -> Option<Self> {
+        if self.index > 0 || log.entries_behind(0).is_ok() {
+            return None;
+        }
+        let goes_on = |index: u64| index <= contained && log.entries_behind(index).is_ok();
+        // The db contains the entries up to these marks, so they are committed.
+        let behind = log.behind.iter().flat_map(|behind| &behind.snapshots);
+        let mark = log.valid_snapshots().chain(behind).rfind(|mark| goes_on(mark.index()))?;
+        let (index, term) = (mark.index(), mark.term());
+        let snapfile =
+            snapfiles.iter().find(|file| (file.name.index, file.name.term) == (index, term));
+        let content = snapfile.and_then(|file| file.content.as_ref().ok());
+        let conf = mark.conf_state.clone().or_else(|| content?.metadata.clone()?.conf_state)?;
+        Some(Self { index, conf, content })
+    }
+
+    /// Starts from the db if the beginning of the log is missing and no snapshot mark replaces it. The db must contain the
+    /// entries before the log, and raft's configuration.
+    fn db_instead(&self, log: &Log<'_>, db: &MetaRecords) -> Option<Self> {
+        let index = db.consistent_index.unwrap_or_default();
+        if self.index > 0 || log.entries_behind(0).is_ok() || log.entries_behind(index).is_err() {
+            return None;
+        }
+        let conf = db.conf_state.clone().filter(|conf| !conf.voters.is_empty())?;
+        let (voters, learners) = (conf.voters, conf.learners);
+        let conf = raftpb::ConfState { voters, learners, ..raftpb::ConfState::default() };
+        Some(Self { index, conf, content: None })
+    }
+
+    /// The snapshot from which a server of `line` would start.
+    pub(super) fn of(log: &Log<'_>, line: Line, snapfiles: &'s [ReadSnapfile]) -> Self {
+        let valid = |name: &SnapfileName| {
+            log.valid_snapshots().any(|mark| (mark.term(), mark.index()) == (name.term, name.index))
+        };
+        // 3.7 does not read snapfiles. Older servers skip an unreadable snapfile and use the next one.
+        let snapfile = snapfiles.iter().filter(|file| valid(&file.name)).find_map(|file| {
+            let content = file.content.as_ref().ok()?;
+            Some((file.name.index, content))
+        });
+        let (index, content) = if line >= Line::V3_7 {
+            (log.valid_snapshots().next_back().map_or(0, |mark| mark.index()), None)
+        } else {
+            snapfile.map_or((0, None), |(index, content)| (index, Some(content)))
+        };
+        let marked = log.valid_snapshots().rev().find(|mark| mark.index() == index);
+        let conf = marked
+            .and_then(|mark| mark.conf_state.clone())
+            .or_else(|| content?.metadata.clone()?.conf_state)
+            .unwrap_or_default();
+        Self { index, conf, content }
+    }
+}
+
+/// The raft index of the snapfile from which servers up to 3.6 start, or 0 for none, and its v2 store as JSON.
+pub(crate) fn v2_start<'s>(
+    log: &Log<'_>,
+    snapfiles: &'s [ReadSnapfile],
+) -> (u64, Option<&'s [u8]>) {
+    let Chosen { index, content, .. } = Chosen::of(log, Line::V3_6, snapfiles);
+    (index, content.map(|content| content.data.as_deref().unwrap_or_default()))
+}

@@ -1,0 +1,171 @@
+//! Applies the deltas of gardener's etcd-backup-restore to its full snapshot.
+//!
+//! A delta is a JSON list of the events of a watch on all keys, followed by its SHA-256. An event has every field of its record,
+//! so no request is run again. Source: `pkg/snapshot/snapshotter/snapshotter.go` of that program.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use prost::Message as _;
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    Error,
+    image::{Content, patch_with},
+    kv::Written,
+};
+use crate::{
+    formats::bolt::{Db, patch::Patched},
+    formats::pb::{leasepb::Lease, mvccpb::KeyValue},
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{RecordKey, Revision, Store, bucket, small},
+};
+
+/// The longest time to live that etcd grants, in seconds.
+const FOREVER: i64 = 9_000_000_000;
+
+#[derive(Deserialize)]
+struct Timed {
+    #[serde(rename = "etcdEvent")]
+    event: Event,
+}
+
+/// Go leaves out fields that are zero.
+#[derive(Deserialize)]
+struct Event {
+    /// 0 for a put, 1 for a deletion.
+    #[serde(default)]
+    r#type: u8,
+    kv: Fields,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    key: String,
+    create_revision: i64,
+    mod_revision: i64,
+    version: i64,
+    value: String,
+    lease: i64,
+}
+
+/// A db, and the records that its deltas add.
+pub(crate) struct Deltas<'a> {
+    db: Db<'a>,
+    /// The revision so far.
+    pub revision: i64,
+    written: Vec<Written>,
+    leases: BTreeMap<i64, Lease>,
+    /// The lease of each key that an event has attached to one.
+    attached: BTreeMap<Vec<u8>, i64>,
+}
+
+impl<'a> Deltas<'a> {
+    pub fn new(db: Db<'a>) -> Result<Self, Error> {
+        let store = Store::new(db);
+        let leases =
+            small::leases(&store)?.records.into_iter().map(|lease| (lease.id, lease)).collect();
+        let revision = KeySpace::open(&store)?.current_revision();
+        Ok(Self { db, revision, written: Vec::new(), leases, attached: BTreeMap::new() })
+    }
+
+    /// Applies the new events of a delta up to revision `to`, all or none. `last` is the revision that its name promises.
+    ///
+    /// # Errors
+    /// A phrase about the delta, if it is damaged or does not continue the state.
+    pub fn apply(&mut self, delta: &[u8], (last, to): (i64, i64)) -> Result<(), String> {
+        let json = delta
+            .split_last_chunk::<32>()
+            .filter(|(json, digest)| Sha256::digest(json)[..] == digest[..]);
+        let (json, _) = json.ok_or("does not match its SHA-256")?;
+        let events: Vec<Timed> = serde_json::from_slice(json)
+            .map_err(|error| format!("is no list of events ({error})"))?;
+        match events.last().map(|timed| timed.event.kv.mod_revision) {
+            Some(has) if has == last => {}
+            has => {
+                return Err(format!(
+                    "ends at revision {}, although its name says {last}",
+                    has.unwrap_or_default()
+                ));
+            }
+        }
+        let (mut at, mut records) = (Revision { main: self.revision, sub: 0 }, Vec::new());
+        // The first delta can begin before the full snapshot ends.
+        let events = events
+            .into_iter()
+            .map(|timed| timed.event)
+            .skip_while(|event| event.kv.mod_revision <= self.revision);
+        for Event { r#type, kv } in events.take_while(|event| event.kv.mod_revision <= to) {
+            at = match kv.mod_revision.checked_sub(at.main) {
+                Some(0) => Revision { sub: at.sub + 1, ..at },
+                Some(1) => Revision { main: kv.mod_revision, sub: 0 },
+                Some(2..) => {
+                    return Err(format!(
+                        "follows a gap: revisions {} to {} are missing",
+                        at.main + 1,
+                        kv.mod_revision - 1
+                    ));
+                }
+                _ => return Err(format!("has revision {} after {}", kv.mod_revision, at.main)),
+            };
+            let record = kv
+                .record(r#type)
+                .ok_or_else(|| format!("has an invalid event at revision {}", at.main))?;
+            records.push((RecordKey { revision: at, tombstone: r#type == 1 }, record));
+        }
+        self.revision = at.main;
+        for (key, record) in records {
+            self.written.push(Written { key, value: record.encode_to_vec() });
+            match record.lease {
+                0 => self.attached.remove(&record.key),
+                lease => self.attached.insert(record.key, lease),
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns the pages that add the records, and the number of leases that they add.
+    ///
+    /// No event tells the time to live of a lease that was granted after the full snapshot. A guess could delete keys, so such
+    /// a lease lasts until a client revokes it.
+    pub fn finish(mut self) -> Result<(Patched, u64), Error> {
+        let known = self.leases.len();
+        for id in self.attached.into_values() {
+            self.leases.entry(id).or_insert(Lease { id, ttl: FOREVER, remaining_ttl: 0 });
+        }
+        let mut leases: Vec<_> = self
+            .leases
+            .iter()
+            .map(|(id, lease)| (id.to_be_bytes().to_vec(), lease.encode_to_vec()))
+            .collect();
+        leases.sort();
+        let added = (leases.len() - known) as u64;
+        let buckets = Vec::from_iter((added > 0).then_some((bucket::LEASE, leases)));
+        Ok((
+            patch_with(&self.db, Content { meta: Vec::new(), buckets, written: self.written })?,
+            added,
+        ))
+    }
+}
+
+impl Fields {
+    /// The record that a server stores for an event of this `kind`.
+    fn record(self, kind: u8) -> Option<KeyValue> {
+        let Self { create_revision, mod_revision, version, lease, .. } = self;
+        let key = STANDARD.decode(self.key).ok().filter(|key| !key.is_empty())?;
+        match kind {
+            0 => Some(KeyValue {
+                key,
+                create_revision,
+                mod_revision,
+                version,
+                value: STANDARD.decode(self.value).ok()?,
+                lease,
+            }),
+            1 => Some(KeyValue { key, ..KeyValue::default() }),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,520 @@
+//! Compares the newest records of a db with a log that lacks its beginning.
+//!
+//! Such a log does not produce the whole state, but it shows what was written since its first entry. Entries are applied in
+//! order, and each creates at most one revision. So if two records come from two known entries, every record between them
+//! comes from an entry between these two.
+//!
+//! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
+//! difference is only damage after a write that the server certainly or almost certainly accepted.
+
+use hashbrown::{HashMap, HashSet};
+use prost::Message as _;
+
+use super::writes::{digest, is_plain, keeps, may_refuse};
+use crate::{
+    base::finding::{Code, Finding, Place, counted, first_of},
+    formats::bolt::Bucket,
+    formats::pb::{
+        kvpb::{Compare, PutRequest, TargetUnion},
+        mvccpb::KeyValue,
+        requestpb::{InternalRaftRequest, KeyWrite},
+        txnpb::{Request, TxnRequest},
+        wire::KeyValueRef,
+        writes::demanded,
+    },
+    formats::wal::{Log, LoggedEntry},
+    keyspace::mvcc::{self, KeySpace, Record},
+    keyspace::schema::{RecordKey, Store},
+};
+
+/// Maximum number of records to name in the finding.
+const NAMED: usize = 20;
+/// After a crash, clients may repeat a few writes that the db already has, but not this many in their old order.
+const REPEATED: usize = 8;
+
+/// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains.
+pub fn against_rest(
+    store: &Store<'_>,
+    log: &Log<'_>,
+    applied_to: u64,
+) -> Result<Vec<Finding>, mvcc::Error> {
+    let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
+    let sure = writes.sure(&pins);
+    let changed = writes.changed(records.iter(), sure, &entries).map(|(count, named)| {
+        format!(
+            "{} from what the log wrote: {named}",
+            counted(count, "record in the db differs", "records in the db differ")
+        )
+    });
+    let found = [writes.missing(sure, &entries), changed].into_iter().flatten();
+    let mut findings: Vec<_> =
+        found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
+    let suspects = || records.iter().filter(|record| writes.has_only_other_values(record));
+    let early = || writes.named(&writes.early(suspects(), &pins, &entries), &entries);
+    if findings.is_empty()
+        && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
+    {
+        let message = format!(
+            "the log has another value for {}: {named}. That is right if the server refused those writes, and the files do not \
+             show whether it did",
+            counted(count, "record", "records")
+        );
+        findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
+    }
+    Ok(findings)
+}
+
+/// The newest records of a db, and the entries that may have written them.
+struct Matched<'a, 'l> {
+    entries: Vec<LoggedEntry<'l>>,
+    writes: Writes,
+    records: Vec<Found<'a>>,
+    pins: Vec<Pin>,
+}
+
+impl<'a, 'l> Matched<'a, 'l> {
+    fn new(store: &Store<'a>, log: &Log<'l>, applied_to: u64) -> Result<Self, mvcc::Error> {
+        let entries = log.unbroken_to(applied_to);
+        let mut writes = Writes::of(&entries);
+        if may_refuse(store)? {
+            writes.certain.clear();
+        }
+        let space = KeySpace::open(store)?;
+        let newest = space.current_revision();
+        let records = records(&space, newest.saturating_sub(writes.last()))?;
+        let pins = writes.pins(&records, newest);
+        Ok(Self { entries, writes, records, pins })
+    }
+}
+
+/// What a record must be according to the log.
+pub struct Right {
+    pub at: RecordKey,
+    pub key: Vec<u8>,
+    /// Raft index of the entry that wrote it.
+    pub entry: u64,
+    /// The encoded record.
+    pub record: Vec<u8>,
+}
+
+/// Finds the right contents of the records that differ from `log`, where only one put can have made that revision.
+pub fn right_values(
+    store: &Store<'_>,
+    log: &Log<'_>,
+    applied_to: u64,
+) -> Result<Vec<Right>, mvcc::Error> {
+    let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
+    let mut right = Vec::new();
+    for (record, numbers) in writes.differing(records.iter(), writes.sure(&pins)) {
+        let before = records
+            .iter()
+            .rev()
+            .find(|one| one.key == record.key && one.revision < record.revision);
+        let before = match before.map(|one| one.kv) {
+            _ if record.kv.version == 1 => Some(0),
+            Some(kv) if kv.version.saturating_add(1) == record.kv.version => Some(kv.mod_revision),
+            _ => None,
+        };
+        let logged =
+            numbers.feasible(&writes).filter_map(|number| entries.get(writes.place(number)?));
+        let mut puts = logged.flat_map(|logged| {
+            let puts = logged.request().map(|request| puts(&request, record.key, before));
+            puts.into_iter().flatten().map(|put| (logged.entry.index, put))
+        });
+        let Some((entry, put)) = puts.next() else { continue };
+        if keeps(&put) || puts.any(|(_, other)| other != put) {
+            continue;
+        }
+        let KeyValueRef { create_revision, mod_revision, version, .. } = record.kv;
+        let PutRequest { key, value, lease, .. } = put;
+        let kv =
+            KeyValue { key: key.clone(), create_revision, mod_revision, version, value, lease };
+        right.push(Right { at: record.at, key, entry, record: kv.encode_to_vec() });
+    }
+    Ok(right)
+}
+
+/// The puts of `key` that `request` may have executed. `before` is the key's revision at that time, if it is known.
+fn puts(request: &InternalRaftRequest, key: &[u8], before: Option<i64>) -> Vec<PutRequest> {
+    let holds = |compare: &Compare| {
+        let names_one = matches!(compare.target_union, Some(TargetUnion::ModRevision(_)));
+        Some(demanded(compare).filter(|_| names_one && compare.key == key)? == before?)
+    };
+    let flat = request.txn.as_ref().filter(|txn| txn.count() == 1).map(TxnRequest::outermost);
+    let branch = flat.and_then(|txn| match txn.compare.as_slice() {
+        [only] => Some(txn.branch(holds(only)?)),
+        _ => None,
+    });
+    let of_branch = branch.into_iter().flatten().filter_map(|op| match &op.request {
+        Some(Request::Put(put)) => Some(put),
+        _ => None,
+    });
+    let of_request = request.writes().filter_map(|write| match write {
+        KeyWrite::Put(put) if branch.is_none() => Some(put),
+        _ => None,
+    });
+    of_branch.chain(of_request).filter(|put| put.key == key).cloned().collect()
+}
+
+/// The entries that can have written a revision, by the pins around it.
+struct Between {
+    before: Pin,
+    revision: i64,
+    after: Pin,
+}
+
+impl Between {
+    fn from(&self) -> i64 {
+        self.before.number.saturating_add(self.revision.saturating_sub(self.before.revision))
+    }
+
+    fn to(&self) -> i64 {
+        self.after.number.saturating_sub(self.after.revision.saturating_sub(self.revision))
+    }
+
+    /// Their numbers, without those that leave too few revisions for the entries that certainly created one.
+    fn feasible<'w>(&'w self, writes: &'w Writes) -> impl Iterator<Item = i64> + 'w {
+        let fit = |from: Pin, to: Pin| {
+            let first = writes.certain_before(from.number.saturating_add(1));
+            writes.certain_before(to.number).saturating_sub(first)
+                < to.revision.saturating_sub(from.revision).max(1)
+        };
+        (self.from()..=self.to()).filter(move |number| {
+            let own = Pin { revision: self.revision, number: *number };
+            // Without a pin before it, more revisions may come from the log than are certain.
+            (self.before.number == 0 || fit(self.before, own)) && fit(own, self.after)
+        })
+    }
+}
+
+/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None` for all others.
+fn read_revision(txn: &TxnRequest) -> Option<i64> {
+    let read = |compare: &Compare| match compare.target_union {
+        Some(TargetUnion::ModRevision(revision)) if revision > 0 => Some(revision),
+        _ => None,
+    };
+    match txn.outermost().compare.as_slice() {
+        [] if txn.count() == 1 => Some(0),
+        conditions => conditions.iter().filter_map(read).max(),
+    }
+}
+
+/// A record of the db that is not a deletion.
+struct Found<'a> {
+    revision: i64,
+    key: &'a [u8],
+    content: u64,
+    at: RecordKey,
+    kv: KeyValueRef<'a>,
+}
+
+/// The records after revision `after`, in order.
+fn records<'a>(space: &KeySpace<'a>, after: i64) -> Result<Vec<Found<'a>>, mvcc::Error> {
+    let mut records = Vec::new();
+    for item in space.bucket().map(Bucket::items).into_iter().flatten() {
+        let item = item?;
+        let key = Record::key_of(&item)?;
+        if key.revision.main > after && !key.tombstone {
+            let kv = Record::decode(&item)?.kv;
+            let content = digest(kv.key, kv.lease, kv.value);
+            records.push(Found { revision: key.revision.main, key: kv.key, content, at: key, kv });
+        }
+    }
+    Ok(records)
+}
+
+/// A revision that is known to come from an entry.
+#[derive(Clone, Copy)]
+struct Pin {
+    revision: i64,
+    /// The number of the entry in [`Writes`].
+    number: i64,
+}
+
+impl Pin {
+    /// How many entries up to this one did not create a revision, plus a constant. It never decreases.
+    fn refused(&self) -> i64 {
+        self.number.saturating_sub(self.revision)
+    }
+}
+
+/// The entries that can create a revision, numbered from 1.
+#[derive(Default)]
+struct Writes {
+    /// Their positions among the entries.
+    places: Vec<usize>,
+    /// The numbers of the entries that wrote a content.
+    by_content: HashMap<u64, Vec<i64>>,
+    /// The same for keys whose old value or lease was kept.
+    by_key: HashMap<u64, Vec<i64>>,
+    /// The keys of all puts.
+    keys: HashSet<u64>,
+    /// The numbers of the entries that certainly created a revision.
+    certain: Vec<i64>,
+    /// Maps the number of each put or update to the revision that it has read, or to 0. A server rarely refuses these. It often
+    /// refuses a request that creates a key only if it is absent, so those are left out.
+    likely: HashMap<i64, i64>,
+}
+
+impl Writes {
+    fn of(entries: &[LoggedEntry<'_>]) -> Self {
+        let mut writes = Self::default();
+        for (place, logged) in entries.iter().enumerate() {
+            let Some(request) = logged.request() else { continue };
+            // Before such a request, the server may have refused everything.
+            if request.alarm.is_some()
+                || request.auth_enable.is_some()
+                || request.auth_disable.is_some()
+            {
+                writes.certain.clear();
+            }
+            let mut changes = request.writes().peekable();
+            if changes.peek().is_none() && request.lease_revoke.is_none() {
+                continue;
+            }
+            writes.places.push(place);
+            let number = writes.last();
+            if request.put.as_ref().is_some_and(is_plain) {
+                writes.certain.push(number);
+            }
+            let read = request.txn.as_ref().map_or(Some(0), read_revision);
+            writes.likely.extend(read.map(|revision| (number, revision)));
+            for change in changes {
+                let KeyWrite::Put(put) = change else { continue };
+                let key = digest(&put.key, 0, &[]);
+                writes.keys.insert(key);
+                let numbers = if keeps(put) {
+                    writes.by_key.entry(key).or_default()
+                } else {
+                    writes.by_content.entry(digest(&put.key, put.lease, &put.value)).or_default()
+                };
+                // Both branches of a transaction can write the same.
+                if numbers.last() != Some(&number) {
+                    numbers.push(number);
+                }
+            }
+        }
+        writes
+    }
+
+    /// The number of the last entry.
+    fn last(&self) -> i64 {
+        self.places.len() as i64
+    }
+
+    /// The records that only one entry can have written, and the end of the log.
+    fn pins(&self, records: &[Found<'_>], newest: i64) -> Vec<Pin> {
+        let mut seen: HashMap<u64, u64> = HashMap::new();
+        records.iter().for_each(|record| *seen.entry(record.content).or_default() += 1);
+        let single = |record: &Found<'_>| {
+            let [number] = *self.by_content.get(&record.content)?.as_slice() else { return None };
+            // A put that keeps the old value or lease can repeat the content of another entry.
+            let is_single = seen.get(&record.content) == Some(&1)
+                && !self.by_key.contains_key(&digest(record.key, 0, &[]));
+            is_single.then_some(Pin { revision: record.revision, number })
+        };
+        let mut pins: Vec<Pin> = records.iter().filter_map(single).collect();
+        pins.dedup_by_key(|pin| pin.revision);
+        let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
+        pins.push(Pin { revision, number });
+        // Only a record from before the log gives a wrong pin. So if two pins contradict each other, the older one is wrong.
+        let mut least = i64::MAX;
+        pins.reverse();
+        pins.retain(|pin| {
+            least = least.min(pin.refused());
+            pin.refused() == least
+        });
+        pins.reverse();
+        pins
+    }
+
+    /// Skips the leading `pins` whose records may be older than the log. Always keeps the last pin.
+    fn sure<'p>(&self, pins: &'p [Pin]) -> &'p [Pin] {
+        let mut likely = 0;
+        let first = pins.iter().position(|pin| {
+            let read = self.likely.get(&pin.number);
+            likely += usize::from(read.is_some_and(|read| *read < pin.revision));
+            likely == REPEATED || self.certain.binary_search(&pin.number).is_ok()
+        });
+        pins.get(first.unwrap_or(pins.len().saturating_sub(1))..).unwrap_or_default()
+    }
+
+    /// Whether the log has puts for the key of `record`, but none with its content.
+    fn has_only_other_values(&self, record: &Found<'_>) -> bool {
+        !self.by_content.contains_key(&record.content)
+            && self.keys.contains(&digest(record.key, 0, &[]))
+    }
+
+    /// Describes the revisions that the db lacks: a put without a condition always creates one.
+    fn missing(&self, pins: &[Pin], entries: &[LoggedEntry<'_>]) -> Option<String> {
+        let lacks = |pair: &[Pin]| {
+            let [from, to] = pair else { return None };
+            let refused = to.refused().saturating_sub(from.refused());
+            let between = to.number.saturating_sub(from.number).saturating_sub(1);
+            let (first, last) = (from.number.saturating_add(1), to.number.saturating_sub(1));
+            let certain = self.certain_before(to.number).saturating_sub(self.certain_before(first));
+            let missing = refused.saturating_sub(between.saturating_sub(certain));
+            let index = |number| Some(entries.get(self.place(number)?)?.entry.index);
+            let range = (index(first)?, index(last)?);
+            (missing > 0).then_some((missing as u64, range))
+        };
+        let found: Vec<_> = pins.windows(2).filter_map(lacks).collect();
+        let (_, (from, _)) = found.first()?;
+        let (_, (_, to)) = found.last()?;
+        let count = found.iter().map(|(missing, _)| missing).sum();
+        Some(format!(
+            "the db lacks {} that the log wrote with entries {from} to {to}",
+            counted(count, "revision", "revisions")
+        ))
+    }
+
+    /// Counts and names the `records` that the log wrote with another content.
+    fn changed<'r>(
+        &self,
+        records: impl Iterator<Item = &'r Found<'r>>,
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<(u64, String)> {
+        self.named(&self.differing(records, pins), entries)
+    }
+
+    /// The `records` before the first pin whose key an entry there puts. They come from the log unless that entry was refused.
+    fn early<'r>(
+        &self,
+        records: impl DoubleEndedIterator<Item = &'r Found<'r>>,
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Vec<(&'r Found<'r>, Between)> {
+        let Some(first) = pins.first() else { return Vec::new() };
+        let between = |record: &'r Found<'r>| {
+            let before = Pin { revision: record.revision.saturating_sub(1), number: 0 };
+            let numbers = Between { before, revision: record.revision, after: *first };
+            self.entry_of(record.key, numbers.from(), numbers.to(), entries)
+                .map(|_| (record, numbers))
+        };
+        // Each of them may search all entries.
+        let nearest = records.filter(|record| record.revision < first.revision).rev().take(NAMED);
+        nearest.filter_map(between).collect()
+    }
+
+    fn named(
+        &self,
+        differing: &[(&Found<'_>, Between)],
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<(u64, String)> {
+        let named = differing.iter().take(NAMED).map(|(record, numbers)| {
+            let entry = self.entry_of(record.key, numbers.from(), numbers.to(), entries);
+            let entry = entry.map(|index| format!(" (entry {index})")).unwrap_or_default();
+            format!("{} at revision {}{entry}", record.key.escape_ascii(), record.revision)
+        });
+        let count = differing.len() as u64;
+        (count > 0).then(|| (count, first_of(count, &named.collect::<Vec<_>>())))
+    }
+
+    /// The `records` that the log wrote with another content, each with the entries that can have written it.
+    fn differing<'r>(
+        &self,
+        records: impl Iterator<Item = &'r Found<'r>>,
+        pins: &[Pin],
+    ) -> Vec<(&'r Found<'r>, Between)> {
+        let Some(first) = pins.first() else { return Vec::new() };
+        // At least as many revisions before this one come from the log.
+        let certain = self.certain_before(first.number);
+        let start =
+            Pin { revision: first.revision.saturating_sub(certain).saturating_sub(1), number: 0 };
+        let differs = |record: &'r Found<'r>| {
+            let next = pins.partition_point(|pin| pin.revision < record.revision);
+            let before = next.checked_sub(1).and_then(|place| pins.get(place)).unwrap_or(&start);
+            let numbers =
+                Between { before: *before, revision: record.revision, after: *pins.get(next)? };
+            (!self.has(record, numbers.from(), numbers.to())).then_some((record, numbers))
+        };
+        records.filter(|record| record.revision > start.revision).filter_map(differs).collect()
+    }
+
+    /// How many entries before the one with this number certainly created a revision.
+    fn certain_before(&self, end: i64) -> i64 {
+        self.certain.partition_point(|number| *number < end) as i64
+    }
+
+    /// The position of an entry among all entries.
+    fn place(&self, number: i64) -> Option<usize> {
+        self.places.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
+    }
+
+    /// Whether one of the entries `from` to `to` can have written the record.
+    fn has(&self, record: &Found<'_>, from: i64, to: i64) -> bool {
+        let is_in = |numbers: &Vec<i64>| {
+            let next = numbers.get(numbers.partition_point(|number| *number < from));
+            next.is_some_and(|number| *number <= to)
+        };
+        self.by_content.get(&record.content).is_some_and(is_in)
+            || self.by_key.get(&digest(record.key, 0, &[])).is_some_and(is_in)
+    }
+
+    /// The raft index of the last one of the entries `from` to `to` that wrote `key`.
+    fn entry_of(&self, key: &[u8], from: i64, to: i64, entries: &[LoggedEntry<'_>]) -> Option<u64> {
+        let numbers = (from..=to).rev();
+        let mut logged = numbers.filter_map(|number| entries.get(self.place(number)?));
+        let wrote = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if put.key == key);
+        let found =
+            logged.find(|logged| logged.request().is_some_and(|own| own.writes().any(wrote)));
+        found.map(|logged| logged.entry.index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A record of `key`, whose value is its name.
+    fn found(revision: i64, key: &'static str) -> Found<'static> {
+        let key = key.as_bytes();
+        let at = RecordKey {
+            revision: crate::keyspace::schema::Revision { main: revision, sub: 0 },
+            tombstone: false,
+        };
+        Found { revision, key, content: digest(key, 0, key), at, kv: KeyValueRef::default() }
+    }
+
+    /// A log whose entries try to write one of `keys` each.
+    fn log(keys: &[&'static str]) -> Writes {
+        let numbered = keys.iter().zip(1..);
+        Writes {
+            places: (0..keys.len()).collect(),
+            by_content: numbered.map(|(key, at)| (found(0, key).content, vec![at])).collect(),
+            ..Writes::default()
+        }
+    }
+
+    fn pinned(writes: &Writes, records: &[Found<'_>], newest: i64) -> Vec<(i64, i64)> {
+        writes.pins(records, newest).iter().map(|pin| (pin.revision, pin.number)).collect()
+    }
+
+    #[test]
+    fn a_refused_write_that_equals_an_older_record_keeps_the_other_pins() {
+        let records = [found(9, "old"), found(11, "a"), found(12, "b")];
+        assert_eq!(pinned(&log(&["a", "b", "old"]), &records, 12), [(11, 1), (12, 2), (13, 4)]);
+    }
+
+    #[test]
+    fn pins_are_sure_from_a_certain_write_on_or_after_many_updates() {
+        let pins: Vec<_> = (1..=12).map(|number| Pin { revision: 100 + number, number }).collect();
+        let first = |writes: Writes| writes.sure(&pins)[0].number;
+        let updates = |read| (1..12).map(|number| (number, read)).collect();
+        assert_eq!(first(Writes::default()), 12);
+        assert_eq!(first(Writes { certain: vec![3], ..Writes::default() }), 3);
+        assert_eq!(first(Writes { likely: updates(100), ..Writes::default() }), 8);
+        assert_eq!(first(Writes { likely: updates(111), ..Writes::default() }), 12);
+    }
+
+    /// Entry 4 kept the value of entry 1, whose own record was compacted.
+    #[test]
+    fn a_put_that_keeps_the_value_is_not_taken_for_the_entry_that_wrote_it() {
+        let mut writes = log(&["kept", "a", "b"]);
+        writes.places.push(3);
+        writes.by_key.insert(digest(b"kept", 0, &[]), vec![4]);
+        let records = [found(12, "a"), found(13, "b"), found(14, "kept")];
+        assert_eq!(pinned(&writes, &records, 14), [(12, 2), (13, 3), (15, 5)]);
+    }
+}

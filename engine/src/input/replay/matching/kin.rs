@@ -1,0 +1,189 @@
+//! Checks whether a log and a db of another member have the same history.
+//!
+//! Ids and indexes do not show this: a cluster that was restored with the old token has the old ids and numbers its
+//! entries from 1 again. Instead, the values that the log wrote last, up to the last entry in the db, must be in the
+//! db.
+
+use std::collections::BTreeMap;
+
+use super::writes::{digest, is_plain, may_refuse};
+use crate::{
+    base::progress::Progress,
+    formats::bolt::{self, Db},
+    formats::pb::{
+        kvpb::{DeleteRangeRequest, PutRequest},
+        requestpb::{InternalRaftRequest, KeyWrite},
+        txnpb::TxnRequest,
+    },
+    formats::wal::{Log, LoggedEntry},
+    input::replay::{BootError, Error, kv::Interval},
+    keyspace::mvcc::{KeySpace, Record, View},
+    keyspace::schema::{MetaRecords, Store, bucket},
+};
+
+/// How many entries are examined.
+const WINDOW: usize = 1000;
+
+/// Minimum number of keys to compare before a db can be refused. With fewer, the server may have refused all of the
+/// writes, or the keys may have been deleted since.
+const ENOUGH: usize = 4;
+
+/// Refuses a db that does not contain the values that `log` wrote up to the last entry in the db.
+///
+/// The server may have refused some of these writes, so it is enough if a quarter of the keys match. If the log has no
+/// such entries, the db is accepted.
+///
+/// # Errors
+/// [`BootError::OtherTerm`] and [`BootError::NotKin`]. Also if the db is damaged or the work was interrupted.
+pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Result<(), Error> {
+    let store = Store::new(*db);
+    let (meta, _) = MetaRecords::read(&store)?;
+    let index = meta.consistent_index.unwrap_or_default();
+    let entries = log.effective();
+    let contained = entries.partition_point(|logged| logged.entry.index <= index);
+    // Terms never decrease, so the next entry can be compared too. The db may contain an older term, because 3.5
+    // sometimes wrote only the index.
+    let next = entries.get(contained.saturating_sub(1)).or(entries.first());
+    if let (Some(next), Some(term)) = (next, meta.term)
+        && next.entry.index >= index
+        && next.entry.term < term
+    {
+        return Err(BootError::OtherTerm { index, db: term, log: next.entry.term }.into());
+    }
+    let window = entries.get(contained.saturating_sub(WINDOW)..contained).unwrap_or_default();
+    let requests: Vec<InternalRaftRequest> =
+        window.iter().filter_map(LoggedEntry::request).collect();
+    let mut written = Written::default();
+    requests.iter().flat_map(InternalRaftRequest::writes).for_each(|write| written.note(write));
+    let Written(written) = written;
+    let restored = log.restored();
+    if written.len() < ENOUGH && restored.is_none() {
+        return Ok(());
+    }
+    let view = View::at(&KeySpace::open(&store)?, None, progress)?;
+    if let Some(restored) = restored {
+        // A restore numbers its entries from 1 again, so the index of an older db says nothing about this log. One value
+        // that both have shows that the db is from after the restore.
+        let mut known = false;
+        for write in requests.iter().flat_map(InternalRaftRequest::writes) {
+            if let KeyWrite::Put(put) = write {
+                known |= view.get(&put.key)?.is_some_and(|record| record.kv.value == put.value);
+            }
+        }
+        if !known {
+            return Err(BootError::RestoredLog { index: restored }.into());
+        }
+    }
+    if written.len() < ENOUGH {
+        return Ok(());
+    }
+    let mut found = 0;
+    for (key, values) in &written {
+        let record = view.get(key)?;
+        found += usize::from(
+            record.is_some_and(|record| values.contains(&digest(&[], 0, record.kv.value))),
+        );
+    }
+    if found.saturating_mul(4) < written.len() {
+        let (found, keys) = (found as u64, written.len() as u64);
+        return Err(BootError::NotKin { index, keys, found }.into());
+    }
+    Ok(())
+}
+
+/// How many of the newest records in a db are looked for in its log.
+const NEWEST: usize = 16;
+
+/// Minimum number of keys written by transactions with conditions, each of which may have failed.
+const LIKELY: usize = 32;
+
+/// Counts the newest values in a db that its log did not write, if they show that both have different histories.
+///
+/// A single other value is damage. But a log with all entries since the first wrote every value in its db, and any log
+/// that wrote keys up to the last entry in the db wrote the newest ones.
+pub fn unwritten(
+    store: &Store<'_>,
+    log: &Log<'_>,
+    consistent_index: u64,
+) -> Result<Option<u64>, bolt::Error> {
+    let Some(bucket) = store.bucket(bucket::KEY)? else { return Ok(None) };
+    let mut newest = Vec::new();
+    for item in bucket.last_items(NEWEST)? {
+        // Other checks report records that cannot be decoded.
+        let Ok(record) = Record::decode(&item) else { return Ok(None) };
+        if !record.key.tombstone {
+            newest.push((record.kv, true));
+        }
+    }
+    for logged in log.entries.iter().rev() {
+        if newest.iter().all(|(_, unwritten)| !unwritten) {
+            return Ok(None);
+        }
+        for write in logged.request().iter().flat_map(InternalRaftRequest::writes) {
+            let KeyWrite::Put(put) = write else { continue };
+            for (kv, unwritten) in &mut newest {
+                let same = put.key == kv.key && (put.ignore_value || put.value == kv.value);
+                *unwritten &= !same;
+            }
+        }
+    }
+    let count = newest.iter().filter(|(_, unwritten)| *unwritten).count();
+    let last = newest.iter().take_while(|(_, unwritten)| *unwritten).count();
+    let is_complete = log.begins_at_first() && log.restored().is_none();
+    let other = match is_complete {
+        true => count > 1 && (last > 1 || count.saturating_mul(4) >= newest.len()),
+        false => last > 1 && must_have_written(store, log, consistent_index)?,
+    };
+    Ok(other.then_some(count as u64))
+}
+
+/// Whether a db with the entries of `log` up to `index` must contain keys that these entries wrote.
+fn must_have_written(store: &Store<'_>, log: &Log<'_>, index: u64) -> Result<bool, bolt::Error> {
+    if may_refuse(store)? {
+        return Ok(false);
+    }
+    // If a leader sent a snapshot, entries from before the gap are older than the db by an unknown number of writes.
+    let (mut certain, mut likely) = (Written::default(), Written::default());
+    for logged in &log.unbroken_to(index) {
+        let Some(request) = logged.request() else { continue };
+        let has_conditions = request.txn.iter().flat_map(TxnRequest::iter);
+        let has_conditions = has_conditions.into_iter().any(|(_, _, txn)| !txn.compare.is_empty());
+        for write in request.writes() {
+            likely.note(write);
+            if !has_conditions || matches!(write, KeyWrite::Delete(_)) {
+                certain.note(write);
+            }
+        }
+    }
+    Ok(certain.0.len() >= ENOUGH || likely.0.len() >= LIKELY)
+}
+
+/// Hashes of the values that the entries may have given to each key.
+#[derive(Default)]
+struct Written(BTreeMap<Vec<u8>, Vec<u64>>);
+
+impl Written {
+    /// Adds a key that is written, or removes keys that may be deleted.
+    fn note(&mut self, write: KeyWrite<'_>) {
+        match write {
+            KeyWrite::Put(put) => self.put(put),
+            KeyWrite::Delete(delete) => self.delete(delete),
+        }
+    }
+
+    fn put(&mut self, put: &PutRequest) {
+        // When a lease ends, its keys are deleted, but that entry does not name them.
+        if !is_plain(put) {
+            self.0.remove(&put.key);
+        } else {
+            self.0.entry(put.key.clone()).or_default().push(digest(&[], 0, &put.value));
+        }
+    }
+
+    fn delete(&mut self, delete: &DeleteRangeRequest) {
+        let deleted = Interval::new(&delete.key, &delete.range_end);
+        let from = self.0.range(delete.key.clone()..).map(|(key, _)| key);
+        let keys: Vec<Vec<u8>> = from.take_while(|key| deleted.contains(key)).cloned().collect();
+        keys.iter().for_each(|key| drop(self.0.remove(key)));
+    }
+}

@@ -1,0 +1,32 @@
+//! When a write equals a record, and when a server must have accepted it.
+
+use std::hash::{Hash as _, Hasher as _};
+
+use siphasher::sip::SipHasher13;
+
+use crate::{
+    formats::{bolt, pb::kvpb::PutRequest},
+    keyspace::schema::{Store, auth, small::alarms},
+};
+
+/// A digest of a record's content. A caller that compares the key or the lease itself passes none.
+pub fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
+    let mut hasher = SipHasher13::new();
+    (key, lease, value).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Whether `put` keeps the old value or lease, so that the log does not show its record.
+pub(super) fn keeps(put: &PutRequest) -> bool {
+    put.ignore_value || put.ignore_lease
+}
+
+/// Whether `put` depends neither on the old record nor on a lease.
+pub(super) fn is_plain(put: &PutRequest) -> bool {
+    put.lease == 0 && !keeps(put)
+}
+
+/// Whether the server of `store` may have refused even plain puts.
+pub(super) fn may_refuse(store: &Store<'_>) -> Result<bool, bolt::Error> {
+    Ok(auth::enabled(store)? || !alarms(store)?.records.is_empty())
+}

@@ -1,0 +1,63 @@
+//! Changes a backup as a restore does.
+
+use crate::{
+    base::ids::MemberId,
+    formats::bolt::{Db, patch::Patched},
+    formats::pb::{entry::Decoded, requestpb::AlarmAction},
+    formats::wal::{Log, LoggedEntry},
+    input::replay::{
+        Error, Records,
+        image::{Content, mark, patch_with},
+        kv::Written,
+    },
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, json, meta},
+};
+
+/// The pages that turn `backup` into the db with which `log` began, at revision `start`.
+pub(crate) fn image(backup: &Db<'_>, log: &Log<'_>, start: i64) -> Result<Patched, Error> {
+    let last = log.restored().unwrap_or_default();
+    let (mut members, mut conf) = (Records::new(), meta::ConfState::default());
+    for logged in log.entries.iter().take_while(|logged| logged.entry.index <= last) {
+        let decoded = Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data);
+        if let Decoded::ConfChange(change) = decoded {
+            members
+                .push((MemberId(change.node_id()).to_string().into(), change.context().to_vec()));
+            conf.voters.push(change.node_id());
+        }
+    }
+    members.sort();
+    members.dedup_by(|one, other| one.0 == other.0);
+    let mut content = raise(backup, start)?;
+    content.meta.push((meta::CONSISTENT_INDEX, last.to_be_bytes().to_vec()));
+    let (old, _) = MetaRecords::read(&Store::new(*backup))?;
+    content.meta.extend(old.term.map(|_| (meta::TERM, 1_u64.to_be_bytes().to_vec())));
+    content.meta.extend(old.conf_state.map(|_| (meta::CONF_STATE, json::conf_state(&conf).into())));
+    content.buckets = vec![(bucket::MEMBERS, members), (bucket::MEMBERS_REMOVED, Records::new())];
+    content.buckets.extend((!keeps_alarms(log)).then_some((bucket::ALARM, Records::new())));
+    patch_with(backup, content)
+}
+
+/// The pages that raise the revision of `db` to `revision`, and mark it as compacted.
+pub(crate) fn raised(db: &Db<'_>, revision: i64) -> Result<Patched, Error> {
+    patch_with(db, raise(db, revision)?)
+}
+
+fn raise(db: &Db<'_>, main: i64) -> Result<Content, Error> {
+    if main <= KeySpace::open(&Store::new(*db))?.current_revision() {
+        return Ok(Content::default());
+    }
+    // The record is empty, like etcdutl's.
+    let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
+    let written = vec![Written { key, value: Vec::new() }];
+    Ok(Content { meta: vec![mark(main)], buckets: Vec::new(), written })
+}
+
+/// Whether the alarms of the backup survived the restore: the log disarms one before it raises any. Otherwise they count
+/// as cleared, because an alarm that is kept by mistake would refuse acknowledged writes.
+pub(super) fn keeps_alarms(log: &Log<'_>) -> bool {
+    let requests = log.entries.iter().filter_map(LoggedEntry::request);
+    let mut actions = requests.filter_map(|request| Some(request.alarm?.action));
+    actions.find(|action| *action != AlarmAction::Get as i32)
+        == Some(AlarmAction::Deactivate as i32)
+}

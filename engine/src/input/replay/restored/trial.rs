@@ -1,0 +1,254 @@
+//! Applies a restored log under one guess, and notes which of its revisions the guess explains.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    hash::{Hash as _, Hasher as _},
+};
+
+use siphasher::sip::SipHasher13;
+
+use super::image::keeps_alarms;
+use crate::{
+    base::{crc32c::crc32c, progress::Progress},
+    formats::bolt::Db,
+    formats::pb::{
+        entry::Decoded,
+        kvpb::{Compare, CompareResult, TargetUnion},
+        requestpb::InternalRaftRequest,
+        txnpb::{Request, TxnRequest},
+        wire::KeyValueRef,
+    },
+    formats::wal::Log,
+    input::replay::{BootError, Error, Line, State, kv::KeyValues},
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{MetaRecords, Store},
+};
+
+/// A start above every revision that a client can name. No compare with a new revision succeeds under it.
+const FAR: i64 = 1 << 61;
+/// How many of the first suggested starts get a trial, and how many of the most frequent ones. The first compare that
+/// succeeded on a new revision suggests the right start, because nothing before it depends on the start.
+const FIRST: usize = 16;
+const FREQUENT: usize = 4;
+/// How many of a key's last revisions a compare is taken to mean. All but the last stand for a client that is out of date.
+const RECENT: usize = 3;
+
+/// The revision at which a restored cluster may have begun.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    pub revision: i64,
+    /// The revision of the backup.
+    pub unraised: i64,
+    /// The revisions to which etcdutl and this engine add a bump.
+    pub bases: [i64; 2],
+    /// Whether the caller's bump gives it.
+    pub is_given: bool,
+}
+
+impl Start {
+    pub fn is_far(&self) -> bool {
+        self.revision == FAR
+    }
+}
+
+/// What the log does on one backup from one start.
+#[derive(Debug)]
+pub(super) struct Trial {
+    pub backup: usize,
+    pub start: Start,
+    /// The revisions that clients named and that existed, each with a hash of its key.
+    pub explained: BTreeSet<(u32, i64)>,
+    /// How many different revisions after the start they name in compares. Each of them pins the start.
+    pub pins: usize,
+    /// How many compares name a revision that their key never had, or that another backup may have.
+    pub doubts: usize,
+    /// Whether a request depends on the start in a way that pins nothing.
+    pub is_inexact: bool,
+    /// A hash of what each entry changed.
+    pub course: u64,
+    /// Other starts that would explain a revision, in the order of the log.
+    suggested: Vec<i64>,
+}
+
+/// The requests of a restored log.
+pub(super) struct Trials<'l, 'a> {
+    log: &'l Log<'a>,
+    requests: Vec<(u64, Decoded)>,
+    keeps_alarms: bool,
+}
+
+impl<'l, 'a> Trials<'l, 'a> {
+    pub fn new(log: &'l Log<'a>) -> Result<Self, Error> {
+        let entries =
+            log.entries_behind(log.restored().unwrap_or_default()).map_err(BootError::from)?;
+        let decoded = entries.iter().filter_map(|logged| {
+            Some((logged.entry.index, Decoded::Request(Box::new(logged.request()?))))
+        });
+        Ok(Self { log, requests: decoded.collect(), keeps_alarms: keeps_alarms(log) })
+    }
+
+    /// Tries every start that the log suggests for this backup, and those that `bump` gives.
+    pub fn on(
+        &self,
+        backup: usize,
+        db: &Db<'_>,
+        bump: Option<u64>,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Trial>, Error> {
+        let store = Store::new(*db);
+        let space = KeySpace::open(&store)?;
+        let (unraised, compacted) = (space.current_revision(), space.compact_revision());
+        let bases = [space.last_record(), space.last_record().max(compacted)];
+        let given = match bump.map(|bump| i64::try_from(bump).unwrap_or(FAR)) {
+            None => Vec::new(),
+            Some(0) => vec![unraised],
+            Some(bump) => bases.map(|base| base.saturating_add(bump)).to_vec(),
+        };
+        let line = Line::detect(&MetaRecords::read(&store)?.0, self.log);
+        let mut keys = KeyValues::open(&space, progress)?;
+        let (mut trials, mut starts) = (Vec::new(), BTreeSet::from([FAR]));
+        while let Some(revision) = starts.pop_first() {
+            progress.go_on()?;
+            let start = Start { revision, unraised, bases, is_given: given.contains(&revision) };
+            let compacted = if revision == unraised { compacted } else { revision };
+            let mut state = State::on(&store, line, keys.restarted(revision, compacted))?;
+            if !self.keeps_alarms {
+                state.clear_alarms();
+            }
+            let trial = self.run(backup, start, &mut state)?;
+            if start.is_far() {
+                starts.extend(
+                    likely(&trial.suggested).chain(given.iter().copied()).chain([unraised]),
+                );
+                starts.retain(|start| (unraised..FAR).contains(start));
+            }
+            keys = state.into_keys();
+            trials.push(trial);
+        }
+        Ok(trials)
+    }
+
+    fn run(&self, backup: usize, start: Start, state: &mut State<'_>) -> Result<Trial, Error> {
+        let mut seen = Seen::new(start);
+        let mut course = SipHasher13::new();
+        for (index, decoded) in &self.requests {
+            if let Decoded::Request(request) = decoded {
+                seen.request(request, state.keys())?;
+            }
+            let before = state.keys().written().len();
+            state.apply(*index, 0, decoded)?;
+            for written in state.keys().written().iter().skip(before) {
+                let kv = KeyValueRef::decode(&written.value).unwrap_or_default();
+                (index, kv.key, kv.lease, written.key.tombstone, crc32c(kv.value))
+                    .hash(&mut course);
+                let revisions = seen.since.entry(kv.key.to_vec()).or_default();
+                revisions.extend((!written.key.tombstone).then_some(written.key.revision.main));
+            }
+        }
+        let Seen { explained, pins, doubts, is_inexact, suggested, .. } = seen;
+        let (pins, doubts, course) = (pins.len(), doubts.len(), course.finish());
+        Ok(Trial { backup, start, explained, pins, doubts, is_inexact, course, suggested })
+    }
+}
+
+/// The first of the suggested starts, and the most frequent ones.
+fn likely(suggested: &[i64]) -> impl Iterator<Item = i64> {
+    let (mut first, mut counts) = (Vec::new(), BTreeMap::<i64, usize>::new());
+    for start in suggested {
+        let count = counts.entry(*start).or_default();
+        *count += 1;
+        first.extend((*count == 1 && first.len() < FIRST).then_some(*start));
+    }
+    let mut frequent: Vec<(i64, usize)> = counts.into_iter().collect();
+    frequent.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    first.into_iter().chain(frequent.into_iter().take(FREQUENT).map(|(start, _)| start))
+}
+
+/// The revisions that clients have named so far.
+struct Seen {
+    start: Start,
+    /// The keys that changed since the restore, with the revisions of their puts.
+    since: HashMap<Vec<u8>, Vec<i64>>,
+    explained: BTreeSet<(u32, i64)>,
+    pins: BTreeSet<i64>,
+    doubts: BTreeSet<(u32, i64)>,
+    is_inexact: bool,
+    suggested: Vec<i64>,
+}
+
+impl Seen {
+    fn new(start: Start) -> Self {
+        Self {
+            start,
+            since: HashMap::new(),
+            explained: BTreeSet::new(),
+            pins: BTreeSet::new(),
+            doubts: BTreeSet::new(),
+            is_inexact: false,
+            suggested: Vec::new(),
+        }
+    }
+
+    /// Notes the revisions in `request`, before it is applied to `keys`.
+    fn request(
+        &mut self,
+        request: &InternalRaftRequest,
+        keys: &KeyValues<'_>,
+    ) -> Result<(), Error> {
+        let compacted = request.compaction.as_ref().map(|compaction| compaction.revision);
+        if let Some(revision) = compacted.filter(|revision| *revision > self.start.unraised) {
+            self.suggest(revision, keys.revision());
+            if self.start.revision < revision && revision <= keys.revision() {
+                self.explained.insert((0, revision));
+            }
+        }
+        for (_, _, txn) in request.txn.iter().flat_map(TxnRequest::iter) {
+            let mut reads = txn.ops().map(|op| &op.request);
+            self.is_inexact |=
+                reads.any(|op| matches!(op, Some(Request::Range(read)) if read.revision != 0));
+            txn.compare.iter().try_for_each(|compare| self.compare(compare, keys))?;
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, compare: &Compare, keys: &KeyValues<'_>) -> Result<(), Error> {
+        let (named, of_creation) = match compare.target_union {
+            Some(TargetUnion::ModRevision(named @ 1..)) => (named, false),
+            Some(TargetUnion::CreateRevision(named @ 1..)) => (named, true),
+            _ => return Ok(()),
+        };
+        let is_exact = matches!(
+            CompareResult::try_from(compare.result),
+            Ok(CompareResult::Equal | CompareResult::NotEqual)
+        );
+        if !is_exact || !compare.range_end.is_empty() {
+            self.is_inexact |= named > self.start.unraised;
+            return Ok(());
+        }
+        let now = keys.get(&compare.key)?;
+        let now = now.map(|kv| if of_creation { kv.create_revision } else { kv.mod_revision });
+        let since = self.since.get(&compare.key);
+        let clue = (crc32c(&compare.key), named);
+        if now == Some(named) || since.is_some_and(|since| since.binary_search(&named).is_ok()) {
+            self.explained.insert(clue);
+            self.pins.extend((named > self.start.revision).then_some(named));
+        } else if since.is_none() || named > self.start.revision {
+            // After a key was written again, an older revision fails with every backup.
+            self.doubts.insert(clue);
+        }
+        let meant: Vec<i64> = match since {
+            Some(_) if of_creation => now.into_iter().collect(),
+            since => since.into_iter().flatten().rev().take(RECENT).copied().collect(),
+        };
+        meant.into_iter().for_each(|revision| self.suggest(named, revision));
+        Ok(())
+    }
+
+    /// Notes the start under which `revision` of this trial would be the one that a client has `named`.
+    fn suggest(&mut self, named: i64, revision: i64) {
+        let start = named.saturating_sub(revision.saturating_sub(self.start.revision));
+        if self.start.is_far() && revision >= FAR && start >= self.start.unraised {
+            self.suggested.push(start);
+        }
+    }
+}

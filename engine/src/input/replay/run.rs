@@ -1,0 +1,345 @@
+//! Applies a log to a db.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Base, Boot, BootError, Broken, Error, Line, Outcome, Refusal, State,
+    boot::{Target, Until},
+    image,
+    matching::kin,
+    password,
+    state::Divergent,
+};
+use crate::{
+    base::{ids::MemberId, progress::Progress},
+    formats::bolt::{Db, Error as BoltError, patch::Patched},
+    formats::pb::{entry::Decoded, raftpb},
+    formats::wal::{Log, LogEnd},
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{MetaRecords, Store, members, meta::ConfState},
+};
+
+/// How many refused entries are listed. Others are only counted.
+const KEPT: usize = 1000;
+
+/// An entry that is not known to be committed and changes more than keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Notable {
+    /// Raft index of the entry.
+    pub index: u64,
+    /// What it changes.
+    pub what: NotableKind,
+}
+
+/// A change other than writing keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotableKind {
+    /// It compacts the history up to this revision.
+    Compaction(i64),
+    /// It changes the membership of the cluster.
+    Membership,
+}
+
+impl std::fmt::Display for Notable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "entry {}, which is not known to be committed, ", self.index)?;
+        match self.what {
+            NotableKind::Compaction(revision) => {
+                write!(f, "compacts history up to revision {revision}")
+            }
+            NotableKind::Membership => f.write_str("changes the membership"),
+        }
+    }
+}
+
+/// Describes what was applied.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The release line whose rules were used.
+    pub line: Line,
+    /// The db to which the entries were applied.
+    pub base: Base,
+    /// Index of the last entry that the db already contained.
+    pub consistent_index: u64,
+    /// The last entry to apply, and how it was determined.
+    pub target: Target,
+    /// Number of applied entries.
+    pub applied: u64,
+    /// Number of applied entries that were refused, as they were when the member applied them.
+    pub refused: u64,
+    /// The first refused entries, with their index and the reason.
+    pub refusals: Vec<(u64, Refusal)>,
+    /// Users whose password was in clear text, as in logs up to 3.4. The password works, but its stored hash differs
+    /// from that of the member.
+    pub resalted: BTreeSet<Vec<u8>>,
+    /// The bcrypt cost for these passwords: [`password::COST`] like a server's, or less if there are many.
+    pub password_cost: u32,
+    /// Index of the entry that removed the member itself. Later entries were not applied.
+    pub removed_self: Option<u64>,
+    /// How the log ends.
+    pub end: LogEnd,
+    /// Number of entries after a sector of zeros near the end of the log. They are left out. They probably belong to a
+    /// last write that was never synced, but nothing proves it.
+    pub unsynced: u64,
+    /// The damage in the log. Unless it is bridged, the entries after it are lost.
+    pub broken: Option<Broken>,
+    /// Index of the snapshot from which a server would start, if it would refuse the db because the db is missing or
+    /// older.
+    pub refused_at: Option<u64>,
+    /// Index of the snapshot before the log, if its snapfile is missing. No server up to 3.6 starts on such a log.
+    pub without_snapfile: Option<u64>,
+    /// Revision of the store after the last entry that is known to be committed.
+    pub revision_committed: i64,
+    /// The first entries that are not known to be committed and change more than keys.
+    pub notable: Vec<Notable>,
+    /// The first applied transactions that change keys on some members only.
+    pub(crate) divergent: Vec<Divergent>,
+}
+
+/// The result of a replay.
+#[derive(Clone, Debug)]
+pub struct Replayed {
+    /// The changes of the db, or `None` if it already contains everything.
+    pub patched: Option<Patched>,
+    /// A description of what was applied.
+    pub report: Report,
+}
+
+/// Applies all entries that `db` does not contain yet. The pages of `db` must be sound.
+///
+/// # Errors
+/// If there is a gap between db and log, the db is damaged, or the work was interrupted.
+pub fn replay(
+    db: &Db<'_>,
+    log: &Log<'_>,
+    boot: &Boot<'_>,
+    until: Until,
+    progress: &dyn Progress,
+) -> Result<Replayed, Error> {
+    let store = Store::new(*db);
+    let (meta, _) = MetaRecords::read(&store)?;
+    let consistent_index = meta.consistent_index.unwrap_or_default();
+    let revision = KeySpace::open(&store)?.current_revision();
+    let target = target(&store, revision, log, boot, until)?;
+    let mut report = Report {
+        line: boot.line,
+        base: boot.base,
+        consistent_index,
+        target,
+        applied: 0,
+        refused: 0,
+        refusals: Vec::new(),
+        resalted: BTreeSet::new(),
+        password_cost: password::COST,
+        removed_self: None,
+        end: match &boot.broken {
+            Some(broken) => LogEnd::Damaged(broken.at, broken.damage.clone()),
+            None => log.end.clone(),
+        },
+        unsynced: if boot.broken.is_some() { 0 } else { unsynced(log) },
+        broken: boot.broken.clone(),
+        refused_at: boot.is_refused().then_some(boot.snapshot),
+        without_snapfile: boot.without_snapfile.then_some(boot.snapshot),
+        revision_committed: revision,
+        notable: Vec::new(),
+        divergent: Vec::new(),
+    };
+    if report.target.index <= consistent_index && boot.base != Base::Empty {
+        return Ok(Replayed { patched: None, report });
+    }
+    progress.begin("keys", db.bytes_in_file());
+    let mut state = State::load(&store, boot.line, progress)?;
+    let own = log.metadata.map(|metadata| MemberId(metadata.node_id()));
+    state.membership_mut().begin(own, &conf_at_start(boot, &meta));
+    if let Some(v2_store) = &boot.v2_store {
+        state.membership_mut().begin_v2(v2_store);
+    }
+    let log_bytes = boot.entries.iter().map(|logged| logged.entry.data.len() as u64).sum();
+    progress.begin("replay", log_bytes);
+    for logged in &boot.entries {
+        let entry = &logged.entry;
+        if entry.index > report.target.index {
+            break;
+        }
+        progress.go_on()?;
+        progress.advance(entry.data.len() as u64);
+        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
+        if entry.index <= consistent_index {
+            state.membership_mut().note(boot.line, &decoded);
+            continue;
+        }
+        report.applied += 1;
+        let outcome = state.apply(entry.index, entry.term, &decoded)?;
+        report.note(entry.index, &decoded, &outcome, state.keys().revision());
+        match outcome {
+            Outcome::Applied => {}
+            Outcome::Refused(refusal) => {
+                report.refused += 1;
+                if report.refusals.len() < KEPT {
+                    report.refusals.push((entry.index, refusal));
+                }
+            }
+            Outcome::RemovedSelf => {
+                report.removed_self = Some(entry.index);
+                break;
+            }
+        }
+    }
+    report.resalted = state.auth().resalted();
+    report.password_cost = password::cost(report.resalted.len());
+    report.divergent = state.divergent().to_vec();
+    let patched = image::patch(db, state)?;
+    Ok(Replayed { patched: Some(patched), report })
+}
+
+/// Decides up to which entry to apply `log` to a db at `revision`. `store` may lack the keys of the db.
+///
+/// # Errors
+/// If the log does not match the db, or the db is damaged.
+pub fn target(
+    store: &Store<'_>,
+    revision: i64,
+    log: &Log<'_>,
+    boot: &Boot<'_>,
+    until: Until,
+) -> Result<Target, Error> {
+    if let Some(member) = foreign(store, log, boot)? {
+        return Err(BootError::Foreign { member }.into());
+    }
+    let (meta, _) = MetaRecords::read(store)?;
+    let consistent_index = meta.consistent_index.unwrap_or_default();
+    let target = boot.target(log, consistent_index, until)?;
+    if boot.base == Base::Db && contradicts(log, consistent_index, revision) {
+        return Err(BootError::OtherHistory { revision, consistent_index }.into());
+    }
+    if boot.base == Base::Db
+        && boot.broken.is_none()
+        && let Some(values) = kin::unwritten(store, log, consistent_index)?
+    {
+        return Err(BootError::OtherValues { values }.into());
+    }
+    Ok(target)
+}
+
+/// Number of entries after a sector of zeros, if the log ends with one.
+fn unsynced(log: &Log<'_>) -> u64 {
+    match (&log.end, &log.behind) {
+        (LogEnd::Torn(_), Some(behind)) => behind.entries.len() as u64,
+        _ => 0,
+    }
+}
+
+/// Raft's configuration at the entry `boot.start`.
+fn conf_at_start(boot: &Boot<'_>, db: &MetaRecords) -> raftpb::ConfState {
+    if boot.start >= boot.snapshot {
+        return boot.start_conf.clone();
+    }
+    let conf = db.conf_state.clone().unwrap_or_default();
+    raftpb::ConfState { voters: conf.voters, learners: conf.learners, ..Default::default() }
+}
+
+/// Whether a db at `revision` that contains the entries up to `consistent_index` cannot result from `log`.
+///
+/// An entry creates at most one revision, and an empty store is at revision 1. After a restore there can be more, but
+/// then the log contains a snapshot mark. A log without such a mark belongs to another history.
+fn contradicts(log: &Log<'_>, consistent_index: u64, revision: i64) -> bool {
+    let marked = log.snapshots.iter().any(|mark| (1..=consistent_index).contains(&mark.index()));
+    let most = i64::try_from(consistent_index).unwrap_or(i64::MAX).saturating_add(1);
+    log.entries.first().is_some_and(|first| first.entry.index == 1) && !marked && revision > most
+}
+
+/// The owner of the log, if the db lists members but not this one.
+///
+/// A restore by etcd 3.4 leaves the old cluster's members in the db until the new member has started. A snapshot of a
+/// later release still looks like one of that release then, but it contains exactly the entries of the restore.
+fn foreign(
+    store: &Store<'_>,
+    log: &Log<'_>,
+    boot: &Boot<'_>,
+) -> Result<Option<MemberId>, BoltError> {
+    let Some(metadata) = log.metadata else { return Ok(None) };
+    let own = MemberId(metadata.node_id());
+    let listed = members::members(store)?.records;
+    let known = listed.iter().any(|member| member.id == own)
+        || members::removed(store)?.records.contains(&own);
+    let (meta, _) = MetaRecords::read(store)?;
+    let left_by_restore = log
+        .restored()
+        .is_some_and(|last| boot.line == Line::V3_4 || meta.consistent_index == Some(last));
+    Ok((!left_by_restore && !listed.is_empty() && !known).then_some(own))
+}
+
+impl Report {
+    /// The bcrypt cost at which servers hash passwords. [`Report::password_cost`] may be lower.
+    pub fn server_password_cost(&self) -> u32 {
+        password::COST
+    }
+    /// Raft's configuration, as far as it is known to be committed.
+    pub fn conf(&self) -> &ConfState {
+        &self.target.conf
+    }
+
+    /// Raft's configuration after the last applied entry, as a server has it when it has started.
+    #[cfg_attr(not(feature = "low-level"), doc(hidden))]
+    pub fn applied_conf(&self) -> &ConfState {
+        &self.target.applied_conf
+    }
+
+    /// Raft index of the last entry in the resulting state.
+    pub fn applied_to(&self) -> u64 {
+        self.removed_self.unwrap_or(self.target.index).max(self.consistent_index)
+    }
+
+    /// Number of entries in the resulting state that the member's own files do not prove to be committed. Always 0 for
+    /// a single voter, because it commits all entries that it has.
+    pub fn entries_uncommitted(&self) -> u64 {
+        if self.target.alone { 0 } else { self.applied_to().saturating_sub(self.target.known) }
+    }
+
+    /// A sentence about [`Report::entries_uncommitted`], or `None` if there are no such entries.
+    pub fn uncommitted(&self) -> Option<String> {
+        let (first, last) = (self.target.known.saturating_add(1), self.applied_to());
+        match self.entries_uncommitted() {
+            0 => None,
+            1 => Some(format!(
+                "1 entry after the commit index is included; it is not known to be committed (entry {last}). It may have \
+                 been acknowledged to a client, and the leader of a running cluster may overrule it"
+            )),
+            count => Some(format!(
+                "{count} entries after the commit index are included; they are not known to be committed (entries {first} to \
+                 {last}). They may have been acknowledged to clients, and the leader of a running cluster may overrule them"
+            )),
+        }
+    }
+
+    /// Number of entries that were left out, because they are not known to be committed or are after the requested end.
+    pub fn left_out(&self) -> u64 {
+        self.target.last.saturating_sub(self.applied_to())
+    }
+
+    /// Records the effect of the entry at `index`. `revision` is the store's revision after it.
+    fn note(&mut self, index: u64, entry: &Decoded, outcome: &Outcome, revision: i64) {
+        if index <= self.target.known || self.target.alone {
+            self.revision_committed = revision;
+            return;
+        }
+        let what = match entry {
+            _ if matches!(outcome, Outcome::Refused(_)) => return,
+            Decoded::ConfChange(_) => NotableKind::Membership,
+            Decoded::Request(request) => match &request.compaction {
+                Some(compaction) => NotableKind::Compaction(compaction.revision),
+                None => return,
+            },
+            Decoded::Empty | Decoded::V2(_) | Decoded::Unknown => return,
+        };
+        if self.notable.len() < KEPT {
+            self.notable.push(Notable { index, what });
+        }
+    }
+}
+
+impl From<BootError> for Error {
+    fn from(error: BootError) -> Self {
+        Error::Boot(error)
+    }
+}

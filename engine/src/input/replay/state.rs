@@ -1,0 +1,365 @@
+//! The state of a member, and the effect of an entry on it.
+
+use super::{
+    Error, Line, Refusal,
+    alarm::{Alarms, Gate},
+    auth::Auth,
+    image,
+    kv::{Interval, KeyValues, Written},
+    lease::Leases,
+    membership::Membership,
+    txn::{self, Reads},
+};
+use crate::{
+    base::progress::Progress,
+    formats::pb::{
+        entry::Decoded, kvpb::PutRequest, requestpb::InternalRaftRequest, txnpb::MAX_MESSAGE_DEPTH,
+    },
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{MetaRecords, Store, bucket, meta, meta::Version},
+};
+
+/// The result of applying an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The entry was applied, even if it has no effect.
+    Applied,
+    /// The entry was refused, as it was when the member applied it.
+    Refused(Refusal),
+    /// The entry removed the member itself, so its server stops here.
+    RemovedSelf,
+}
+
+/// The state that a member stores in its db.
+#[derive(Debug)]
+pub struct State<'a> {
+    line: Line,
+    keys: KeyValues<'a>,
+    leases: Leases,
+    alarms: Alarms,
+    auth: Auth,
+    membership: Membership,
+    meta: MetaRecords,
+    consistent_index: u64,
+    term: u64,
+    compacted: bool,
+    divergent: Vec<Divergent>,
+}
+
+/// A transaction that changes keys on some members only. See [`Reads`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Divergent {
+    /// Raft index of its entry.
+    pub index: u64,
+    /// The revision before it.
+    pub revision: i64,
+    /// The first keys that it can change.
+    pub keys: Vec<Vec<u8>>,
+}
+
+/// Maximum number of transactions in [`State::divergent`].
+const KEPT: usize = 1000;
+
+/// The records of a bucket, in key order.
+pub type Records = Vec<(Vec<u8>, Vec<u8>)>;
+
+impl<'a> State<'a> {
+    /// Loads the state from a db. Entries are then applied by the rules of `line`.
+    ///
+    /// # Errors
+    /// If the db is damaged.
+    pub fn load(store: &Store<'a>, line: Line, progress: &dyn Progress) -> Result<Self, Error> {
+        Self::on(store, line, KeyValues::open(&KeySpace::open(store)?, progress)?)
+    }
+
+    /// Like [`State::load`], with a key space of `store` that is open already.
+    pub(super) fn on(store: &Store<'a>, line: Line, keys: KeyValues<'a>) -> Result<Self, Error> {
+        let (meta, _) = MetaRecords::read(store)?;
+        Ok(Self {
+            line,
+            keys,
+            leases: Leases::load(store)?,
+            alarms: Alarms::load(store, line)?,
+            auth: Auth::load(store)?,
+            membership: Membership::load(store)?,
+            consistent_index: meta.consistent_index.unwrap_or_default(),
+            term: meta.term.unwrap_or_default(),
+            meta,
+            compacted: false,
+            divergent: Vec::new(),
+        })
+    }
+
+    /// Gives the key space back.
+    pub(super) fn into_keys(self) -> KeyValues<'a> {
+        self.keys
+    }
+
+    /// Forgets the alarms of the db.
+    pub(super) fn clear_alarms(&mut self) {
+        self.alarms = Alarms::new(self.line, Vec::new());
+    }
+
+    /// The release line whose rules apply.
+    pub fn line(&self) -> Line {
+        self.line
+    }
+
+    /// The key space.
+    pub fn keys(&self) -> &KeyValues<'a> {
+        &self.keys
+    }
+
+    /// Users and roles.
+    pub fn auth(&self) -> &Auth {
+        &self.auth
+    }
+
+    /// The members.
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// The members, to set what only raft knows.
+    pub fn membership_mut(&mut self) -> &mut Membership {
+        &mut self.membership
+    }
+
+    /// Index of the last applied entry.
+    pub fn consistent_index(&self) -> u64 {
+        self.consistent_index
+    }
+
+    /// Applies the entry at `index`. It also counts as applied if it is refused or has no effect.
+    ///
+    /// # Errors
+    /// If the db is damaged, or a server of this release line would stop at this entry.
+    pub fn apply(&mut self, index: u64, term: u64, entry: &Decoded) -> Result<Outcome, Error> {
+        let outcome = match entry {
+            Decoded::Empty => Outcome::Applied,
+            // Decoding fails, and the server stops.
+            Decoded::Request(request)
+                if self.line >= Line::V3_7
+                    && request
+                        .txn
+                        .as_ref()
+                        .is_some_and(|txn| txn.is_deeper_than(MAX_MESSAGE_DEPTH)) =>
+            {
+                let what = "a transaction that is nested too deeply";
+                return Err(Error::ServerEnds { index, line: self.line, what });
+            }
+            Decoded::Request(request) => outcome(self.request(index, request)?),
+            Decoded::V2(request) if self.line >= Line::V3_7 && request.is_passed_over() => {
+                Outcome::Applied
+            }
+            // A 3.7 server stops at any other v2 request. If its log has one, an older release applied it before the
+            // upgrade.
+            Decoded::V2(request) => {
+                self.membership.v2_request(request);
+                Outcome::Applied
+            }
+            Decoded::ConfChange(change) => match self.membership.conf_change(self.line, change) {
+                Ok(removed_self) if removed_self => Outcome::RemovedSelf,
+                Ok(_) => Outcome::Applied,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Decoded::Unknown => {
+                return Err(Error::ServerEnds {
+                    index,
+                    line: self.line,
+                    what: "an entry that is no request",
+                });
+            }
+        };
+        self.consistent_index = index;
+        self.term = term;
+        Ok(outcome)
+    }
+
+    /// Applies a request. If several fields are set, the first one in etcd's order is used.
+    fn request(
+        &mut self,
+        index: u64,
+        request: &InternalRaftRequest,
+    ) -> Result<Result<(), Refusal>, Error> {
+        if let Some(()) = self.membership.request(request) {
+            return Ok(Ok(()));
+        }
+        let gate = self.alarms.gate();
+        self.note_divergent(index, gate, request)?;
+        let reads = Reads::of(self.line);
+        if gate.auth
+            && let Err(refusal) = self.auth.permits(self.line, reads, request, &self.keys)?
+        {
+            // etcd checks alarms before permissions. Both refuse the request, and the order makes no other difference.
+            return Ok(Err(refusal));
+        }
+        if let Err(refusal) = refused_by_alarm(self.line, gate, request) {
+            return Ok(Err(refusal));
+        }
+        if request.range.is_some() {
+            Ok(Ok(()))
+        } else if let Some(put) = &request.put {
+            self.put(put)
+        } else if let Some(delete) = &request.delete_range {
+            self.keys.write().delete(Interval::new(&delete.key, &delete.range_end))?;
+            Ok(Ok(()))
+        } else if let Some(txn) = &request.txn {
+            txn::apply(&mut self.keys, &self.leases, txn, reads)
+        } else if let Some(compaction) = &request.compaction {
+            Ok(self.compact(compaction.revision))
+        } else if let Some(grant) = &request.lease_grant {
+            Ok(self.leases.grant(grant))
+        } else if let Some(revoke) = &request.lease_revoke {
+            self.revoke(revoke.id)
+        } else if let Some(checkpoints) = &request.lease_checkpoint {
+            if self.stores_checkpoints() {
+                for checkpoint in &checkpoints.checkpoints {
+                    self.leases.checkpoint(checkpoint.id, checkpoint.remaining_ttl);
+                }
+            }
+            Ok(Ok(()))
+        } else if let Some(alarm) = &request.alarm {
+            self.alarms.apply(alarm);
+            Ok(Ok(()))
+        } else if let Some(done) = self.auth.apply(self.line, request) {
+            Ok(done)
+        } else {
+            Err(Error::ServerEnds { index, line: self.line, what: "an unknown request" })
+        }
+    }
+
+    /// Records a transaction that is refused only by the member that received it.
+    fn note_divergent(
+        &mut self,
+        index: u64,
+        gate: Gate,
+        request: &InternalRaftRequest,
+    ) -> Result<(), Error> {
+        let auth = gate.auth && self.auth.is_enabled();
+        let txn = request.txn.as_ref().filter(|_| self.divergent.len() < KEPT);
+        let Some((txn, keys)) =
+            txn.and_then(|txn| Some((txn, txn::changed_despite_reads(txn, auth)?)))
+        else {
+            return Ok(());
+        };
+        let is_refused = |reads: Reads| -> Result<bool, Error> {
+            let denied = auth && self.auth.permits(self.line, reads, request, &self.keys)?.is_err();
+            Ok(denied || txn::check_all(&self.keys, &self.leases, txn, reads)?.is_err())
+        };
+        if is_refused(Reads::Checked)? && !is_refused(Reads::Dropped)? {
+            self.divergent.push(Divergent { index, revision: self.keys.revision(), keys });
+        }
+        Ok(())
+    }
+
+    /// The transactions so far that change keys on some members only, in order.
+    pub(super) fn divergent(&self) -> &[Divergent] {
+        &self.divergent
+    }
+
+    fn put(&mut self, put: &PutRequest) -> Result<Result<(), Refusal>, Error> {
+        if let Err(refusal) = txn::admit_put(&self.keys, &self.leases, put)? {
+            return Ok(Err(refusal));
+        }
+        txn::put(&mut self.keys.write(), put)
+    }
+
+    fn compact(&mut self, revision: i64) -> Result<(), Refusal> {
+        if revision <= self.keys.compact_revision() {
+            return Err(Refusal::Compacted { revision });
+        }
+        if !self.keys.compact(revision) {
+            return Err(Refusal::FutureRevision { revision });
+        }
+        self.compacted = true;
+        Ok(())
+    }
+
+    fn revoke(&mut self, lease: i64) -> Result<Result<(), Refusal>, Error> {
+        if let Err(refusal) = self.leases.revoke(lease) {
+            return Ok(Err(refusal));
+        }
+        let keys = self.keys.keys_of_lease(lease)?.map(|own| own.keys.clone());
+        let mut write = self.keys.write();
+        for key in keys.iter().flatten() {
+            write.delete(Interval::new(key, &[]))?;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Whether the server stores the remaining time of leases. It does if the cluster version is at least 3.6. With
+    /// older versions this depends on a flag that is in no file; if a lease already has a remaining time, the flag was
+    /// set.
+    fn stores_checkpoints(&self) -> bool {
+        let version = self.membership.cluster_version().and_then(Version::parse);
+        version.is_some_and(|version| (version.major, version.minor) >= (3, 6))
+            || self.leases.has_checkpoint()
+    }
+
+    /// The records of bucket `meta` that the entries changed.
+    pub(super) fn meta_records(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let mut records =
+            vec![(meta::CONSISTENT_INDEX, self.consistent_index.to_be_bytes().to_vec())];
+        if self.line >= Line::V3_5 && self.term > 0 {
+            records.push((meta::TERM, self.term.to_be_bytes().to_vec()));
+        }
+        if self.line >= Line::V3_5
+            && let Some(conf_state) = self.membership.conf_state_record()
+        {
+            records.push((meta::CONF_STATE, conf_state));
+        }
+        if self.compacted {
+            records.push(image::mark(self.keys.compact_revision()));
+        }
+        records
+    }
+
+    /// The content of the other small buckets that the entries changed.
+    pub(super) fn small_buckets(&self) -> Vec<(&'static str, Records)> {
+        let mut buckets = Vec::new();
+        if let Some(leases) = self.leases.records() {
+            buckets.push((bucket::LEASE, leases.map(|(id, lease)| (id.to_vec(), lease)).collect()));
+        }
+        if let Some(alarms) = self.alarms.records() {
+            let records = alarms.into_iter().map(|alarm| (alarm, Vec::new())).collect();
+            buckets.push((bucket::ALARM, records));
+        }
+        buckets.extend(self.auth.changed_buckets());
+        buckets.extend(self.membership.changed_buckets());
+        buckets
+    }
+
+    /// The new records for bucket `key`, in revision order.
+    pub(super) fn into_written(self) -> Vec<Written> {
+        self.keys.into_written()
+    }
+
+    /// The settings of the db before the first entry.
+    pub fn meta(&self) -> &MetaRecords {
+        &self.meta
+    }
+}
+
+fn outcome(done: Result<(), Refusal>) -> Outcome {
+    done.map_or_else(Outcome::Refused, |()| Outcome::Applied)
+}
+
+/// Whether an active alarm refuses `request`.
+fn refused_by_alarm(line: Line, gate: Gate, request: &InternalRaftRequest) -> Result<(), Refusal> {
+    let writes = request.put.is_some() || request.lease_grant.is_some();
+    let on_keys = writes
+        || request.range.is_some()
+        || request.delete_range.is_some()
+        || request.txn.is_some()
+        || request.compaction.is_some()
+        || request.lease_revoke.is_some();
+    if gate.corrupt && on_keys {
+        return Err(Refusal::Corrupt);
+    }
+    let costs = || request.txn.as_ref().is_some_and(|txn| txn::cost(txn, line) > 0);
+    if gate.no_space && (writes || costs()) {
+        return Err(Refusal::NoSpace);
+    }
+    Ok(())
+}

@@ -1,0 +1,319 @@
+//! Transactions: evaluates the conditions, selects the branches, checks their operations and executes them.
+//!
+//! Conditions and checks see the state before the transaction, even in nested transactions. See [`Reads`] for a
+//! difference between members. Source: etcd `server/etcdserver/{apply,server}.go`, `server/etcdserver/txn/txn.go`.
+
+#[expect(deprecated, reason = "released paths stay")]
+pub use super::deprecated::{as_replayed, check_put};
+use super::{
+    Line, Refusal,
+    error::Error,
+    kv::{Condition, Interval, KeyValues, Keys, Write},
+    lease::Leases,
+};
+use crate::{
+    formats::pb::{
+        kvpb::{PutRequest, RangeRequest},
+        txnpb::{Request, RequestOp, Txn, TxnId, TxnRequest},
+    },
+    keyspace::mvcc,
+};
+
+/// How many bytes of values all entries together may copy from existing keys.
+const COPIES: u64 = 1 << 30;
+
+/// What a server does with the reads at the top level of a transaction.
+///
+/// Up to 3.6, only the member that received the transaction has a client to answer. The others, and every member that
+/// replays its log, drop these reads first. If such a read is refused, only the first member refuses the transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// The server checks them, and refuses the transaction if one of them is not allowed.
+    Checked,
+    /// The server ignores them.
+    Dropped,
+}
+
+impl Reads {
+    /// What a server of `line` does when it replays its log.
+    pub fn of(line: Line) -> Self {
+        if line < Line::V3_7 { Self::Dropped } else { Self::Checked }
+    }
+
+    /// Whether the operation `op` of the transaction `txn` is ignored.
+    pub fn ignore(self, txn: TxnId, op: &RequestOp) -> bool {
+        let is_read = txn == TxnId::OUTERMOST && matches!(op.request, Some(Request::Range(_)));
+        self == Self::Dropped && is_read
+    }
+}
+
+/// The first keys that a transaction can change if its result may depend on [`Reads`], or `None` if it cannot.
+pub fn changed_despite_reads(txn: &TxnRequest, auth: bool) -> Option<Vec<Vec<u8>>> {
+    const NAMED: usize = 3;
+    let can_fail = |op: &RequestOp| match &op.request {
+        Some(Request::Range(range)) => auth || range.revision != 0,
+        _ => false,
+    };
+    if !txn.outermost().ops().any(can_fail) {
+        return None;
+    }
+    let written = |op: &RequestOp| match &op.request {
+        Some(Request::Put(put)) => Some(put.key.clone()),
+        Some(Request::DeleteRange(delete)) => Some(delete.key.clone()),
+        _ => None,
+    };
+    let keys = txn.iter().flat_map(|(.., own)| own.ops()).filter_map(written).take(NAMED);
+    Some(keys.collect::<Vec<_>>()).filter(|keys| !keys.is_empty())
+}
+
+/// Checks all operations that a transaction would execute.
+///
+/// # Errors
+/// If the db is damaged. `Ok(Err(_))` means that the whole transaction is refused.
+pub fn check_all(
+    keys: &KeyValues<'_>,
+    leases: &Leases,
+    txn: &TxnRequest,
+    reads: Reads,
+) -> Result<Result<(), Refusal>, Error> {
+    Ok(Chosen::of(keys, txn)?.check(keys, leases, reads)?)
+}
+
+/// Applies a transaction.
+///
+/// # Errors
+/// If the db is damaged. `Ok(Err(_))` means that the whole transaction is refused.
+pub fn apply(
+    keys: &mut KeyValues<'_>,
+    leases: &Leases,
+    txn: &TxnRequest,
+    reads: Reads,
+) -> Result<Result<(), Refusal>, Error> {
+    let chosen = Chosen::of(keys, txn)?;
+    if let Err(refusal) = chosen.check(keys, leases, reads)? {
+        return Ok(Err(refusal));
+    }
+    // If an operation fails, earlier ones stay applied, as in servers before 3.5.17. Later servers exit, so their logs
+    // cannot continue after such a transaction.
+    let mut write = keys.write();
+    for (_, op) in chosen.walk() {
+        if let Err(refusal) = execute(&mut write, op)? {
+            return Ok(Err(refusal));
+        }
+    }
+    Ok(Ok(()))
+}
+
+/// The quota cost of a transaction in bytes: that of its puts, in the more expensive branch. If the backend is full, a
+/// transaction with a cost is refused. 3.4 ignores nested transactions here. Source: etcd `quota.go`.
+pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
+    const OVERHEAD: u64 = 256;
+    // Go from the innermost to the outermost, so that the cost of nested transactions is already known.
+    let mut costs = vec![0_u64; txn.count()];
+    for (id, own) in txn.innermost_first() {
+        let branch = |ops: &[RequestOp]| {
+            ops.iter().fold(0_u64, |sum, op| {
+                sum.saturating_add(match &op.request {
+                    Some(Request::Put(put)) => {
+                        OVERHEAD + put.key.len() as u64 + put.value.len() as u64
+                    }
+                    Some(Request::Txn(nested)) if line > Line::V3_4 && *nested > id => {
+                        costs.get(nested.index()).copied().unwrap_or_default()
+                    }
+                    Some(Request::Txn(_) | Request::Range(_) | Request::DeleteRange(_)) | None => 0,
+                })
+            })
+        };
+        let cost = branch(&own.success).max(branch(&own.failure));
+        if let Some(known) = costs.get_mut(id.index()) {
+            *known = cost;
+        }
+    }
+    costs.first().copied().unwrap_or_default()
+}
+
+/// The selected branch of a transaction and of all transactions nested in it.
+#[derive(Debug)]
+pub(crate) struct Chosen<'t> {
+    txn: &'t TxnRequest,
+    /// The result of each transaction's conditions. Undefined for a transaction in a branch that is not executed.
+    success: Vec<bool>,
+}
+
+impl<'t> Chosen<'t> {
+    /// Evaluates the conditions.
+    ///
+    /// # Errors
+    /// If a page or record of the db is damaged.
+    pub(crate) fn of(keys: &impl Keys, txn: &'t TxnRequest) -> Result<Self, mvcc::Error> {
+        let mut chosen = Self { txn, success: vec![false; txn.count()] };
+        let mut pending = vec![(TxnId::OUTERMOST, txn.outermost())];
+        while let Some((id, own)) = pending.pop() {
+            let mut success = true;
+            for compare in &own.compare {
+                let interval = Interval::new(&compare.key, &compare.range_end);
+                if !keys.all(interval, &Condition::new(compare))? {
+                    success = false;
+                    break;
+                }
+            }
+            if let Some(known) = chosen.success.get_mut(id.index()) {
+                *known = success;
+            }
+            for op in own.branch(success) {
+                if let Some(Request::Txn(nested)) = op.request
+                    && let Some(inner) = txn.nested(id, nested)
+                {
+                    pending.push((nested, inner));
+                }
+            }
+        }
+        Ok(chosen)
+    }
+
+    /// Whether all conditions of the transaction `id` hold.
+    pub(crate) fn succeeds(&self, id: TxnId) -> bool {
+        self.success.get(id.index()).copied().unwrap_or_default()
+    }
+
+    /// Checks the operations to execute.
+    ///
+    /// # Errors
+    /// If a page or record of the db is damaged. `Ok(Err(_))` means that the whole transaction is refused.
+    pub(crate) fn check(
+        &self,
+        keys: &impl Keys,
+        leases: &Leases,
+        reads: Reads,
+    ) -> Result<Result<(), Refusal>, mvcc::Error> {
+        for (_, op) in self.walk().filter(|(at, op)| !reads.ignore(*at, op)) {
+            if let Err(refusal) = check(keys, leases, op)? {
+                return Ok(Err(refusal));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// The operations to execute, in order, including those of nested transactions.
+    fn walk(&self) -> impl Iterator<Item = (TxnId, &'t RequestOp)> {
+        let branch = |id: TxnId, txn: &'t Txn| (id, txn.branch(self.succeeds(id)).iter());
+        let mut open = vec![branch(TxnId::OUTERMOST, self.txn.outermost())];
+        std::iter::from_fn(move || {
+            loop {
+                let (id, ops) = open.last_mut()?;
+                let (id, Some(op)) = (*id, ops.next()) else {
+                    open.pop();
+                    continue;
+                };
+                let Some(Request::Txn(nested)) = op.request else { return Some((id, op)) };
+                if let Some(inner) = self.txn.nested(id, nested) {
+                    open.push(branch(nested, inner));
+                }
+            }
+        })
+    }
+}
+
+/// Checks an operation before the transaction is executed.
+fn check(
+    keys: &impl Keys,
+    leases: &Leases,
+    op: &RequestOp,
+) -> Result<Result<(), Refusal>, mvcc::Error> {
+    match &op.request {
+        Some(Request::Put(put)) => admit_put(keys, leases, put),
+        Some(Request::Range(range)) => Ok(check_range(keys, range)),
+        Some(Request::DeleteRange(_) | Request::Txn(_)) | None => Ok(Ok(())),
+    }
+}
+
+/// Checks a put before it is executed.
+pub(crate) fn admit_put(
+    keys: &impl Keys,
+    leases: &Leases,
+    put: &PutRequest,
+) -> Result<Result<(), Refusal>, mvcc::Error> {
+    if (put.ignore_value || put.ignore_lease) && keys.get(&put.key)?.is_none() {
+        return Ok(Err(Refusal::KeyNotFound));
+    }
+    if put.lease != 0 && !leases.contains(put.lease) {
+        return Ok(Err(Refusal::LeaseNotFound { lease: put.lease }));
+    }
+    Ok(Ok(()))
+}
+
+fn check_range(keys: &impl Keys, range: &RangeRequest) -> Result<(), Refusal> {
+    let revision = range.revision;
+    if revision == 0 {
+        Ok(())
+    } else if revision > keys.revision() {
+        Err(Refusal::FutureRevision { revision })
+    } else if revision < keys.compact_revision() {
+        Err(Refusal::Compacted { revision })
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks the total length of copied values in bytes against the limit.
+fn copies(bytes: u64) -> Result<(), Error> {
+    if bytes > COPIES { Err(Error::Copies { bytes, limit: COPIES }) } else { Ok(()) }
+}
+
+/// Executes a put. Check it first.
+///
+/// # Errors
+/// If the db is damaged. `Ok(Err(_))` means that the key whose value or lease should be kept no longer exists.
+pub fn put(write: &mut Write<'_, '_>, put: &PutRequest) -> Result<Result<(), Refusal>, Error> {
+    if !put.ignore_value && !put.ignore_lease {
+        write.put(&put.key, &put.value, put.lease)?;
+        return Ok(Ok(()));
+    }
+    let Some(old) = write.view().get(&put.key)? else { return Ok(Err(Refusal::KeyNotFound)) };
+    let lease = if put.ignore_lease { old.lease } else { put.lease };
+    let kept = if put.ignore_value { old.value.len() } else { 0 };
+    // An entry of sixty bytes can copy a value of any length.
+    copies(write.copy(kept))?;
+    let old = write.view().get(&put.key)?;
+    let value = match old.filter(|_| put.ignore_value) {
+        Some(old) => old.value.to_vec(),
+        None => put.value.clone(),
+    };
+    write.put(&put.key, &value, lease)?;
+    Ok(Ok(()))
+}
+
+fn execute(write: &mut Write<'_, '_>, op: &RequestOp) -> Result<Result<(), Refusal>, Error> {
+    match &op.request {
+        Some(Request::Put(request)) => put(write, request),
+        Some(Request::DeleteRange(request)) => {
+            write.delete(Interval::new(&request.key, &request.range_end))?;
+            Ok(Ok(()))
+        }
+        Some(Request::Range(_) | Request::Txn(_)) | None => Ok(Ok(())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::pb::kvpb::PutRequest;
+
+    #[test]
+    fn nested_puts_cost_something_from_3_5_on() {
+        let put = PutRequest { key: b"k".to_vec(), value: b"vv".to_vec(), ..PutRequest::default() };
+        let puts = Txn { success: vec![Request::Put(put).into()], ..Txn::default() };
+        let flat = TxnRequest::from(puts.clone());
+        let mut nested = TxnRequest::default();
+        let middle = nested.nest(TxnId::OUTERMOST, true, Txn::default());
+        nested.nest(middle, false, puts);
+        assert_eq!((cost(&flat, Line::V3_4), cost(&nested, Line::V3_4)), (259, 0));
+        assert_eq!((cost(&flat, Line::V3_5), cost(&nested, Line::V3_5)), (259, 259));
+    }
+
+    #[test]
+    fn values_that_puts_keep_are_copied_up_to_a_limit() {
+        assert!(copies(0).is_ok() && copies(COPIES).is_ok());
+        assert!(matches!(copies(COPIES + 1), Err(Error::Copies { .. })));
+    }
+}

@@ -1,0 +1,68 @@
+//! Remembers how far each backup has been verified, so that several short runs cover all of it.
+
+use std::{collections::BTreeMap, fs::File, io, path::Path};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    base::{staging::IoError, time::Time},
+    input::archive::Stored,
+};
+
+/// The content of a state file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct State {
+    /// By absolute path or URL.
+    backups: BTreeMap<String, Note>,
+}
+
+/// What is known of one backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Note {
+    /// Length and modification time. If they change, the note is about another file.
+    file: String,
+    /// The chunk at which the next run continues.
+    pub next_chunk: usize,
+    /// When a run last reached the end of the backup without finding damage.
+    pub verified: Option<Time>,
+    /// Whether the last run found damage.
+    pub damaged: bool,
+}
+
+impl State {
+    /// Reads a state file. A missing or empty file has no notes.
+    ///
+    /// # Errors
+    /// If the file cannot be read or holds anything else. Such a file must not be replaced.
+    pub fn read(path: &Path) -> Result<Self, IoError> {
+        let read = || {
+            if path.metadata()?.len() == 0 {
+                return Ok(Self::default());
+            }
+            io::Result::Ok(serde_json::from_reader(io::BufReader::new(File::open(path)?))?)
+        };
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            read => read.map_err(IoError::at("read the state file", path)),
+        }
+    }
+
+    /// Returns the note about `file`, which is empty if the file is new or was replaced.
+    pub fn note(&mut self, file: &Stored) -> &mut Note {
+        let path = file.path.canonicalize().unwrap_or_else(|_| file.path.clone());
+        // Object stores list times with fractions, and report them without.
+        let file = format!("{} bytes, {}", file.bytes, file.modified.whole());
+        let note = self.backups.entry(path.display().to_string()).or_default();
+        if note.file != file {
+            *note = Note { file, ..Note::default() };
+        }
+        note
+    }
+
+    /// Drops the notes about paths for which `is_gone` returns true.
+    pub fn forget(&mut self, is_gone: impl Fn(&Path) -> bool) {
+        self.backups.retain(|path, _| !is_gone(Path::new(path)));
+    }
+}

@@ -1,0 +1,222 @@
+//! Rewrites a database with only its live pages, and optionally compacts its history.
+
+use std::{fs::File, path::Path};
+
+use serde::Serialize;
+
+use crate::{
+    base::finding::Finding,
+    base::large_file::ReadBack,
+    base::progress::Progress,
+    base::staging::{Filesystem, Space, Target},
+    error::{Error, Hint},
+    formats::bolt::Db,
+    input::datadir::Kind,
+    input::member::{self, Committed},
+    jobs::{
+        Input, Output, Planned, Removed, StateRead,
+        writing::{
+            file_or_object, findings, refuse_dry_stream, scratch, sources, target, verified,
+            write_while_verifying,
+        },
+    },
+    keyspace::mvcc::{Cut, KeySpace},
+    keyspace::rewrite::Rewrite,
+    keyspace::schema::Store,
+    keyspace::snapshot::{self, Digest, Form, Verification},
+};
+
+/// How to compact the database and write the file.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub reading: member::Options,
+    /// The revision to compact the history to, as a server would; `None` keeps all records.
+    pub revision: Option<i64>,
+    /// Whether to read the whole output back from the disk and compare it. Otherwise only its start and end are read
+    /// back, unless an existing file is replaced.
+    pub read_back: bool,
+    /// Whether to verify the input without writing anything.
+    pub dry_run: bool,
+}
+
+/// The file that was written, or would be written.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Compacted {
+    /// The output file.
+    #[serde(flatten)]
+    pub output: Output,
+    /// What the file is: a snapshot if the input is one, otherwise a db.
+    pub kind: Kind,
+    /// Length in bytes.
+    pub bytes: u64,
+    /// SHA-256 of the database; `None` for a db and for a dry run.
+    #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
+    pub digest: Option<Digest>,
+    /// Size of the input's database in bytes.
+    pub source_bytes: u64,
+    /// The store's latest revision.
+    pub revision: i64,
+    /// Revision up to which the file's history is compacted; −1 if it was never compacted.
+    pub compact_revision: i64,
+    /// What was removed.
+    pub removed: Removed,
+    /// The output file's size, and the space that it needs.
+    #[serde(flatten)]
+    pub planned: Planned,
+    /// How much of the state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+    /// Findings in the input that do not prevent a server from using it.
+    #[serde(skip)]
+    pub findings: Vec<Finding>,
+    /// Which state was read.
+    #[serde(skip)]
+    pub state: StateRead,
+}
+
+/// Verifies the input at `path` and rewrites it as `out`, a file or, for a snapshot, a stream. A file appears only when
+/// it is complete.
+///
+/// # Errors
+/// If the input is damaged, cannot be read or changes meanwhile, if the revision is compacted or in the future, or if
+/// `out` cannot be written.
+pub fn compact(
+    path: &Path,
+    out: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Compacted, Error> {
+    let write = |out: &Path| compact_here(path, out, options, progress);
+    file_or_object((path, out), &options.reading.unpacking, progress, write, |done| {
+        (&mut done.output, Some(&mut done.planned))
+    })
+}
+
+fn compact_here(
+    path: &Path,
+    out: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Compacted, Error> {
+    let target = target(&sources(path, &options.reading), out, progress)?;
+    refuse_dry_stream(&target, options.dry_run)?;
+    // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
+    let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
+    Input::work_on(path, &options.reading, progress, |input| {
+        compact_input(input, out, &target, stream, options, progress)
+    })
+}
+
+fn compact_input(
+    input: &Input,
+    out: &Path,
+    target: &Target,
+    stream: Option<File>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Compacted, Error> {
+    input.require_sound(&options.reading, progress)?;
+    if !input.is_snapshot() {
+        let file = target.require_file();
+        file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;
+    }
+    let on = target.file().map(Filesystem::of);
+    let source_bytes = input.db()?.size_bytes();
+    let (written, verification) = write(input, target, stream, options, progress)?;
+    let files = vec![(out.to_path_buf(), written.bytes)];
+    let planned = Planned::new(files, Space::of(on.iter().map(|on| (on, written.bytes))));
+    let (revision, compacted) = input.revisions()?;
+    if options.dry_run {
+        planned.check()?;
+        input.settle()?;
+    }
+    Ok(Compacted {
+        output: Output::new(target, options.dry_run),
+        kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
+        bytes: written.bytes,
+        digest: written.digest,
+        source_bytes,
+        revision,
+        compact_revision: options.revision.unwrap_or(compacted),
+        removed: Removed { records: written.records_removed, ..Removed::default() },
+        planned,
+        committed: input.committed(),
+        findings: findings(input, verification),
+        state: StateRead::of(input),
+    })
+}
+
+/// Verifies `input` and, unless this is a dry run, writes the file or `stream`.
+fn write(
+    input: &Input,
+    target: &Target,
+    stream: Option<File>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<(snapshot::Compacted, Verification), Error> {
+    let db = input.db()?;
+    let scratch = if options.dry_run { None } else { scratch(target.file()) };
+    let verify = || verified(input, &input.image(), scratch.as_ref(), progress);
+    // Compacting the history reads records right away, and what went into a stream cannot be taken back, so the input
+    // must be verified first. Otherwise the file is written while the input is being verified.
+    let first = options.revision.is_some() || options.dry_run || stream.is_some();
+    let before = first.then(verify).transpose()?;
+    let space = match KeySpace::open(&Store::new(db)) {
+        Ok(space) => space,
+        // The verification describes the damage in more detail.
+        Err(error) if before.is_none() => return Err(verify().err().unwrap_or(error.into())),
+        Err(error) => return Err(error.into()),
+    };
+    let rewrite = rewrite(db, &space, options.revision, progress)?;
+    let form = if input.is_snapshot() { Form::Snapshot } else { Form::Db };
+    let read_back = if options.read_back { ReadBack::All } else { ReadBack::Ends };
+    let write = |progress: &dyn Progress| {
+        snapshot::compact_file(&rewrite, form, target.given(), read_back, progress)
+    };
+    match (before, stream) {
+        (Some(verification), Some(mut stream)) => {
+            let written = snapshot::compact_stream(&rewrite, &mut stream, progress);
+            let written = written.map_err(|error| Error::new(error).at(target.given()))?;
+            input.settle()?;
+            Ok((written, verification))
+        }
+        (Some(verification), None) if options.dry_run => {
+            Ok((measured(&rewrite, form, progress)?, verification))
+        }
+        (Some(verification), None) => {
+            Ok((input.publish(write(progress)?, progress)?, verification))
+        }
+        (None, _) => {
+            let (staged, verification) = write_while_verifying(progress, write, verify)?;
+            Ok((input.publish(staged?, progress)?, verification))
+        }
+    }
+}
+
+/// Prepares a rewrite of `db` that keeps all records, or that compacts the history to revision `to`.
+fn rewrite<'a>(
+    db: Db<'a>,
+    space: &KeySpace<'a>,
+    to: Option<i64>,
+    progress: &dyn Progress,
+) -> Result<Rewrite<'a>, Error> {
+    let Some(to) = to else { return Ok(Rewrite::new(db)) };
+    let cut = Cut::compacted(space, to, progress);
+    let cut = cut.map_err(|error| Error::new(error).while_doing("compact the history"))?;
+    Ok(Rewrite::with_cut(db, cut)?)
+}
+
+/// Computes the size of the file without writing it.
+fn measured(
+    rewrite: &Rewrite<'_>,
+    form: Form,
+    progress: &dyn Progress,
+) -> Result<snapshot::Compacted, Error> {
+    let measured = rewrite.measure(progress)?;
+    let (bytes, records_removed) = (form.len(measured.size_bytes), measured.records_removed);
+    Ok(snapshot::Compacted { bytes, digest: None, records_removed })
+}

@@ -1,0 +1,210 @@
+//! Lists the backups in a directory, or below a prefix of an object store.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+pub use super::shelved::Companion;
+use super::shelved::{Depth, Item, Role, Shelf};
+use crate::{
+    base::finding::{Code, Severity},
+    base::ids::ClusterId,
+    base::progress::Progress,
+    base::source,
+    base::time::Time,
+    error::{Error, ErrorKind, Hint},
+    input::archive::{self, is_url},
+    input::container::Facts,
+    input::datadir::Kind,
+    input::member,
+    input::shelf::State,
+    jobs::{ask_container, inspect::status::status, reading::json},
+};
+
+/// How to list backups.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the backups are read.
+    pub reading: member::Options,
+    /// The state file of earlier verifications, which says when each backup was verified.
+    pub state: Option<PathBuf>,
+}
+
+/// A backup. Optional fields are `None` if the file does not say, or cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Backup {
+    /// Its path or URL.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// What it is.
+    pub kind: Option<Kind>,
+    /// The creation time in its manifest, or else the modification time of the file.
+    pub time: Time,
+    /// Its cluster.
+    pub cluster_id: Option<ClusterId>,
+    /// Its latest revision.
+    pub revision: Option<i64>,
+    /// Number of live keys.
+    pub keys: Option<u64>,
+    /// Length of the file in bytes.
+    pub bytes: u64,
+    /// Number of deltas that continue it. Its revision and its keys include them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deltas: Option<usize>,
+    /// When all of it was last verified.
+    pub verified: Option<Time>,
+    /// Whether it is known to be damaged, or is no backup at all. Listing does not verify a backup.
+    pub damaged: bool,
+    /// Why it cannot be read.
+    pub problem: Option<String>,
+    /// Whether its object store does not hand it out, as for an archived object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub withheld: bool,
+    #[serde(skip)]
+    pub(super) facts: Option<Facts>,
+    /// Whether its content is not etcd's.
+    #[serde(skip)]
+    is_other: bool,
+}
+
+/// Everything on a shelf.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Listed {
+    /// The backups, also ruined ones, the oldest first.
+    pub backups: Vec<Backup>,
+    /// All other files.
+    pub companions: Vec<Companion>,
+}
+
+/// Like [`shelf`], without the companions.
+///
+/// # Errors
+/// As [`shelf`].
+pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Vec<Backup>, Error> {
+    Ok(shelf(dir, options, progress)?.backups)
+}
+
+/// Accounts for every file in `dir` and its subfolders. Of a compressed snapshot, it only reads the manifest. Other backups
+/// are read completely, unless they are in an object store.
+///
+/// # Errors
+/// If the directory or the state file cannot be read. A backup that cannot be read is not an error.
+pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Listed, Error> {
+    let reading = &options.reading;
+    let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
+    let Shelf { items, companions } = Shelf::of(dir, Depth::All, reading, progress)?;
+    let mut backups = Vec::new();
+    for item in &items {
+        let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
+        if backup.facts.is_none()
+            && backup.problem.is_none()
+            && (!is_url(dir) || item.role == Role::Ruin)
+        {
+            backup.read_content(&item.reading(reading), progress)?;
+        }
+        backup.damaged |= item.role == Role::Ruin && backup.is_other;
+        // The size and the note belong to the file that the directory listed, which must be the one that was read.
+        if !is_url(dir)
+            && reading
+                .unpacking
+                .stored(&file.path)
+                .is_ok_and(|now| now.is_some_and(|now| now != *file))
+        {
+            let (path, change) = (file.path.clone(), source::Change::Written);
+            backup.note(source::Error::Changed { path, change }.into())?;
+        }
+        let note = state.note(file);
+        backup.damaged |= note.damaged;
+        backups.push((Backup { verified: note.verified, ..backup }, file.modified));
+    }
+    backups.sort_by_key(|(backup, modified)| {
+        (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
+    });
+    Ok(Listed { backups: backups.into_iter().map(|(backup, _)| backup).collect(), companions })
+}
+
+impl Backup {
+    /// Describes `item` without reading it.
+    pub(super) fn unread(item: &Item) -> Self {
+        Self {
+            path: item.file.path.clone(),
+            kind: None,
+            time: item.time(),
+            cluster_id: None,
+            revision: None,
+            keys: None,
+            bytes: item.deltas().iter().fold(item.file.bytes, |sum, delta| sum + delta.bytes),
+            deltas: item.chain.as_ref().map(|chain| chain.deltas.len()),
+            verified: None,
+            damaged: false,
+            problem: None,
+            withheld: false,
+            facts: None,
+            is_other: false,
+        }
+    }
+
+    /// Describes `item` by its manifest, if it has one.
+    pub(super) fn by_manifest(
+        item: &Item,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let mut backup = Self::unread(item);
+        match ask_container(&item.file.path, &item.reading(reading), progress, |_, facts, kind| {
+            Ok(Some((facts.clone(), kind)))
+        }) {
+            Ok(None) => {}
+            Ok(Some(stated)) => {
+                let (facts, kind) = stated.answer;
+                (backup.kind, backup.time, backup.cluster_id) =
+                    (Some(kind), facts.created, facts.cluster_id);
+                (backup.revision, backup.keys) = (Some(facts.revision), Some(facts.total_key));
+                backup.facts = Some(facts);
+            }
+            Err(error) => backup.note(error)?,
+        }
+        Ok(backup)
+    }
+
+    fn read_content(
+        &mut self,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        let read = match status(&self.path, reading, progress) {
+            Ok(read) => read,
+            Err(error) => return self.note(error),
+        };
+        self.revision = read.committed.revision_committed;
+        (self.kind, self.keys) = read.answer.status.map(|one| (one.kind, one.total_key)).unzip();
+        let mut remarks = read.state.remarks.iter();
+        self.damaged = self.kind.is_none()
+            || !read.state.archive_damage.is_empty()
+            || read.state.lacking.is_some()
+            || remarks.any(|it| it.severity == Severity::Damage || it.code == Code::Transit);
+        Ok(())
+    }
+
+    /// Records why the backup cannot be read. Only an interruption ends the job.
+    pub(super) fn note(&mut self, error: Error) -> Result<(), Error> {
+        match error.kind() {
+            ErrorKind::Interrupted => return Err(error),
+            // The key is missing, but the survey found the file too short for a backup.
+            _ if error.next() == Some(Hint::Identity) => {
+                (self.damaged, self.is_other) = (false, true)
+            }
+            kind => {
+                (self.damaged, self.is_other) =
+                    (kind == ErrorKind::Damage, kind == ErrorKind::NotEtcd)
+            }
+        }
+        self.withheld = error.archive().is_some_and(archive::Error::is_withheld);
+        self.problem = Some(format!("{error:?}"));
+        Ok(())
+    }
+}

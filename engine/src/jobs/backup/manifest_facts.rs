@@ -1,0 +1,155 @@
+//! The manifest and the key index of a compressed snapshot: computed from its database, and compared with it.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    time::SystemTime,
+};
+
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::ids::{ClusterId, MemberId},
+    base::progress::Progress,
+    base::time::Time,
+    error::Error,
+    formats::bolt::Db,
+    input::clock::Clock,
+    input::container::{Entry, Facts},
+    input::member,
+    jobs::{Input, reading::input::of_archive, writing::scratch_for},
+    keyspace::mvcc::{KeySpace, is_readable, sum_live},
+    keyspace::schema::{MetaRecords, Store, members},
+    keyspace::snapshot::{self, Digest},
+};
+
+/// The facts of a manifest that do not follow from the database alone.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub created: Time,
+    pub cluster_id: Option<ClusterId>,
+    pub member_id: Option<MemberId>,
+    pub etcd_version: Option<String>,
+    pub last_write: Option<Time>,
+}
+
+impl Origin {
+    /// Describes a sound input. A copy of a compressed snapshot keeps its origin. Anything else was `created` then, or now.
+    pub fn of(
+        input: &Input,
+        reading: &member::Options,
+        created: Option<Time>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        if let Some(manifest) = input.manifest().filter(|_| input.report().is_none()) {
+            return Ok(Self::stated(&manifest.facts));
+        }
+        let raft = input.raft_identity(reading);
+        let last_record = KeySpace::open(&Store::new(input.db()?))?.last_record();
+        let written = Clock::read(input, progress)?.written(last_record);
+        Ok(Self {
+            created: created.unwrap_or_else(|| SystemTime::now().into()),
+            cluster_id: raft.map(|raft| raft.cluster),
+            member_id: raft.map(|raft| raft.member),
+            etcd_version: None,
+            last_write: written.not_before.map(|bound| bound.time),
+        })
+    }
+
+    fn stated(facts: &Facts) -> Self {
+        let Facts { created, cluster_id, member_id, etcd_version, last_write, .. } = facts.clone();
+        Self { created, cluster_id, member_id, etcd_version, last_write }
+    }
+}
+
+/// Computes the facts and the index of a sound database.
+pub(crate) fn describe<'a>(
+    db: &Db<'a>,
+    origin: Origin,
+    progress: &dyn Progress,
+) -> Result<(Facts, Vec<Entry<'a>>), Error> {
+    let (status, index) = snapshot::status_and_index(db, progress)?;
+    let keys = index.sorted_records()?.filter_map(|(key, record)| entry(db, key, record));
+    Ok((facts(db, origin, (status.hash, status.entries), status.live_keys)?, keys.collect()))
+}
+
+/// What the index says about a live key, if it lists the key.
+fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
+    is_readable(key).then(|| {
+        let start = (record.as_ptr().addr() - db.bytes().as_ptr().addr()) as u64;
+        Entry { key, record: start..start + record.len() as u64 }
+    })
+}
+
+fn facts(
+    db: &Db<'_>,
+    origin: Origin,
+    (hash, entries): (u32, u64),
+    live_keys: u64,
+) -> Result<Facts, Error> {
+    let store = Store::new(*db);
+    let ((meta, _), space) = (MetaRecords::read(&store)?, KeySpace::open(&store)?);
+    Ok(Facts {
+        created: origin.created,
+        cluster_id: origin.cluster_id,
+        member_id: origin.member_id,
+        etcd_version: origin.etcd_version.or(meta.cluster_version),
+        last_write: origin.last_write,
+        members: members::members(&store)?.records.iter().map(|member| member.id).collect(),
+        storage_version: meta.storage_version.unwrap_or_default(),
+        revision: space.current_revision(),
+        last_record: space.last_record(),
+        compact_revision: space.compact_revision(),
+        consistent_index: meta.consistent_index,
+        hash,
+        total_key: live_keys,
+        entries,
+        total_size: db.size_bytes(),
+        page_size: db.meta().page_size,
+    })
+}
+
+/// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. `sha256`
+/// is that of the decompressed file, if it is known.
+pub(crate) fn compare(
+    input: &Input,
+    sha256: Option<Digest>,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, Error> {
+    let (Some(unpacked), Some(manifest), None) = (input.unpacked(), input.manifest(), input.wal())
+    else {
+        return Ok(Vec::new());
+    };
+    let path = &input.located().path;
+    // Two lists of the keys would need memory for each key. Sums of hashes with a secret key compare them as well.
+    let (db, random) = (input.db()?, RandomState::new());
+    let hash = |entry: &Entry<'_>| random.hash_one((entry.key, &entry.record));
+    let space = KeySpace::open(&Store::new(db))?;
+    progress.begin("status", 2 * db.bytes_in_file());
+    let (live_keys, live) =
+        sum_live(space.bucket(), scratch_for(input).as_ref(), progress, |key, record| {
+            entry(&db, key, record).as_ref().map_or(0, hash)
+        })?;
+    let status = snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?;
+    let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
+    let (mut listed, mut previous, mut is_sorted) = (0, Vec::new(), true);
+    let Some(container) = unpacked.archive.container().map_err(of_archive(path))? else {
+        return Ok(vec![Finding::unreadable("the file changed while it was verified")]);
+    };
+    let is_whole = container.keys(b"", |entry| {
+        is_sorted = *previous < *entry.key;
+        entry.key.clone_into(&mut previous);
+        listed += u128::from(hash(entry));
+        is_sorted
+    });
+    let has_sums = container.has_sums_of(input.bytes()).map_err(of_archive(path))?;
+    unpacked.archive.check().map_err(of_archive(path))?;
+    let has_index = is_whole.map_err(of_archive(path))? && is_sorted && listed == live;
+    let sha256 = sha256.unwrap_or_else(|| Digest::of(input.bytes())).to_string();
+    let checks = [
+        (has_index, "the key index does not list the live keys of the snapshot"),
+        (has_sums, "the page checksums are not those of the snapshot"),
+        (facts == manifest.facts, "the numbers in the manifest are not those of the snapshot"),
+        (sha256 == manifest.sha256, "the SHA-256 in the manifest is not that of the snapshot"),
+    ];
+    let failed = checks.into_iter().filter(|(holds, _)| !holds);
+    Ok(failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text)).collect())
+}

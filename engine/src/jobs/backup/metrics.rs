@@ -1,0 +1,130 @@
+//! Writes the result of a backup for the textfile collector of Prometheus' node exporter.
+
+use std::{
+    fs,
+    path::Path,
+    time::{Instant, SystemTime},
+};
+
+use super::save::Saved;
+use crate::{
+    base::{progress::Progress, staging::Target, time::Time},
+    error::{Cause, Error},
+    jobs::writing::{file_target, require_own, write_small},
+};
+
+const PREFIX: &str = "etcdsnap_save_";
+/// The exporter usually runs as another user.
+const MODE: u32 = 0o644;
+/// Name and help of the metrics about the last snapshot that was saved. A failure keeps their values.
+const OF_SUCCESS: [(&str, &str); 4] = [
+    ("last_success_timestamp_seconds", "When the last snapshot was saved."),
+    ("size_bytes", "Size of the last snapshot as it is stored."),
+    ("revision", "Revision of the last snapshot."),
+    ("keys", "Live keys in the last snapshot."),
+];
+
+/// A checked file for the metrics of a backup that has begun.
+#[derive(Debug)]
+pub struct Metrics {
+    target: Target,
+    started: Instant,
+    /// The names and the escaped values of the labels of every series.
+    labels: Vec<(String, String)>,
+}
+
+impl Metrics {
+    /// Checks `file` and starts the clock. `sources` are the paths of the input, and `out` is that of the snapshot.
+    ///
+    /// # Errors
+    /// If the file cannot be written, or is the snapshot or a part of the input.
+    pub fn begin(
+        file: &Path,
+        sources: &[&Path],
+        out: &Path,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let target = file_target(sources, file, progress)?;
+        require_own(file, "# HELP")?;
+        let place = |target: &Target| {
+            let file = target.file()?;
+            Some(crate::base::staging::parent(file).canonicalize().ok()?.join(file.file_name()?))
+        };
+        if Target::find(out).is_ok_and(|out| place(&out) == place(&target)) {
+            let message = "the metrics would replace the snapshot: choose another file for them";
+            return Err(Error::new(Cause::Option(message.into())).at(file));
+        }
+        Ok(Self { target, started: Instant::now(), labels: Vec::new() })
+    }
+
+    /// Adds a label to every series. The exporter drops a series that two files have, so each backup on a node needs its own labels.
+    ///
+    /// # Errors
+    /// If Prometheus does not allow the name, the name was given before, or the value is empty.
+    pub fn label(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && name.starts_with(|first: char| !first.is_ascii_digit())
+            && !name.starts_with("__");
+        let why = match () {
+            () if !is_name => {
+                "needs a name of letters, digits and underscores that begins with neither a digit nor two underscores"
+            }
+            () if self.labels.iter().any(|(other, _)| other == name) => "is given twice",
+            () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
+            () => {
+                let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+                self.labels.push((name.to_owned(), value));
+                return Ok(());
+            }
+        };
+        Err(Cause::Option(format!("the label {name:?} {why}").into()).into())
+    }
+
+    /// The name of a metric with the labels, in a fixed order.
+    fn series(&self, name: &str) -> String {
+        let mut labels =
+            Vec::from_iter(self.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
+        labels.sort();
+        if labels.is_empty() {
+            format!("{PREFIX}{name}")
+        } else {
+            format!("{PREFIX}{name}{{{}}}", labels.join(","))
+        }
+    }
+
+    /// Writes the file. `saved` is `None` if the backup failed.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn finish(self, saved: Option<&Saved>) -> Result<(), Error> {
+        let now = Time::from(SystemTime::now()).seconds().to_string();
+        let seconds = format!("{:.3}", self.started.elapsed().as_secs_f64());
+        let values = match saved {
+            Some(Saved { bytes, revision, keys, .. }) => {
+                [now.clone(), bytes.to_string(), revision.to_string(), keys.to_string()].map(Some)
+            }
+            None => {
+                let before = fs::read_to_string(self.target.given()).unwrap_or_default();
+                OF_SUCCESS.map(|(name, _)| {
+                    let name = self.series(name) + " ";
+                    before.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
+                })
+            }
+        };
+        let of_run = [
+            (
+                ("success", "Whether the last run saved a snapshot."),
+                u8::from(saved.is_some()).to_string(),
+            ),
+            (("last_run_timestamp_seconds", "When the last run ended."), now),
+            (("duration_seconds", "How long the last run took."), seconds),
+        ];
+        let of_success =
+            OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
+        let lines = of_run.into_iter().chain(of_success).map(|((name, help), value)| {
+            let (series, name) = (self.series(name), format!("{PREFIX}{name}"));
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{series} {value}\n")
+        });
+        write_small(&self.target, lines.collect::<String>().as_bytes(), MODE)
+    }
+}

@@ -1,0 +1,329 @@
+//! Deletes the backups that a policy does not keep.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use serde::Serialize;
+
+use super::{
+    list::Backup,
+    shelved::{Depth, Item, Origin, Role, Shelf, series},
+    verify,
+};
+use crate::{
+    base::ids::{ClusterId, MemberId},
+    base::progress::Progress,
+    base::staging::{IoError, sync_directory},
+    error::{Cause, Error},
+    input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
+    input::container::Facts,
+    input::member,
+    input::shelf::Policy,
+    jobs::{
+        ask_container,
+        reading::{input::of_archive, json},
+    },
+};
+
+/// What to keep.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the backups are read.
+    pub reading: member::Options,
+    /// The rules, which apply to each cluster on its own.
+    pub policy: Policy,
+    /// Whether to decide without deleting anything.
+    pub dry_run: bool,
+    /// Whether backups without a readable manifest count too, by the times of their files. The rules then apply to each series
+    /// of names on its own.
+    pub by_file_time: bool,
+}
+
+/// What happened to the backups, or would happen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Pruned {
+    /// Whether this was a dry run, which deletes nothing.
+    pub dry_run: bool,
+    /// All backups, the oldest first.
+    pub backups: Vec<Decided>,
+    /// The newest backup of each series of which none could be verified, because they are encrypted.
+    #[serde(serialize_with = "paths", skip_serializing_if = "Vec::is_empty")]
+    pub unverified: Vec<PathBuf>,
+}
+
+/// A backup, and what happened to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Decided {
+    /// The backup.
+    #[serde(flatten)]
+    pub backup: Backup,
+    /// Whether it was deleted, or would be deleted.
+    pub removed: bool,
+    /// Why it stays.
+    pub reasons: Vec<&'static str>,
+}
+
+fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct One<'p>(#[serde(serialize_with = "json::path")] &'p PathBuf);
+    serializer.collect_seq(paths.iter().map(One))
+}
+
+/// Deletes compressed snapshots directly in `dir` by the times in their manifests; with [`Options::by_file_time`], other backups
+/// too. It never deletes anything else, or the newest sound backup of a cluster. A full snapshot only goes with all its deltas.
+///
+/// A damaged backup must not take the place of a sound one, so the job verifies the newest backup of each cluster. It
+/// compares the other compressed snapshots that a rule keeps with their checksums, unless they are in an object store.
+///
+/// # Errors
+/// If the policy is empty, the directory cannot be read, or a backup cannot be deleted.
+pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Pruned, Error> {
+    if options.policy.is_empty() {
+        return Err(Cause::Option("no rule keeps a backup, so nothing was removed".into()).into());
+    }
+    let reading = &options.reading;
+    let items = Shelf::of(dir, Depth::Top, reading, progress)?.items;
+    let judged = items.iter().map(|item| Judged::new(item, options, progress));
+    let mut all: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
+    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
+    let of_series = options.by_file_time.then(|| numbered_series(&all, reading, progress));
+    progress.go_on()?;
+    let mut groups: BTreeMap<_, Vec<&mut Judged<'_>>> = BTreeMap::new();
+    for (place, one) in all.iter_mut().enumerate().rev() {
+        let group = match &of_series {
+            Some(numbers) => numbers.get(&place).map(|(number, revision)| {
+                one.backup.revision = *revision;
+                Group::Series(*number)
+            }),
+            None => one.backup.facts.as_ref().map(Group::of),
+        };
+        match group {
+            Some(group) => groups.entry(group).or_default().push(one),
+            None => one.leave(),
+        }
+    }
+    let mut unverified = Vec::new();
+    for group in groups.into_values() {
+        unverified.extend(decide(group, options, progress)?);
+    }
+    for one in all.iter().filter(|one| one.removed && !options.dry_run) {
+        progress.go_on()?;
+        // In this order, whatever a kill leaves is the beginning of a chain.
+        one.item
+            .deltas()
+            .iter()
+            .rev()
+            .chain([&one.item.file])
+            .try_for_each(|file| remove(file, reading))?;
+    }
+    if !options.dry_run && !is_url(dir) && all.iter().any(|one| one.removed) {
+        sync_directory(dir)?;
+    }
+    let backups = all.into_iter().map(|Judged { backup, removed, reasons, .. }| Decided {
+        backup,
+        removed,
+        reasons,
+    });
+    Ok(Pruned { dry_run: options.dry_run, backups: backups.collect(), unverified })
+}
+
+/// The backups to which the rules apply together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    Cluster(ClusterId),
+    /// A plain snapshot has no cluster id, but it lists the members.
+    Members(Vec<MemberId>),
+    Series(usize),
+}
+
+impl Group {
+    fn of(facts: &Facts) -> Self {
+        facts.cluster_id.map_or_else(|| Self::Members(facts.members.clone()), Self::Cluster)
+    }
+}
+
+/// The number of its series and its revision, for the place of each backup that counts.
+fn numbered_series(
+    all: &[Judged<'_>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> BTreeMap<usize, (usize, Option<i64>)> {
+    let counts = |(_, one): &(usize, &Judged<'_>)| {
+        one.item.role == Role::Backup && one.backup.problem.is_none()
+    };
+    let items = all.iter().enumerate().filter(counts).map(|(place, one)| (place, one.item));
+    let series = series(items, reading, progress).into_iter().enumerate();
+    series
+        .flat_map(|(number, series)| {
+            series.into_iter().map(move |one| (one.place, (number, one.origin.revision)))
+        })
+        .collect()
+}
+
+/// Applies the policy to one group, which is sorted with the newest first. Returns its newest backup if none is verified.
+fn decide(
+    mut backups: Vec<&mut Judged<'_>>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<PathBuf>, Error> {
+    let now = SystemTime::now().into();
+    let (mut at, mut has_sound) = (0, false);
+    'again: loop {
+        let times: Vec<_> = backups.iter().map(|one| one.backup.time).collect();
+        for (one, reasons) in backups.iter_mut().zip(options.policy.reasons(&times, now)) {
+            (one.removed, one.reasons) = (reasons.is_empty(), reasons);
+        }
+        // An old snapshot that was compressed only lately has a late time.
+        let highest = backups.iter_mut().rev().max_by_key(|one| one.backup.revision);
+        if let Some(one) = highest.filter(|one| one.removed) {
+            (one.removed, one.reasons) = (false, vec!["highest revision"]);
+        }
+        while let Some(one) = backups.get_mut(at) {
+            let has_sums = one.backup.facts.is_some() && !is_url(&one.backup.path);
+            if !(one.removed || one.is_locked || has_sound && !has_sums) {
+                if !one.check(!has_sound, &options.reading, progress)? {
+                    backups.remove(at).leave();
+                    continue 'again;
+                }
+                has_sound |= one.backup.time <= now;
+            }
+            at += 1;
+        }
+        break;
+    }
+    // The rules may keep only backups that nobody here can check.
+    let has_locked = backups.iter().any(|one| one.is_locked);
+    for one in backups.iter_mut().filter(|one| has_locked && one.removed && !one.is_locked) {
+        if has_sound {
+            break;
+        } else if one.check(true, &options.reading, progress)? {
+            (one.removed, one.reasons, has_sound) = (false, vec!["newest verified"], true);
+        } else {
+            one.leave();
+        }
+    }
+    keep_strangers(&mut backups, &options.reading, progress)?;
+    Ok(backups.first().filter(|_| has_locked && !has_sound).map(|one| one.backup.path.clone()))
+}
+
+/// Opens each backup without a manifest before it goes, because only its name may have put it into this series. It stays unless
+/// it has the origin of a backup that stays.
+fn keep_strangers(
+    backups: &mut [&mut Judged<'_>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let (going, staying): (Vec<_>, Vec<_>) =
+        backups.iter_mut().filter(|one| !one.is_locked).partition(|one| one.removed);
+    let mut unread =
+        staying.iter().filter_map(|one| Origin::read(one.item, reading, progress).ok());
+    let mut origins: Vec<Origin> = Vec::new();
+    for one in going.into_iter().filter(|one| one.backup.facts.is_none()) {
+        match Origin::read(one.item, reading, progress) {
+            Ok(own) => {
+                while !origins.iter().any(|other| other.fits(&own))
+                    && let Some(next) = unread.next()
+                {
+                    origins.push(next);
+                }
+                if !origins.iter().any(|other| other.fits(&own)) {
+                    (one.removed, one.reasons) = (false, vec!["newest of its cluster"]);
+                    origins.push(own);
+                }
+            }
+            Err(error) => {
+                one.backup.note(error)?;
+                one.leave();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A backup while its fate is decided.
+struct Judged<'i> {
+    item: &'i Item,
+    backup: Backup,
+    removed: bool,
+    reasons: Vec<&'static str>,
+    /// Whether it counts although the caller cannot decrypt it.
+    is_locked: bool,
+}
+
+impl<'i> Judged<'i> {
+    fn new(item: &'i Item, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
+        let (path, reading) = (&item.file.path, &options.reading);
+        let head = || reading.unpacking.head(path, 64, progress).unwrap_or_default();
+        let lacks_key = || {
+            let opened = archive::Archive::open(path, &reading.unpacking, progress);
+            // Nobody may be there to type a passphrase.
+            opened.is_err_and(|error| error.lacks_key() || matches!(error, archive::Error::Io(_)))
+        };
+        let is_locked = options.by_file_time && is_encrypted(&head()) && lacks_key();
+        // `save` writes no armour, so by default such a file belongs to somebody else.
+        let is_unread = is_locked || (!options.by_file_time && is_armoured(&head()));
+        let backup = if is_unread {
+            Backup::unread(item)
+        } else {
+            Backup::by_manifest(item, reading, progress)?
+        };
+        Ok(Self { item, backup, removed: false, reasons: Vec::new(), is_locked })
+    }
+
+    /// Returns whether the backup is sound. Unless it is to be verified `completely`, its checksums decide.
+    fn check(
+        &mut self,
+        completely: bool,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<bool, Error> {
+        let backup = &mut self.backup;
+        let is_sound = if completely {
+            let options =
+                verify::Options { reading: self.item.reading(reading), against_log: false };
+            verify::verify(&backup.path, &options, progress).map(|verified| verified.answer.sound)
+        } else {
+            let sound = ask_container(&backup.path, reading, progress, |container, _, _| {
+                Ok(container.check(progress)?.findings.is_empty().then_some(()))
+            });
+            sound.map(|sound| sound.is_some())
+        };
+        match is_sound {
+            Ok(is_sound) => backup.damaged = !is_sound,
+            Err(error) => backup.note(error)?,
+        }
+        Ok(!backup.damaged && backup.problem.is_none())
+    }
+
+    /// Keeps a backup that counts for no rule.
+    fn leave(&mut self) {
+        let reason = match self.backup {
+            Backup { damaged: true, .. } => "damaged",
+            Backup { withheld: true, .. } => "withheld by the store",
+            Backup { problem: Some(_), .. } => "cannot be read",
+            _ => "no readable manifest",
+        };
+        (self.removed, self.reasons) = (false, vec![reason]);
+    }
+}
+
+fn remove(file: &Stored, reading: &member::Options) -> Result<(), Error> {
+    let path = &file.path;
+    if let Some(stores) = reading.unpacking.stores_for(path)? {
+        return stores.delete(path).map_err(of_archive(path));
+    }
+    // Scripts that name backups by the weekday replace the oldest one with the newest.
+    if reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file) {
+        let message = "the file was replaced after its manifest was read, so it was not removed";
+        return Err(Error::new(Cause::Option(message.into())).at(path));
+    }
+    Ok(fs::remove_file(path).map_err(IoError::at("remove", path))?)
+}

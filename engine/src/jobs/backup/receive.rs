@@ -1,0 +1,362 @@
+//! Saves a snapshot that a running member sends. The caller talks to the member; this job verifies and writes.
+//!
+//! Create a [`Receiver`], and a [`Transfer`] for each attempt.
+
+use std::{fs::File, io::Write as _, path::Path};
+
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    convert::copy,
+    manifest_facts::Origin,
+    save::{Options, Order, Saved, Written},
+};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    base::ids::{ClusterId, MemberId},
+    base::progress::Progress,
+    base::source::{Source, begin_writeback},
+    base::staging::{IoError, Stage},
+    error::{Cause, Error, ErrorKind},
+    input::archive::Spool,
+    jobs::{
+        Input,
+        inspect::status::status,
+        reading::input::of_archive,
+        writing::{Output, Planned, scratch, verified, write_while_verifying},
+    },
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{Store, members},
+    keyspace::snapshot::{self, Digest, Image, TRAILER},
+};
+
+/// The file is written in pieces of this size, and the disk gets each at once. One long sync at the end would delay the log of a
+/// member on the same disk, and a sync on the way would stall the stream.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// What a running member says about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sender {
+    /// The address at which it answered.
+    pub endpoint: String,
+    /// Its cluster.
+    pub cluster_id: ClusterId,
+    /// Its id.
+    pub member_id: MemberId,
+    /// Its version of etcd.
+    pub etcd_version: String,
+    /// Its leader, or `None` if it has none.
+    pub leader: Option<MemberId>,
+    /// The revision of the leader before the snapshot was requested, or `None` if the leader did not answer.
+    pub leader_revision: Option<i64>,
+    /// Whether it is a learner.
+    pub is_learner: bool,
+    /// The alarms and other errors that it reports.
+    pub errors: Vec<String>,
+    /// Raft index of the last entry that it has applied.
+    #[serde(skip)]
+    pub applied_index: u64,
+    /// Size of its db in bytes.
+    #[serde(skip)]
+    pub db_bytes: u64,
+}
+
+impl Sender {
+    /// Orders the members of a cluster: the greatest is the best source of a snapshot.
+    pub fn health(&self) -> impl Ord + use<> {
+        // Every member reports the alarms of all members.
+        let own = format!("memberID:{} ", self.member_id.0);
+        let is_corrupt =
+            self.errors.iter().any(|one| one.contains(&own) && one.contains("CORRUPT"));
+        let leads = self.leader == Some(self.member_id);
+        (!is_corrupt, self.leader.is_some(), !self.is_learner, leads, self.applied_index)
+    }
+
+    /// Why its snapshot at `revision` may lack acknowledged writes.
+    fn doubts(&self, revision: i64) -> Vec<Finding> {
+        let lag = match (self.leader, self.leader_revision) {
+            (None, _) => Some("has no leader, so other members may have later writes".to_owned()),
+            // A learner does not say where its leader is.
+            (_, None) if self.is_learner => None,
+            (Some(leader), None) => {
+                Some(format!("may be behind: its leader {leader} did not answer"))
+            }
+            (_, Some(theirs)) => (theirs > revision).then(|| {
+                let lag = counted(theirs.abs_diff(revision), "revision", "revisions");
+                format!("lags {lag} behind its leader, which had revision {theirs}")
+            }),
+        };
+        let learner =
+            self.is_learner.then(|| "is a learner: the cluster does not wait for it".to_owned());
+        let warning = |what| {
+            Finding::warning(
+                Code::SenderBehind,
+                Place::File,
+                format!("member {} {what}", self.member_id),
+            )
+        };
+        lag.into_iter().chain(learner).map(warning).collect()
+    }
+}
+
+/// The snapshot that was saved, and where it came from.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Received {
+    /// The snapshot. Its findings say if the member may lack writes.
+    #[serde(flatten)]
+    pub saved: Saved,
+    /// The member.
+    #[serde(flatten)]
+    pub sender: Sender,
+    /// The name of the member, if the snapshot lists it.
+    pub member_name: Option<String>,
+}
+
+/// What a dry run would save.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Expected {
+    /// Where the snapshot would go.
+    #[serde(flatten)]
+    pub output: Output,
+    /// Its size before compression, and the space that it needs.
+    #[serde(flatten)]
+    pub planned: Planned,
+    /// The member.
+    #[serde(flatten)]
+    pub sender: Sender,
+}
+
+/// A checked output for the snapshot of a running member.
+pub struct Receiver<'r>(Order<'r>);
+
+impl<'r> Receiver<'r> {
+    /// Checks `out`, before anything is asked of a member.
+    ///
+    /// # Errors
+    /// If `out` cannot be written.
+    pub fn new(
+        out: &Path,
+        options: &'r Options,
+        progress: &'r dyn Progress,
+    ) -> Result<Self, Error> {
+        if options.reading.no_wal || options.reading.asks_for_log() {
+            return Err(Cause::Option(
+                "options about the WAL do not apply to a running member".into(),
+            )
+            .into());
+        }
+        Order::new(&[], out, options, progress).map(Self)
+    }
+
+    /// Checks that the snapshot of `sender` fits, as far as its size is known.
+    ///
+    /// # Errors
+    /// If there is too little space.
+    pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
+        let Order { outlet, on, level, options, .. } = &self.0;
+        let planned = outlet.planned(on.as_ref(), sender.db_bytes.saturating_add(TRAILER as u64));
+        if level.is_none() && !options.compact {
+            planned.check()?;
+        }
+        Ok(Expected { output: outlet.output.clone(), planned, sender })
+    }
+
+    /// Begins an attempt. If it is dropped before it has finished, it leaves nothing behind.
+    ///
+    /// # Errors
+    /// If there is too little space, or no file can be created.
+    pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
+        let (order, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
+        let is_plain = order.level.is_none() && !order.options.compact && !order.options.read_back;
+        let file = match output.file.filter(|_| is_plain) {
+            Some(_) => Landing::Output(Stage::file(&output.path)?, Vec::new()),
+            None => {
+                let spool = order.options.reading.unpacking.spool();
+                let spool =
+                    spool.and_then(|mut spool| spool.reserve(sender.db_bytes).map(|()| spool));
+                Landing::Temporary(spool.map_err(of_archive(&output.path))?)
+            }
+        };
+        order.progress.begin("receive", sender.db_bytes);
+        Ok(Transfer { order, sender, file, hasher: Sha256::new(), last: Vec::new(), bytes: 0 })
+    }
+}
+
+/// The file into which a snapshot is received.
+enum Landing {
+    /// The output itself, under a temporary name, and the bytes that it still lacks.
+    Output(Stage, Vec<u8>),
+    Temporary(Spool),
+}
+
+/// Writes and empties a `piece` that ends at the offset `end`.
+fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoError> {
+    stage.handle().write_all(piece).map_err(IoError::at("write", stage.path()))?;
+    begin_writeback(stage.handle(), end - piece.len() as u64, piece.len() as u64);
+    piece.clear();
+    Ok(())
+}
+
+/// One attempt to receive a snapshot.
+pub struct Transfer<'t> {
+    order: &'t Order<'t>,
+    sender: Sender,
+    file: Landing,
+    /// Has all bytes but `last`.
+    hasher: Sha256,
+    /// The last 32 bytes, which are the digest if nothing follows.
+    last: Vec<u8>,
+    bytes: u64,
+}
+
+impl Transfer<'_> {
+    /// Takes the next bytes of the snapshot.
+    ///
+    /// # Errors
+    /// If they cannot be written, or the work was interrupted.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.order.progress.go_on()?;
+        self.bytes += bytes.len() as u64;
+        match &mut self.file {
+            Landing::Output(stage, piece) => {
+                piece.extend_from_slice(bytes);
+                if piece.len() >= PIECE_BYTES {
+                    write_piece(stage, piece, self.bytes)?;
+                }
+            }
+            Landing::Temporary(spool) => {
+                spool.write_all(bytes).map_err(of_archive(&self.order.outlet.output.path))?;
+            }
+        }
+        let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
+        self.last.extend_from_slice(end);
+        self.hasher.update(self.last.drain(..self.last.len().saturating_sub(TRAILER)));
+        self.hasher.update(body);
+        self.order.progress.advance(bytes.len() as u64);
+        Ok(())
+    }
+
+    /// Whether the bytes so far end with their digest. If not, the stream was cut or changed, and another attempt may succeed.
+    pub fn is_complete(&self) -> bool {
+        self.hasher.clone().finalize().as_slice() == self.last
+    }
+
+    /// Verifies the snapshot and writes the output.
+    ///
+    /// # Errors
+    /// If the snapshot is incomplete or damaged, or the output cannot be written.
+    pub fn finish(self) -> Result<Received, Error> {
+        let is_complete = self.is_complete();
+        let Self { order, sender, mut file, hasher, last, bytes } = self;
+        let (options, progress) = (order.options, order.progress);
+        let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
+        if !is_complete {
+            let message = "the snapshot that arrived does not match its SHA-256";
+            let findings = vec![Finding::damage(Code::Digest, Place::File, message)];
+            return Err(Error::new(snapshot::Error::Damaged { findings })
+                .at(label)
+                .while_doing("nothing was written"));
+        }
+        let source = match &mut file {
+            Landing::Output(stage, piece) => {
+                write_piece(stage, piece, bytes)?;
+                let file = File::open(stage.path()).map_err(IoError::at("open", stage.path()))?;
+                Source::open_file(&file, label, access)?
+            }
+            Landing::Temporary(spool) => spool.source(label, access)?,
+        };
+        let input = Input::of_source(label, source);
+        refuse_worse(order, &sender, &input)?;
+        let structure = Image::without_trailer(input.image().database());
+        let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
+        let origin = || {
+            Ok(Origin {
+                cluster_id: Some(sender.cluster_id),
+                member_id: Some(sender.member_id),
+                etcd_version: Some(sender.etcd_version.clone()),
+                ..Origin::of(&input, &options.reading, options.packing.created, progress)?
+            })
+        };
+        let mut saved = match file {
+            Landing::Output(stage, _) => {
+                let (synced, verification) =
+                    write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
+                synced.map_err(IoError::at("sync", stage.path()))?;
+                let written = Written::plain(bytes, Some(Digest(hasher.finalize().into())));
+                let saved = order.answer(&input, &written, verification)?;
+                stage.commit()?;
+                saved
+            }
+            Landing::Temporary(_) if options.compact => order.save(&input, &origin)?,
+            Landing::Temporary(_) => {
+                let verification = verify()?;
+                let sha256 = Digest(hasher.chain_update(last).finalize().into());
+                order.answer(&input, &copy(order, &input, Some(sha256), &origin)?, verification)?
+            }
+        };
+        saved.findings.extend(sender.doubts(saved.revision));
+        let listed = members::members(&Store::new(input.db()?))?.records;
+        let member_name =
+            listed.into_iter().find(|one| one.id == sender.member_id).map(|one| one.name);
+        Ok(Received { saved, sender, member_name })
+    }
+}
+
+/// Refuses to replace a backup with an earlier state from a member that may be behind. The leader's revision may well be
+/// lower, after a restore.
+fn refuse_worse(order: &Order<'_>, sender: &Sender, input: &Input) -> Result<(), Error> {
+    let Output { path, replaced, .. } = &order.outlet.output;
+    // The verification reports a damaged snapshot.
+    let space = input.db().ok().and_then(|db| KeySpace::open(&Store::new(db)).ok());
+    let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {
+        return Ok(());
+    };
+    let Some(doubt) = sender.doubts(revision).pop() else { return Ok(()) };
+    let why =
+        match status(path, &order.options.reading, order.progress).map(|old| old.answer.status) {
+            Ok(Some(old)) if old.revision.max(old.compact_revision) > revision => {
+                "has a later revision"
+            }
+            Err(error) if error.kind() == ErrorKind::Cannot => {
+                "cannot be read and may have a later revision"
+            }
+            _ => return Ok(()),
+        };
+    let message = format!(
+        "the existing file {why} than {revision}, and {}: ask the leader, or choose another name",
+        doubt.message
+    );
+    Err(Error::new(Cause::Option(message.into())).at(path).while_doing("nothing was written"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_may_lack_writes_gets_a_warning_and_a_lower_rank() {
+        let follower = Sender {
+            endpoint: String::new(),
+            cluster_id: ClusterId(9),
+            member_id: MemberId(1),
+            etcd_version: String::new(),
+            leader: Some(MemberId(2)),
+            leader_revision: Some(10),
+            is_learner: false,
+            errors: vec!["memberID:2 alarm:CORRUPT ".to_owned()],
+            applied_index: 0,
+            db_bytes: 0,
+        };
+        assert_eq!(follower.doubts(10), []);
+        assert!(follower.doubts(7)[0].message.contains("lags 3 revisions"));
+        let learner = Sender { is_learner: true, applied_index: 1, ..follower.clone() };
+        assert!(learner.doubts(10)[0].message.contains("learner"));
+        let corrupt_leader = Sender { member_id: MemberId(2), ..follower.clone() };
+        assert!(corrupt_leader.health() < learner.health() && learner.health() < follower.health());
+    }
+}

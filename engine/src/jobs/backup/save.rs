@@ -1,0 +1,310 @@
+//! Saves the state of a member as an etcd snapshot.
+
+use std::{fs::File, path::Path};
+
+use serde::Serialize;
+
+use super::manifest_facts::Origin;
+use crate::{
+    base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
+    error::Error,
+    formats::bolt::Db,
+    input::container::Contents,
+    input::member::{self, Committed},
+    input::v2store::Summary,
+    jobs::{
+        Input, Output, Planned, StateRead,
+        reading::input::of_archive,
+        writing::{
+            Outlet, Packed, Packing, findings, scratch, sources, verified, write_while_verifying,
+        },
+    },
+    keyspace::rewrite::Rewrite,
+    keyspace::snapshot::{self, Digest, Form, Verification},
+};
+
+/// How to write the snapshot.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub reading: member::Options,
+    /// Whether to write only live pages. The records stay the same.
+    pub compact: bool,
+    /// Whether to compress and encrypt the snapshot.
+    pub packing: Packing,
+    /// Whether to read the whole output back from the disk and compare it. Otherwise only its start and end are read
+    /// back, unless an existing file is replaced.
+    pub read_back: bool,
+    /// Whether to verify the input without writing anything.
+    pub dry_run: bool,
+}
+
+/// The snapshot that was written, or would be written.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Saved {
+    /// Where the snapshot was written.
+    #[serde(flatten)]
+    pub output: Output,
+    /// Length of the output in bytes. A dry run does not compress, so it has the length of the plain snapshot.
+    pub bytes: u64,
+    /// How the snapshot was compressed; `None` for a plain one.
+    #[serde(flatten)]
+    pub packed: Option<Packed>,
+    /// SHA-256 of the database; `None` for a dry run.
+    #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
+    pub digest: Option<Digest>,
+    /// The store's latest revision.
+    pub revision: i64,
+    /// Number of live keys.
+    pub keys: u64,
+    /// Whether a WAL was applied.
+    pub wal_applied: bool,
+    /// Number of WAL entries that were applied.
+    pub entries_replayed: u64,
+    /// How much of the state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+    /// The member's v2 store, which a snapshot does not contain. In JSON, the number of its keys.
+    #[serde(rename = "v2Keys", serialize_with = "crate::jobs::reading::json::v2_keys")]
+    pub v2: Summary,
+    /// The output file's size, and the space that it needs.
+    #[serde(flatten)]
+    pub planned: Planned,
+    /// Findings in the input that do not prevent a server from using it.
+    #[serde(skip)]
+    pub findings: Vec<Finding>,
+    /// Which state was read.
+    #[serde(skip)]
+    pub state: StateRead,
+}
+
+/// Verifies the input at `path` and writes its snapshot to `out`, a file, a stream or an object; `-` is standard
+/// output. A file or object appears only when it is complete.
+///
+/// # Errors
+/// If the input is damaged, cannot be read or changes meanwhile, or if `out` cannot be written.
+/// [`verify`](super::verify::verify) lists what is damaged.
+pub fn save(
+    path: &Path,
+    out: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Saved, Error> {
+    let order = Order::new(&sources(path, &options.reading), out, options, progress)?;
+    Input::work_on(path, &options.reading, progress, |input| {
+        input.require_sound(&options.reading, progress)?;
+        order
+            .save(input, &|| Origin::of(input, &options.reading, options.packing.created, progress))
+    })
+}
+
+/// The checked output and options of a snapshot.
+pub(crate) struct Order<'o> {
+    pub outlet: Outlet<'o>,
+    /// The zstd level; `None` for a plain snapshot.
+    pub level: Option<i32>,
+    /// The filesystem of the output, with the space that it had before the job.
+    pub on: Option<Filesystem>,
+    pub options: &'o Options,
+    pub progress: &'o dyn Progress,
+}
+
+/// Describes an input for its manifest. This reads all records, so it is only called after they were verified.
+pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<Origin, Error>;
+
+impl<'o> Order<'o> {
+    pub fn new(
+        sources: &[&Path],
+        out: &Path,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        let level = options.packing.level_for(out)?;
+        if options.packing.recipients.is_some() {
+            options.reading.unpacking.plaintext.keep_secret();
+        }
+        let mut outlet =
+            Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
+        if options.read_back {
+            outlet.read_back = ReadBack::All;
+        }
+        Ok(Self { on: outlet.filesystem(), outlet, level, options, progress })
+    }
+
+    /// Verifies `input` and writes its snapshot.
+    pub fn save(&self, input: &Input, origin: FindOrigin<'_>) -> Result<Saved, Error> {
+        let Self { outlet, options, progress, .. } = self;
+        let saving = Saving { input, db: input.db()?, outlet, options, progress: *progress };
+        // Read the log before the output is published, because that checks that it did not change.
+        input.v2();
+        let (written, verification) = match self.level {
+            _ if options.dry_run => saving.plan()?,
+            Some(level) => saving.write_packed(level, origin)?,
+            None if outlet.output.file.is_some() => saving.write_file()?,
+            None => saving.write_stream()?,
+        };
+        self.answer(input, &written, verification)
+    }
+
+    pub fn answer(
+        &self,
+        input: &Input,
+        written: &Written,
+        verification: Verification,
+    ) -> Result<Saved, Error> {
+        let planned = self.outlet.planned(self.on.as_ref(), written.bytes);
+        let (revision, _) = input.revisions()?;
+        if self.options.dry_run {
+            // The size after compression is not known.
+            self.level.map_or_else(|| planned.check(), |_| Ok(()))?;
+            input.settle()?;
+        }
+        let state = StateRead::of(input);
+        Ok(Saved {
+            output: self.outlet.output.clone(),
+            bytes: written.bytes,
+            packed: self
+                .level
+                .map(|level| self.options.packing.packed(level, written.snapshot_bytes)),
+            digest: written.digest,
+            revision,
+            keys: verification.live_keys.unwrap_or_default(),
+            wal_applied: state.report.is_some(),
+            entries_replayed: state.entries_applied().unwrap_or_default(),
+            committed: input.committed(),
+            v2: input.v2(),
+            planned,
+            findings: findings(input, verification),
+            state,
+        })
+    }
+}
+
+/// Parameters of a running save.
+struct Saving<'s> {
+    input: &'s Input,
+    db: Db<'s>,
+    outlet: &'s Outlet<'s>,
+    options: &'s Options,
+    progress: &'s dyn Progress,
+}
+
+/// Size and digest of the snapshot.
+pub(crate) struct Written {
+    /// Length of the output in bytes.
+    pub bytes: u64,
+    /// The same before compression.
+    pub snapshot_bytes: u64,
+    pub digest: Option<Digest>,
+}
+
+impl Written {
+    pub fn plain(bytes: u64, digest: Option<Digest>) -> Self {
+        Self { bytes, snapshot_bytes: bytes, digest }
+    }
+}
+
+impl Saving<'_> {
+    fn verify(&self, scratch: Option<&File>) -> Result<Verification, Error> {
+        verified(self.input, &self.input.image(), scratch, self.progress)
+    }
+
+    fn plan(&self) -> Result<(Written, Verification), Error> {
+        let verification = self.verify(None)?;
+        let bytes = if self.options.compact {
+            Form::Snapshot.len(Rewrite::new(self.db).measure(self.progress)?.size_bytes)
+        } else {
+            snapshot::length(&self.db)
+        };
+        Ok((Written::plain(bytes, None), verification))
+    }
+
+    /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
+    fn write_stream(&self) -> Result<(Written, Verification), Error> {
+        let Self { input, db, outlet, options, progress } = *self;
+        let verification = self.verify(scratch(None).as_ref())?;
+        let (written, _) =
+            outlet.write(input, snapshot::length(&db), progress, |out| match options.compact {
+                true => {
+                    snapshot::compact_stream(&Rewrite::new(db), out, progress).map(Written::from)
+                }
+                false => snapshot::write(&db, out, progress).map(Written::from),
+            })?;
+        Ok((written, verification))
+    }
+
+    /// Verifies the input before writing, because the manifest and the index need a sound database.
+    fn write_packed(
+        &self,
+        level: i32,
+        origin: FindOrigin<'_>,
+    ) -> Result<(Written, Verification), Error> {
+        let Self { input, outlet, options, progress, .. } = *self;
+        let verification = self.verify(scratch(None).as_ref())?;
+        let origin = origin()?;
+        let compacted = options.compact.then(|| self.compacted()).transpose()?;
+        let (input, carried, sha256) = match &compacted {
+            Some((compacted, digest)) => (compacted, *digest, None),
+            None => {
+                let sha256 = verification.file_digest;
+                (input, sha256.and(snapshot::carried_digest(&input.image(), &self.db)), sha256)
+            }
+        };
+        let db = input.db()?;
+        let (metas, pages) = snapshot::parts(&db)?;
+        let contents = match carried {
+            Some(_) => Contents::File { bytes: input.bytes(), sha256 },
+            None => Contents::Database { metas: &metas, pages },
+        };
+        let (digest, bytes) =
+            options.packing.write(level, (input, origin), contents, outlet, progress)?;
+        let snapshot_bytes = snapshot::length(&db);
+        Ok((Written { bytes, snapshot_bytes, digest: digest.or(carried) }, verification))
+    }
+
+    /// Writes the live pages to a temporary snapshot, and returns it with its digest. The index needs the places of the records in it.
+    fn compacted(&self) -> Result<(Input, Option<Digest>), Error> {
+        let path = &self.input.located().path;
+        let mut spool = self.options.reading.unpacking.spool().map_err(of_archive(path))?;
+        let written = snapshot::compact_stream(&Rewrite::new(self.db), &mut spool, self.progress)?;
+        self.input.settle()?;
+        let source = spool.source(path, self.options.reading.access).map_err(of_archive(path))?;
+        Ok((Input::of_source(path, source), written.digest))
+    }
+
+    /// Verifies the input while writing, because the file gets its name only after both have succeeded.
+    fn write_file(&self) -> Result<(Written, Verification), Error> {
+        let Outlet { output, read_back, .. } = self.outlet;
+        let (out, db, read_back) = (&output.path, &self.db, *read_back);
+        let scratch = scratch(output.file.as_deref());
+        let verify = || self.verify(scratch.as_ref());
+        if self.options.compact {
+            let rewrite = Rewrite::new(*db);
+            let write = |progress: &dyn Progress| {
+                snapshot::compact_file(&rewrite, Form::Snapshot, out, read_back, progress)
+            };
+            let (staged, verification) = write_while_verifying(self.progress, write, verify)?;
+            return Ok((self.input.publish(staged?, self.progress)?.into(), verification));
+        }
+        let known = snapshot::carried_digest(&self.input.image(), db);
+        let write =
+            |progress: &dyn Progress| snapshot::save_file(db, known, out, read_back, progress);
+        let (staged, verification) = write_while_verifying(self.progress, write, verify)?;
+        Ok((self.input.publish(staged?, self.progress)?.into(), verification))
+    }
+}
+
+impl From<snapshot::Saved> for Written {
+    fn from(saved: snapshot::Saved) -> Self {
+        Self::plain(saved.bytes, Some(saved.digest))
+    }
+}
+
+impl From<snapshot::Compacted> for Written {
+    fn from(compacted: snapshot::Compacted) -> Self {
+        Self::plain(compacted.bytes, compacted.digest)
+    }
+}

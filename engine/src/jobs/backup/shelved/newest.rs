@@ -1,0 +1,125 @@
+//! Names the backup to use if a folder of backups was given as the input.
+
+use std::path::PathBuf;
+
+use super::{
+    Depth, Role, Shelf,
+    series::{Known, Series, series},
+};
+use crate::{
+    base::finding::{counted, listed},
+    base::progress::Progress,
+    error::{Cause, Error, ErrorKind},
+    input::datadir::{self, Near, Nearby},
+    input::member,
+    jobs::backup::verify::{self, verify},
+};
+
+/// Maximum number of paths of each kind in a message.
+const NAMED: usize = 10;
+
+/// Adds the newest sound backup to the error for a folder of backups. The error only names that backup: no job reads a
+/// backup that the caller did not choose.
+pub(in crate::jobs) fn name_newest(
+    error: Error,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Error {
+    let Cause::Locate(datadir::Error::NoDatabase { path, nearby }) = error.cause() else {
+        return error;
+    };
+    if nearby.within.is_some() || (nearby.cut_short && nearby.found.is_empty()) {
+        return error;
+    }
+    let reading = &reading.for_file();
+    let Ok(Shelf { items, .. }) = Shelf::of(path, Depth::All, reading, progress) else {
+        return error;
+    };
+    let has_member = nearby.found.iter().any(|(_, near)| matches!(near, Near::Member(_)));
+    // A data dir has later writes than the backups beside it.
+    if items.is_empty() || (has_member && items.iter().any(|item| item.role == Role::DataDir)) {
+        return error;
+    }
+    let mut all = series(items.iter().enumerate(), reading, progress);
+    let has_backup = |series: &Series<'_>| series.iter().any(|one| one.item.role == Role::Backup);
+    if all.iter().any(has_backup) {
+        all.retain(has_backup);
+    }
+    let judged = match all.as_slice() {
+        [only] => newest_sound(only, reading, progress),
+        several => {
+            let newest = several.iter().filter_map(|series| {
+                let count = counted(series.len() as u64, "backup", "backups");
+                Some(format!("{} ({count})", input(series.first()?).display()))
+            });
+            let count = several.len();
+            (
+                None,
+                format!(
+                    "it contains {count} clusters or series of backups, so choose one, or give the data dirs of all members together; the newest of each: {}",
+                    listed(newest, NAMED)
+                ),
+            )
+        }
+    };
+    if let Err(interrupted) = progress.go_on() {
+        return interrupted.into();
+    }
+    let nearby = Box::new(Nearby { judged: Some(judged), ..Nearby::clone(nearby) });
+    datadir::Error::NoDatabase { path: path.clone(), nearby }.into()
+}
+
+/// The path that reads a backup whole.
+fn input(one: &Known<'_>) -> PathBuf {
+    let path = &one.item.file.path;
+    one.item.deltas().last().map_or(path, |delta| &delta.path).clone()
+}
+
+/// Verifies the backups of `series` until one is sound, and returns it with a phrase.
+fn newest_sound(
+    series: &Series<'_>,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> (Option<PathBuf>, String) {
+    let contains = format!("it contains {}", counted(series.len() as u64, "backup", "backups"));
+    let mut unusable = Vec::new();
+    for one in series.iter().take_while(|_| !progress.interrupted()) {
+        let options = verify::Options { reading: one.item.reading(reading), against_log: false };
+        let path = input(one);
+        let shown = path.display();
+        let found = match verify(&one.item.file.path, &options, progress) {
+            Ok(verified) if verified.answer.sound => format!("the newest sound one is {shown}"),
+            Err(error) if error.kind() == ErrorKind::Cannot && one.item.role == Role::Backup => {
+                format!("the newest one is {shown}, which was not verified ({})", error.cause())
+            }
+            _ => {
+                unusable.push(one.item.file.path.display().to_string());
+                continue;
+            }
+        };
+        let newer = if unusable.is_empty() {
+            String::new()
+        } else {
+            format!("; newer, but unusable: {}", listed(&unusable, NAMED))
+        };
+        let highest = series
+            .iter()
+            .filter(|other| other.time < one.time)
+            .max_by_key(|other| other.origin.revision);
+        return match highest.filter(|other| {
+            one.origin.revision.is_some() && other.origin.revision > one.origin.revision
+        }) {
+            Some(other) => {
+                let other = input(other).display().to_string();
+                (
+                    None,
+                    format!(
+                        "{contains}; by their times, {found}, but {other} has a higher revision, so choose one{newer}"
+                    ),
+                )
+            }
+            None => (Some(path), format!("{contains}; {found}{newer}")),
+        };
+    }
+    (None, format!("{contains}, and none is sound: {}", listed(&unusable, NAMED)))
+}

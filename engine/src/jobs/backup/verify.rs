@@ -1,0 +1,223 @@
+//! Verifies an input as far as possible without restoring it.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::manifest_facts;
+use crate::{
+    base::finding::{self, Code, Finding, Severity, counted},
+    base::limits::Limits,
+    base::progress::Progress,
+    error::Error,
+    formats::{bolt::Passes, wal::LogEnd},
+    input::container::Checked,
+    input::member::{self, Opened},
+    jobs::{Answered, Input, ask, reading::json, writing::scratch_for},
+    keyspace::snapshot::{self, Check, Verification},
+    recovery::diagnose::{log_findings, spoiled},
+};
+
+/// Selects the checks.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub reading: member::Options,
+    /// Whether to list the comparison of the db with its WAL among the checks even if there is no WAL to compare it with. A
+    /// member's db is always compared.
+    pub against_log: bool,
+}
+
+/// The checks of an input and their findings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The path that was given.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// Whether no damage was found.
+    pub sound: bool,
+    /// The checks, in the order in which they ran.
+    pub checks: Vec<Check>,
+    /// All findings: causes first, each with the number of findings that follow from it.
+    #[serde(serialize_with = "finding::by_cause")]
+    pub findings: Vec<Finding>,
+}
+
+impl Verified {
+    pub(crate) fn of(path: &Path, verification: Verification) -> Self {
+        let sound = verification.is_sound();
+        let Verification { checks, findings, .. } = verification;
+        Self { path: path.to_path_buf(), sound, checks, findings }
+    }
+
+    /// Describes an input that cannot be read, which counts as not sound.
+    pub fn unreadable(path: &Path, why: impl Into<String>) -> Self {
+        Self {
+            path: path.to_path_buf(),
+            sound: false,
+            checks: Vec::new(),
+            findings: vec![Finding::unreadable(why)],
+        }
+    }
+}
+
+/// Verifies the database and, for a member, its WAL.
+///
+/// # Errors
+/// If the input cannot be read or is not a database.
+pub fn verify(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answered<Verified>, Error> {
+    let mut verified = ask(path, &options.reading, progress, |input| {
+        input.require_meant()?;
+        let passes = if input.report().is_some() { Passes::Several } else { Passes::One };
+        let (mut verification, is_usable) = of_input(input, passes, progress)?;
+        let none = || {
+            ("not compared: there is no log that can be applied to the db".to_owned(), Vec::new())
+        };
+        // Damaged records cannot be compared.
+        let compared = is_usable.then(|| against(input, &options.reading, progress));
+        if let Some((detail, findings)) =
+            compared.transpose()?.flatten().or_else(|| options.against_log.then(none))
+        {
+            verification.add("against-wal", detail, findings);
+        }
+        remarks(input, &mut verification);
+        Ok(Verified::of(path, verification))
+    })?;
+    // The answer has these findings.
+    verified.state.archive_damage.clear();
+    verified.state.remarks.clear();
+    Ok(verified)
+}
+
+/// Adds what was found while `input` was opened. A file that other programs refuse is not sound, even if nothing is lost.
+fn remarks(input: &Input, verification: &mut Verification) {
+    let of = |codes: &[Code]| -> Vec<Finding> {
+        input.remarks().iter().filter(|it| codes.contains(&it.code)).cloned().collect()
+    };
+    if input.remarks().iter().any(|it| it.code == Code::DeltasApplied) {
+        // Only the state with the deltas has no digest.
+        let trailer = verification.checks.iter_mut().filter(|check| check.name == "trailer");
+        trailer.for_each(|check| {
+            check.detail = "the digest of the full snapshot is right, if it has one".to_owned()
+        });
+    }
+    let transit =
+        of(&[Code::Transit]).into_iter().map(|it| Finding::damage(it.code, it.place, it.message));
+    let deltas = of(&[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);
+    let of_deltas =
+        match deltas.iter().map(|it| it.code).max_by_key(|code| *code == Code::DeltaLost) {
+            Some(Code::DeltaLost) => "one is missing or damaged",
+            Some(Code::DeltasLeftOut) => "not read",
+            _ => "no gap, all digests right",
+        };
+    for (name, detail, findings) in [
+        ("transit", "the file was changed on its way", transit.collect()),
+        ("deltas", of_deltas, deltas),
+    ] {
+        if !findings.is_empty() {
+            verification.add(name, detail.to_owned(), findings);
+        }
+    }
+}
+
+/// Verifies `input`, and returns whether a server can use its db.
+fn of_input(
+    input: &Input,
+    passes: Passes,
+    progress: &dyn Progress,
+) -> Result<(Verification, bool), Error> {
+    let Some(unpacked) = input.unpacked().filter(|unpacked| unpacked.kind.is_some()) else {
+        return of_content(input, passes, progress);
+    };
+    let Checked { mut findings, has_loss } = unpacked.checked.clone();
+    // Every finding about a database with lost pages would only be a consequence.
+    let (mut verification, is_usable) = if has_loss {
+        (Verification::default(), false)
+    } else {
+        of_content(input, Passes::Several, progress)?
+    };
+    if findings.is_empty() && verification.is_usable() {
+        findings = manifest_facts::compare(input, verification.file_digest, progress)?;
+    }
+    let is_sound = findings.is_empty();
+    findings.extend(input.remarks().iter().filter(|it| it.code == Code::ArchiveEntry).cloned());
+    let detail = match (has_loss, is_sound) {
+        (true, _) => "a part of the snapshot is lost",
+        (false, false) => "damaged, but the snapshot in it is complete",
+        (false, true) => "unpacked, all checksums right",
+    };
+    verification.add("archive", detail.to_owned(), findings);
+    Ok((verification, is_usable))
+}
+
+fn of_content(
+    input: &Input,
+    passes: Passes,
+    progress: &dyn Progress,
+) -> Result<(Verification, bool), Error> {
+    input.file_db()?;
+    let verification = snapshot::verify_in(
+        passes,
+        &input.image(),
+        Limits::default(),
+        scratch_for(input).as_ref(),
+        progress,
+    );
+    let mut verification = verification.map_err(|error| input.explain(error))?;
+    let is_usable = verification.is_usable();
+    if let Some((detail, findings)) = log_check(input) {
+        verification.add("wal", detail, findings);
+    }
+    Ok((verification, is_usable))
+}
+
+/// Compares the db of `input` with its WAL.
+fn against(
+    input: &Input,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<(String, Vec<Finding>)>, Error> {
+    let Some(against) = spoiled(input, reading, progress)? else { return Ok(None) };
+    let detail = if against.findings.iter().any(|it| it.code == Code::StrayData) {
+        "a part of the log was set aside, and the state lacks its entries"
+    } else if against.is_whole {
+        match against.findings.is_empty() {
+            true => "the db equals the state that the log produces",
+            false => "the db differs from the state that the log produces",
+        }
+    } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
+        "the beginning of the log is missing; the db differs from what the log wrote since"
+    } else {
+        "the beginning of the log is missing, so only the newest records were compared"
+    };
+    Ok(Some((detail.to_owned(), against.findings)))
+}
+
+/// Describes the WAL of a member and returns its findings, or `None` if the WAL was not read.
+pub fn log_check(opened: &Opened) -> Option<(String, Vec<Finding>)> {
+    let facts = opened.wal()?;
+    let entries = match (facts.first_index, facts.last_index) {
+        (Some(first), Some(last)) => format!("entries {first} to {last}"),
+        _ => "no entries".to_owned(),
+    };
+    let checked = match &facts.end {
+        Some(LogEnd::Damaged(..)) => "damaged",
+        _ => "all checksums right",
+    };
+    let segments = counted(facts.segments as u64, "segment", "segments");
+    let detail = match opened.report() {
+        Some(report) => format!(
+            "{segments}, {entries}, {checked}; {} applied to the db; not known to be committed: {}",
+            counted(report.applied, "entry", "entries"),
+            report.entries_uncommitted()
+        ),
+        None => format!("{segments}, {entries}; not applied to the db"),
+    };
+    Some((detail, log_findings(opened)))
+}

@@ -1,0 +1,156 @@
+//! The result of a salvage.
+
+use serde::{Serialize, Serializer};
+
+use super::judged::Judged;
+use crate::{
+    base::finding::{Finding, Severity, by_cause},
+    base::ids::ClusterId,
+    forensics::salvage::{DamagedRecord, Doubtful, Report},
+    input::member::Committed,
+    jobs::{Output, Planned, recovery::restore::DataDir},
+};
+
+/// The result of a salvage: what was saved, or would be saved, and what is lost or doubtful.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Salvaged {
+    /// The output file or directory. JSON calls its path `output`.
+    #[serde(flatten, serialize_with = "output")]
+    pub output: Output,
+    /// `db` or `data-dir`.
+    pub kind: &'static str,
+    /// Whether nothing is lost, doubtful or damaged.
+    pub whole: bool,
+    /// Latest revision of the saved store.
+    pub revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+    /// Revision of the last compaction in the source.
+    pub source_compact_revision: i64,
+    /// Number of live keys.
+    pub keys: KeyCounts,
+    /// Where the data was found, and what is lost.
+    #[serde(flatten)]
+    pub report: Report,
+    /// Keys that may differ from those in the undamaged file, in key order.
+    pub doubtful: Vec<Doubtful>,
+    /// Records that are damaged in the source and were copied unchanged.
+    pub damaged_records: Vec<DamagedRecord>,
+    /// Whether revisions are missing, and `include_freed` may find their records on free pages.
+    #[serde(skip)]
+    pub freed_may_help: bool,
+    /// Whether the member's WAL was applied.
+    pub wal: LogUse,
+    /// Id of the new cluster; `None` if the output is a db file.
+    pub cluster_id: Option<ClusterId>,
+    /// The members that got a data dir.
+    pub restored: Vec<DataDir>,
+    /// How much of the saved state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+    /// The created files and the space that they need.
+    #[serde(flatten)]
+    pub planned: Planned,
+    /// Findings of the verification of the result, and warnings to read before the new cluster starts.
+    #[serde(serialize_with = "by_cause")]
+    pub findings: Vec<Finding>,
+}
+
+/// Number of live keys in the saved store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct KeyCounts {
+    /// All live keys.
+    pub live: u64,
+    /// Doubtful keys.
+    pub doubtful: u64,
+}
+
+/// Whether a member's WAL was applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LogUse {
+    /// Number of entries that were applied to the saved db.
+    pub entries_replayed: u64,
+    /// Raft index of the last entry that the db already had; `None` if the WAL was not applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after_index: Option<u64>,
+    /// Whether the output was created from the WAL alone, because the db lacks records and the WAL has all entries. The
+    /// numbers of records and the lost pages still describe the damaged db.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_db: bool,
+    /// Why the WAL was not applied; `None` if it was, or if there was none to apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_applied: Option<String>,
+}
+
+fn output<S: Serializer>(output: &Output, serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Json<'o> {
+        dry_run: bool,
+        #[serde(serialize_with = "crate::jobs::reading::json::path")]
+        output: &'o std::path::Path,
+        replaced: bool,
+    }
+    Json { dry_run: output.dry_run, output: &output.path, replaced: output.replaced }
+        .serialize(serializer)
+}
+
+/// What was created from the saved db.
+#[derive(Default)]
+pub(super) struct Made {
+    pub(super) kind: &'static str,
+    pub(super) cluster_id: Option<ClusterId>,
+    pub(super) restored: Vec<DataDir>,
+    /// Latest and compacted revision of the data dirs, if they differ from those of the saved db.
+    pub(super) revisions: Option<(i64, i64)>,
+    pub(super) planned: Planned,
+    pub(super) findings: Vec<Finding>,
+}
+
+impl Salvaged {
+    /// Creates the answer. Without a WAL, `committed` is `None` and all saved data counts as committed.
+    pub(super) fn new(
+        output: Output,
+        judged: Judged,
+        wal: LogUse,
+        committed: Option<Committed>,
+        made: Made,
+    ) -> Self {
+        let (revision, compact_revision) =
+            made.revisions.unwrap_or((judged.revision, judged.compact_revision));
+        let all = Committed { entries_uncommitted: 0, revision_committed: Some(judged.revision) };
+        let findings: Vec<Finding> = judged.findings.into_iter().chain(made.findings).collect();
+        let is_damaged = findings.iter().any(|finding| finding.severity == Severity::Damage);
+        let mut salvaged = Self {
+            output,
+            kind: made.kind,
+            whole: false,
+            revision,
+            compact_revision,
+            source_compact_revision: judged.report.compact_revision,
+            keys: KeyCounts { live: judged.live_keys, doubtful: judged.doubtful.len() as u64 },
+            report: judged.report,
+            doubtful: judged.doubtful,
+            damaged_records: judged.damaged,
+            freed_may_help: judged.freed_may_help,
+            wal,
+            cluster_id: made.cluster_id,
+            restored: made.restored,
+            committed: committed.unwrap_or(all),
+            planned: made.planned,
+            findings,
+        };
+        salvaged.whole = salvaged.is_all_there() && !is_damaged;
+        salvaged
+    }
+
+    /// Returns whether nothing is lost or doubtful. Some records may still be as damaged as they are in the source.
+    pub fn is_all_there(&self) -> bool {
+        self.report.is_whole() && self.doubtful.is_empty() && self.wal.not_applied.is_none()
+    }
+}

@@ -1,0 +1,58 @@
+//! Verifies a saved db.
+
+use super::{Options, log::Saved};
+use crate::{
+    base::finding::{Code, Finding, Severity},
+    base::progress::Progress,
+    error::Error,
+    forensics::salvage::{DamagedRecord, Doubtful, Report, damaged_records, doubtful},
+    formats::bolt::Db,
+    keyspace::mvcc::{KeyIndex, KeySpace},
+    keyspace::schema::Store,
+    keyspace::snapshot::{Image, verify},
+};
+
+/// A saved db after its verification.
+pub(super) struct Judged {
+    pub(super) report: Report,
+    /// Length of the db in bytes.
+    pub(super) bytes: u64,
+    pub(super) revision: i64,
+    pub(super) compact_revision: i64,
+    pub(super) live_keys: u64,
+    pub(super) doubtful: Vec<Doubtful>,
+    pub(super) damaged: Vec<DamagedRecord>,
+    pub(super) freed_may_help: bool,
+    pub(super) findings: Vec<Finding>,
+}
+
+impl Judged {
+    /// Verifies `saved` and determines which of its keys are doubtful.
+    pub(super) fn new(
+        saved: &Saved,
+        report: Report,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let bytes = saved.source.bytes();
+        let db = Db::from_bytes(bytes, options.limits)?;
+        let mut findings =
+            verify(&Image::without_trailer(bytes), options.limits, progress)?.findings;
+        findings.retain(|finding| finding.severity != Severity::Note);
+        let space = KeySpace::open(&Store::new(db))?;
+        let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
+        let replayed = saved.named.as_ref().map(|named| |key: &[u8]| named.contains(key));
+        Ok(Self {
+            bytes: db.size_bytes(),
+            revision: space.current_revision(),
+            compact_revision: space.compact_revision(),
+            live_keys: index.live_keys(),
+            doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
+            damaged: damaged_records(&db, &findings)?,
+            freed_may_help: !options.include_freed
+                && findings.iter().any(|finding| finding.code == Code::RevisionGap),
+            findings,
+            report,
+        })
+    }
+}

@@ -1,0 +1,165 @@
+//! The output location of a salvage.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use super::Options;
+use crate::{
+    base::progress::Progress,
+    base::source::{Access, Source},
+    base::staging::{Filesystem, IoError, Owner, Space, Stage, Target},
+    error::Error,
+    formats::bolt::patch::Patched,
+    jobs::{
+        Output, Planned,
+        reading::input::of_archive,
+        writing::{file_target, restore_plan, unnamed},
+    },
+    recovery::restore,
+};
+
+/// The output location of a salvage.
+#[derive(Clone, Debug)]
+pub enum Destination {
+    /// A db file.
+    Db {
+        /// The file to create or replace.
+        path: PathBuf,
+        /// The owner of the file; `None` for the current user.
+        owner: Option<Owner>,
+    },
+    /// The data dirs of a new cluster.
+    DataDirs(Box<restore::Options>),
+}
+
+impl Destination {
+    /// Returns the path that the caller gave.
+    pub(super) fn path(&self) -> &Path {
+        match self {
+            Destination::Db { path, .. } => path,
+            Destination::DataDirs(options) => match &options.target {
+                restore::Target::One { data_dir, .. } => data_dir,
+                restore::Target::All { root, .. } => root,
+            },
+        }
+    }
+}
+
+/// A destination that was checked: it is writable and lies outside the input.
+pub(super) enum Place<'d> {
+    File(Target, Option<Owner>),
+    DataDirs(restore::Plan, &'d restore::Options),
+}
+
+impl<'d> Place<'d> {
+    pub(super) fn find(
+        sources: &[&Path],
+        destination: &'d Destination,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Ok(match destination {
+            Destination::Db { path, owner } => {
+                Place::File(file_target(sources, path, progress)?, *owner)
+            }
+            Destination::DataDirs(options) => {
+                Place::DataDirs(restore_plan(sources, options, progress)?, options)
+            }
+        })
+    }
+
+    /// Describes the output before anything is written.
+    pub(super) fn output(&self, destination: &Destination, dry_run: bool) -> Output {
+        let path = destination.path().to_path_buf();
+        match self {
+            Place::File(target, _) => Output::new(target, dry_run),
+            Place::DataDirs(..) => Output { dry_run, path, ..Output::default() },
+        }
+    }
+
+    /// Computes the space that a db of `bytes` needs here: it is written once, and once more for each member.
+    pub(super) fn planned(&self, destination: &Destination, bytes: u64) -> Planned {
+        let path = destination.path();
+        let (file, times) = match self {
+            Place::File(target, _) => (target.file().unwrap_or(path), 1),
+            Place::DataDirs(plan, _) => (path, 1 + plan.members.len()),
+        };
+        let on = Filesystem::of(file);
+        let space = Space::of(std::iter::repeat_n((&on, bytes), times));
+        Planned::new(vec![(path.to_path_buf(), bytes)], space)
+    }
+}
+
+/// The file that the db is written to: either the output file under a temporary name, or an unnamed temporary file.
+pub(super) enum DbFile {
+    Staged(Stage, Option<Owner>),
+    Unnamed(File),
+}
+
+impl DbFile {
+    pub(super) fn create(
+        place: &Place<'_>,
+        destination: &Destination,
+        options: &Options,
+        size_bytes: u64,
+    ) -> Result<Self, Error> {
+        let (path, dry_run) = (destination.path(), options.dry_run);
+        let unnamed = match place {
+            Place::File(target, owner) if !dry_run => {
+                return Ok(DbFile::Staged(Stage::of(target)?, *owner));
+            }
+            Place::DataDirs(..) if !dry_run => {
+                unnamed(path).map_err(IoError::at("make a temporary file", path))?
+            }
+            _ => {
+                let mut spool = options.unpacking.spool().map_err(of_archive(path))?;
+                spool.reserve(size_bytes).map_err(of_archive(path))?;
+                spool.into_file()
+            }
+        };
+        Ok(DbFile::Unnamed(unnamed))
+    }
+
+    pub(super) fn handle(&self) -> &File {
+        match self {
+            DbFile::Staged(stage, _) => stage.handle(),
+            DbFile::Unnamed(file) => file,
+        }
+    }
+
+    /// Opens the written file for reading.
+    pub(super) fn read_back(
+        &self,
+        destination: &Destination,
+        access: Access,
+    ) -> Result<Source, Error> {
+        let label = destination.path();
+        let reopened;
+        let file = match self {
+            // The staged file is open for writing only.
+            DbFile::Staged(stage, _) => {
+                reopened = File::open(stage.path()).map_err(IoError::at("read back", label))?;
+                &reopened
+            }
+            DbFile::Unnamed(file) => file,
+        };
+        Ok(Source::open_file(file, label, access)?)
+    }
+
+    /// Writes the changes from the WAL, if there are any, and syncs the file.
+    pub(super) fn finish(self, patched: Option<&Patched>) -> Result<Option<Stage>, Error> {
+        let DbFile::Staged(stage, owner) = self else { return Ok(None) };
+        let file = stage.handle();
+        for (offset, bytes) in patched.iter().flat_map(|patched| patched.writes()) {
+            use crate::base::os::FileExt as _;
+            let written = file.write_all_at(bytes, offset);
+            written.map_err(IoError::at("write the WAL's changes", stage.path()))?;
+        }
+        file.sync_all().map_err(IoError::at("sync", stage.path()))?;
+        if let Some(owner) = owner {
+            owner.take(file).map_err(IoError::at("set the owner", stage.path()))?;
+        }
+        Ok(Some(stage))
+    }
+}

@@ -1,0 +1,250 @@
+//! Runs a salvage: surveys the damaged db, plans what to save, writes it once, and verifies the result.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    Salvaged,
+    answer::Made,
+    judged::Judged,
+    log::{Connected, MemberLog, Saved},
+    place::{DbFile, Destination, Place},
+    rebuilt::rebuilt,
+};
+use crate::{
+    base::finding::{Finding, Severity},
+    base::large_file::Bulk,
+    base::limits::Limits,
+    base::progress::Progress,
+    base::source::{Access, Source},
+    base::staging::IoError,
+    error::Error,
+    forensics::salvage::{self, Plan, Report, Survey, Zeros},
+    formats::bolt::Db,
+    input::{archive::Unpacking, member, replay::Commit},
+    jobs::{
+        Input, Planned,
+        recovery::restore::data_dirs,
+        writing::{file_or_object, restore_error},
+    },
+    keyspace::schema::{Store, members},
+    keyspace::snapshot::{Digest, Trailer},
+    recovery::restore::{self, Prepared},
+};
+
+/// How to read the damaged member.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Whether to map files into memory or to read them.
+    pub access: Access,
+    /// Keys for encrypted files, and object stores.
+    pub unpacking: Unpacking,
+    /// Whether to ignore the WAL even if it continues from the saved db.
+    pub no_wal: bool,
+    /// The directory of the WAL; `None` if it is in the member dir.
+    pub wal_dir: Option<PathBuf>,
+    /// Which WAL entries to apply.
+    pub commit: Commit,
+    /// Whether to save records from free pages too, if no newer record of their key is known. This brings deleted keys
+    /// back.
+    pub include_freed: bool,
+    /// Limits on memory and work for hostile inputs, and on the length of each list in the answer.
+    pub limits: Limits,
+    /// Whether to determine what can be saved without writing the output. This still writes an unnamed temporary file.
+    pub dry_run: bool,
+}
+
+/// Saves all readable data of the db at `path`, in whatever state the file is. Then applies the member's WAL if it
+/// continues from the saved db. If the db lacks records and the WAL has every entry since the first, uses the WAL alone.
+///
+/// # Errors
+/// If no etcd data is recognised, the files change meanwhile, the destination cannot be written, or a meta page is lost
+/// and the WAL that should replace its changes cannot be applied.
+pub fn salvage(
+    path: &Path,
+    destination: &Destination,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Salvaged, Error> {
+    let Destination::Db { path: out, owner } = destination else {
+        return salvage_here(path, destination, options, progress);
+    };
+    let write = |out: &Path| {
+        salvage_here(path, &Destination::Db { path: out.into(), owner: *owner }, options, progress)
+    };
+    file_or_object((path, out), &options.unpacking, progress, write, |done| {
+        (&mut done.output, Some(&mut done.planned))
+    })
+}
+
+fn salvage_here(
+    path: &Path,
+    destination: &Destination,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Salvaged, Error> {
+    let others = options.wal_dir.iter().chain(&options.unpacking.identities.files);
+    let sources: Vec<&Path> = std::iter::once(path).chain(others.map(AsRef::as_ref)).collect();
+    let place = Place::find(&sources, destination, progress)?;
+    // Open the db without the WAL, which is applied later to the saved db.
+    let alone = member::Options {
+        no_wal: true,
+        unpacking: options.unpacking.salvaging(),
+        ..member::Options::new(options.access)
+    };
+    Input::work_on(path, &alone, progress, |input| {
+        Salvaging { input, destination, options, progress }.run(&place)
+    })
+}
+
+fn zeros(input: &Input) -> Zeros {
+    let image = input.image();
+    match image.trailer() {
+        _ if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) => Zeros::Holes,
+        Trailer::Present(digest) if digest == Digest::of(image.database()) => Zeros::Data,
+        Trailer::Present(_) => Zeros::Holes,
+        _ => Zeros::Unknown,
+    }
+}
+
+/// Parameters of a running salvage.
+struct Salvaging<'s> {
+    input: &'s Input,
+    destination: &'s Destination,
+    options: &'s Options,
+    progress: &'s dyn Progress,
+}
+
+impl Salvaging<'_> {
+    fn run(&self, place: &Place) -> Result<Salvaged, Error> {
+        let Self { input, destination, options, progress } = *self;
+        let files = MemberLog::open(input, options)?;
+        let survey = Survey::read(self.input.image().database(), progress);
+        let survey = survey.map_err(|error| self.name(error))?;
+        let log = files.as_ref().map(|log| log.connect(&survey, options)).transpose()?;
+        let wanted = salvage::Options {
+            include_freed: options.include_freed,
+            log_follows: matches!(log, Some(Ok(_))),
+            entries_after: log.iter().flatten().map(Connected::entries_after).sum(),
+            zeros: zeros(input),
+            limits: options.limits,
+        };
+        let (file, saved, report) = self.save(survey, wanted, place)?;
+        let rebuilt = match log.is_some() && !report.keys_are_whole() && !options.include_freed {
+            true => rebuilt(input, saved.bytes(), &report, options, progress)?,
+            false => None,
+        };
+        let (file, saved, report) = match rebuilt.as_ref().and_then(|it| Some((it, it.report()?))) {
+            None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
+            Some((opened, replay)) => {
+                drop((saved, file));
+                let survey = Survey::read(opened.bytes(), progress).map_err(|it| self.name(it))?;
+                let wanted = salvage::Options { zeros: Zeros::Data, ..wanted };
+                let (file, saved, whole) = self.save(survey, wanted, place)?;
+                opened.check()?;
+                (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
+            }
+        };
+        files.iter().try_for_each(MemberLog::check)?;
+        let mut judged = Judged::new(&saved, report, options, progress)?;
+        if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
+            let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
+            judged
+                .findings
+                .extend(checked.findings.iter().map(|one| Finding { severity, ..one.clone() }));
+        }
+        let output = place.output(destination, options.dry_run);
+        let planned = place.planned(destination, judged.bytes);
+        let (log, committed) = (saved.log.clone(), saved.committed);
+        let made = match place {
+            Place::File(..) => self.publish(file, saved, planned)?,
+            Place::DataDirs(plan, options) => self.restore(plan, options, &saved, planned)?,
+        };
+        Ok(Salvaged::new(output, judged, log, committed, made))
+    }
+
+    /// Writes what can be saved of `survey` to a new file, and opens that for reading.
+    fn save(
+        &self,
+        survey: Survey<'_>,
+        wanted: salvage::Options,
+        place: &Place,
+    ) -> Result<(DbFile, Source, Report), Error> {
+        let Self { destination, options, progress, .. } = *self;
+        let plan = Plan::new(survey, wanted, progress).map_err(|error| self.name(error))?;
+        if !options.dry_run {
+            place.planned(destination, plan.size_bytes()).check()?;
+        }
+        let file = DbFile::create(place, destination, options, plan.size_bytes())?;
+        let report = self.write(plan, &file)?;
+        let saved = file.read_back(destination, options.access)?;
+        Ok((file, saved, report))
+    }
+
+    /// Adds the input's path to an error of the salvage. If the input is another kind of file, says which.
+    fn name(&self, error: salvage::Error) -> Error {
+        match error {
+            salvage::Error::Interrupted(interrupted) => interrupted.into(),
+            salvage::Error::Bolt(error) => self.input.explain(error),
+            error => Error::new(error).at(&self.input.located().path),
+        }
+    }
+
+    fn write(&self, plan: Plan<'_>, file: &DbFile) -> Result<Report, Error> {
+        let (txid, bytes) = (plan.txid(), plan.size_bytes());
+        let bulk = Bulk::new(file.handle(), bytes);
+        let bulk = bulk.map_err(IoError::at("write", self.destination.path()))?;
+        let written = plan.write(bulk, self.progress).and_then(|(unsealed, report)| {
+            unsealed.seal(txid)?;
+            Ok(report)
+        });
+        let report = written.map_err(|error| self.name(error))?;
+        self.input.settle()?;
+        Ok(report)
+    }
+
+    /// Publishes the db file under its final name.
+    fn publish(&self, file: DbFile, saved: Saved, planned: Planned) -> Result<Made, Error> {
+        let Saved { source, patched, .. } = saved;
+        // Close the view of the file before changing the file.
+        drop(source);
+        if let Some(stage) = file.finish(patched.as_ref())? {
+            self.input.settle()?;
+            stage.commit()?;
+        }
+        Ok(Made { kind: "db", planned, ..Made::default() })
+    }
+
+    /// Creates the data dirs of a new cluster from the saved db.
+    fn restore(
+        &self,
+        plan: &restore::Plan,
+        options: &restore::Options,
+        saved: &Saved,
+        planned: Planned,
+    ) -> Result<Made, Error> {
+        let db = Db::from_bytes(saved.source.bytes(), self.options.limits)?;
+        // The older records of a doubtful key are evidence, so only a server may compact them.
+        let plan = &mut plan.clone();
+        plan.contents.keep_history = true;
+        let prepared = Prepared::new(plan, &db, self.progress).map_err(restore_error)?;
+        let outcome = if self.options.dry_run {
+            prepared.outcome(self.progress)?
+        } else {
+            let written = prepared.write(self.progress)?;
+            self.input.settle()?;
+            written.publish(self.progress)?
+        };
+        let store = Store::new(db);
+        let findings = restore::warnings(&store, plan, &outcome, None)?;
+        let start = restore::start(plan, options, &outcome, &members::members(&store)?.records);
+        Ok(Made {
+            kind: "data-dir",
+            cluster_id: Some(plan.cluster.id),
+            restored: data_dirs(plan, start),
+            revisions: Some((outcome.revision, outcome.compact_revision)),
+            planned: Planned::new(outcome.files, planned.space),
+            findings,
+        })
+    }
+}

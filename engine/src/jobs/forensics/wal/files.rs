@@ -1,0 +1,118 @@
+//! Finds and opens the WAL segments at a path.
+
+use std::path::{Path, PathBuf};
+
+use crate::{
+    base::limits::Limits,
+    base::source::{Access, Source},
+    error::{Cause, Error, Hint},
+    formats::wal::{Segment, SegmentName},
+    input::archive::Unpacking,
+    input::datadir::{self, MemberFiles},
+    jobs::reading::input::{moved, of_archive},
+    keyspace::snapshot::Image,
+};
+
+/// The opened segments, in order.
+pub(super) struct Files {
+    path: PathBuf,
+    segments: Vec<(SegmentName, Source)>,
+    /// Whether the path is a file, not a directory.
+    is_file: bool,
+    /// Whether the member has no db.
+    pub(super) is_alone: bool,
+}
+
+impl Files {
+    /// Opens the segments of a data dir, member dir or WAL dir, which may be in an archive, or a single segment file.
+    pub(super) fn open(
+        path: &Path,
+        wal_dir: Option<&Path>,
+        (unpacking, access): (&Unpacking, Access),
+    ) -> Result<Self, Error> {
+        let packed = unpacking.unpack_member(path, access).map_err(of_archive(path))?;
+        let is_file = !path.is_dir() && packed.is_none();
+        let (found, is_alone) = match packed.as_ref().and_then(|packed| packed.located().member) {
+            Some((_, member)) => {
+                let files = unpacking.member_files(&member, wal_dir)?;
+                (files.segments, !unpacking.has(&files.db)?)
+            }
+            None if is_file => (of_file(path), false),
+            None => of_directory(path, wal_dir)?,
+        };
+        if found.is_empty() {
+            return Err(Error::new(Cause::NoSegments).at(path).hint(Hint::WalDir));
+        }
+        let open = |(name, path): (SegmentName, PathBuf)| {
+            let source = unpacking
+                .source(&path, access)
+                .map_err(|error| Error::new(error).while_doing(format!("open {}", path.display())));
+            Ok((name, source?))
+        };
+        let segments = found.into_iter().map(open).collect::<Result<_, Error>>()?;
+        Ok(Self { path: path.to_path_buf(), segments, is_file, is_alone })
+    }
+
+    /// Returns the segments with their names and bytes.
+    pub(super) fn segments(&self) -> Vec<Segment<'_>> {
+        let segments = self.segments.iter();
+        segments.map(|(name, source)| Segment { name: *name, bytes: source.bytes() }).collect()
+    }
+
+    /// Explains what the file is if no WAL record can be read from it. Returns `None` for a directory, because there
+    /// the file names show that it is a WAL.
+    pub(super) fn not_a_log(&self) -> Option<Error> {
+        let (_, source) = self.segments.first().filter(|_| self.is_file)?;
+        let bytes = source.bytes();
+        let is_db = Image::split(bytes).db(Limits::default()).is_ok();
+        let what = match datadir::foreign(bytes) {
+            _ if is_db => "this is a bbolt file, not a WAL segment".into(),
+            Some(foreign) => format!("this is not a WAL segment: it is {}", foreign.name),
+            None if bytes.is_empty() => "this is not a WAL segment: it is empty (0 bytes)".into(),
+            None if bytes.iter().all(|byte| *byte == 0) => {
+                format!("this is not a WAL segment: it is {} bytes of zeros", bytes.len())
+            }
+            None if looks_like_text(bytes) => "this is not a WAL segment: it is text".into(),
+            None => "this is not a WAL segment: it contains no WAL record".into(),
+        };
+        let error = Error::new(Cause::NotLog(what)).at(&self.path);
+        Some(if is_db { error.hint(Hint::Info) } else { error })
+    }
+
+    /// Checks that every byte could be read and that the files did not change. Call this last.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        let mut segments = self.segments.iter();
+        let checked = segments.try_for_each(|(_, source)| source.check());
+        checked.map_err(|error| moved(&self.path, error))
+    }
+}
+
+type Found = Vec<(SegmentName, PathBuf)>;
+
+/// Finds the segments, and returns whether the db next to them is missing.
+fn of_directory(path: &Path, wal_dir: Option<&Path>) -> Result<(Found, bool), Error> {
+    let member = path.join("member");
+    for (member, wal) in [(member.as_path(), wal_dir), (path, wal_dir), (path, Some(path))] {
+        let files = MemberFiles::list(member, wal)?;
+        if !files.segments.is_empty() {
+            let db = if wal == Some(path) { path.join("../snap/db") } else { files.db };
+            let is_alone = !db.exists();
+            return Ok((files.segments, is_alone));
+        }
+    }
+    Ok((Vec::new(), false))
+}
+
+fn looks_like_text(bytes: &[u8]) -> bool {
+    const ENOUGH: usize = 4096;
+    let front = bytes.get(..ENOUGH).unwrap_or(bytes);
+    let plain = |byte: &u8| matches!(byte, b'\t' | b'\n' | b'\r' | 0x20..=0x7e | 0x80..);
+    let text = String::from_utf8_lossy(front);
+    let replaced = text.chars().filter(|c| *c == char::REPLACEMENT_CHARACTER).count();
+    front.iter().all(plain) && replaced <= 1
+}
+
+fn of_file(path: &Path) -> Found {
+    let name = path.file_name().and_then(|name| SegmentName::parse(name.to_str()?));
+    vec![(name.unwrap_or(SegmentName { sequence: 0, index: 0 }), path.to_path_buf())]
+}

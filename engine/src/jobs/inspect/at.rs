@@ -1,0 +1,113 @@
+//! Finds the revision of a time.
+
+use std::path::Path;
+
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::{Cause, Error},
+    input::clock::{Bounds, Clock},
+    input::member::{Options, Unpack},
+    jobs::{Answered, Input, ask},
+    keyspace::mvcc::KeySpace,
+};
+
+/// The latest revision at a time, and how certain it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct At {
+    /// The chosen revision: `possible` for [`at`], and `certain` for [`before`].
+    pub revision: i64,
+    /// When this revision was written.
+    pub written: Bounds,
+    /// The newest revision that was certainly written by that time. The revisions between it and `possible` may be later.
+    pub certain: Option<i64>,
+    /// The newest revision that may have been written by that time.
+    pub possible: i64,
+    /// The next revision and when it was written, or `None` if `revision` is the newest.
+    pub next: Option<(i64, Bounds)>,
+}
+
+/// Finds the newest revision that may have been written by `time`.
+///
+/// # Errors
+/// If the input cannot be read, a page or record is damaged, or the revision at `time` is compacted or unknown.
+pub fn at(
+    path: &Path,
+    reading: &Options,
+    time: Time,
+    progress: &dyn Progress,
+) -> Result<Answered<At>, Error> {
+    let reading = reading.needing(Unpack::Records);
+    ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
+}
+
+/// Finds the newest revision that was certainly written before `time`. It has no write of `time` or later, but may lack
+/// earlier ones.
+///
+/// # Errors
+/// As [`at`], and if no revision that is left is known to be that old.
+pub fn before(
+    path: &Path,
+    reading: &Options,
+    time: Time,
+    progress: &dyn Progress,
+) -> Result<Answered<At>, Error> {
+    let reading = reading.needing(Unpack::Records);
+    ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
+}
+
+/// Which end of the uncertain revisions to choose.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted {
+    Possible,
+    Certain,
+}
+
+pub(crate) fn choose(
+    input: &Input,
+    time: Time,
+    wanted: Wanted,
+    progress: &dyn Progress,
+) -> Result<At, Error> {
+    let refused = |cause| Error::new(cause).at(&input.located().path);
+    let space = input.key_space(progress)?;
+    let clock = Clock::read(input, progress)?;
+    let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
+    let possible = clock.newest_by(time).unwrap_or(newest).min(newest);
+    if possible < oldest {
+        return Err(refused(too_early(&space, &clock, time)));
+    }
+    let certain = clock.known_by(time).map(|certain| certain.min(possible));
+    if clock.written(possible).not_before.is_none() && certain.is_none() {
+        let message =
+            format!("the revision at {time} is unknown: the file contains no evidence of it");
+        return Err(refused(Cause::Option(message.into())));
+    }
+    let revision = match wanted {
+        Wanted::Possible => possible,
+        Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
+            let message = format!(
+                "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later; look at their changes, and choose one by its number"
+            );
+            refused(Cause::Option(message.into()))
+        })?,
+    };
+    let next = (revision < newest).then(|| revision.saturating_add(1));
+    let next = next.map(|next| (next, clock.written(next)));
+    Ok(At { revision, written: clock.written(revision), certain, possible, next })
+}
+
+/// Explains why no revision of `time` is left.
+fn too_early(space: &KeySpace<'_>, clock: &Clock, time: Time) -> Cause {
+    let compacted = space.compact_revision();
+    let since = clock.written(compacted.max(1)).not_before;
+    let since = since.map_or("later".to_owned(), |bound| format!("at {} or later", bound.time));
+    let message = if compacted > 0 {
+        format!(
+            "no revision of {time} is left: the history is compacted to revision {compacted}, written {since}"
+        )
+    } else {
+        format!("there was no revision at {time}: the first one was written {since}")
+    };
+    Cause::Option(message.into())
+}

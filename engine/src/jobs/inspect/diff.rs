@@ -1,0 +1,309 @@
+//! Keys that differ between two inputs, or between two revisions of one input.
+
+use std::path::{Path, PathBuf};
+
+use serde::{Serialize, Serializer};
+
+use crate::{
+    base::progress::Progress,
+    error::{Cause, Error, Hint},
+    formats::bolt::Passes,
+    input::member::{self, Committed},
+    jobs::{
+        Input, KeyName, Long, Record, Sink, StateRead, ask,
+        reading::{ask::named, json, sink::full},
+    },
+    keyspace::mvcc::{self, Difference as Compared, KeySpace},
+    keyspace::schema::Store,
+};
+
+/// Selects what to compare.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How data dirs are read. The options about the WAL do not apply to a file that is compared with a data dir.
+    pub reading: member::Options,
+    /// Revision of the first input; `None` for the latest.
+    pub from: Option<i64>,
+    /// Revision of the second input, or the second revision of a single one; `None` for the latest.
+    pub to: Option<i64>,
+    /// Include only keys with this prefix.
+    pub prefix: Vec<u8>,
+    /// Whether to include the values of both sides.
+    pub values: bool,
+}
+
+/// Both sides and the numbers of differences. The differences themselves go to the sink, in key order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Head {
+    /// The first input, or the earlier revision.
+    pub before: Side,
+    /// The second input, or the later revision.
+    pub after: Side,
+    /// Number of keys that only the second side has.
+    pub added: u64,
+    /// Number of keys that differ.
+    pub changed: u64,
+    /// Number of keys that only the first side has.
+    pub removed: u64,
+    /// Number of keys that are equal, including their revisions, versions and leases.
+    pub equal: u64,
+}
+
+impl Head {
+    /// Returns whether both sides are equal.
+    pub fn is_empty(&self) -> bool {
+        [self.added, self.changed, self.removed] == [0; 3]
+    }
+}
+
+/// One side of the comparison.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Side {
+    /// The path that was given.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// The revision that was compared.
+    pub revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+    /// How much of the state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+}
+
+/// A key that differs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Difference {
+    /// The key.
+    #[serde(flatten)]
+    pub key: KeyName,
+    /// Whether the key was added, changed or removed.
+    #[serde(serialize_with = "word")]
+    pub change: mvcc::Change,
+    /// Whether the values differ, and not only revisions, version or lease.
+    pub value_changed: bool,
+    /// The record of the first side.
+    pub before: Option<Record>,
+    /// The record of the second side.
+    pub after: Option<Record>,
+    /// Whether one of the records comes from an entry that is not known to be committed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uncommitted: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+fn word<S: Serializer>(change: &mvcc::Change, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(change.as_str())
+}
+
+/// The answer, and which state of each input was read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Diff<S> {
+    /// The head and the differences.
+    pub answer: Long<Head, S>,
+    /// The state of each input.
+    pub states: Vec<StateRead>,
+}
+
+/// Compares `before` with `after`, or two revisions of `before`. Calls `begin` to create a sink, and `render` to
+/// convert each difference for it.
+///
+/// By default each input is compared at its latest revision. Members of a running cluster are rarely at the same one: to see
+/// whether their histories differ, set `from` and `to` to a revision that both have.
+///
+/// ```no_run
+/// use etcdsnap_engine::{jobs::diff, progress::Silent};
+///
+/// let (before, after) = ("yesterday.db".as_ref(), "/var/lib/etcd".as_ref());
+/// let options = diff::Options::default();
+/// let found = diff::diff(before, Some(after), &options, &Silent, |one| one, |_| Vec::new())?;
+/// for difference in &found.answer.sink {
+///     println!("{} {}", difference.change.as_str(), difference.key.0.escape_ascii());
+/// }
+/// # Ok::<(), etcdsnap_engine::Error>(())
+/// ```
+///
+/// # Errors
+/// If an input cannot be read, a page or record is damaged, a revision is compacted or in the future, or the sink
+/// fails.
+pub fn diff<T, S: Sink<T>>(
+    before: &Path,
+    after: Option<&Path>,
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Difference) -> T,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Diff<S>, Error> {
+    let compare = |sides: [One<'_, '_>; 2]| compare(sides, options, progress, &render, &begin);
+    let (answer, states) = ask_both(before, after, options, progress, compare)?;
+    Ok(Diff { answer, states })
+}
+
+/// Opens both inputs, or one for two revisions of it, and answers `question` about them.
+///
+/// # Errors
+/// If an input cannot be read, and the question's own errors.
+pub(crate) fn ask_both<T>(
+    before: &Path,
+    after: Option<&Path>,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl Fn([One<'_, '_>; 2]) -> Result<T, Error>,
+) -> Result<(T, Vec<StateRead>), Error> {
+    let Some(after) = after else {
+        if options.from.is_none() && options.to.is_none() {
+            let message = "both sides are the same: give a revision or a second input";
+            return Err(Cause::Option(message.into()).into());
+        }
+        let asked = ask(before, &options.reading, progress, |input| {
+            scan(input, before, progress, |side| question([side, side]))
+        })?;
+        return Ok((asked.answer, vec![asked.state]));
+    };
+    let dirs = [before.is_dir(), after.is_dir()];
+    if options.reading.wal_dir.is_some() && dirs == [true; 2] {
+        let message = "a separate WAL dir belongs to one data dir, but two are compared";
+        return Err(Cause::Option(message.into()).into());
+    }
+    // A file that is compared with a data dir has no WAL, so the options about the WAL are for the data dir.
+    let reading = |is_dir: bool| match (is_dir, dirs) {
+        (false, [true, _] | [_, true]) => options.reading.for_file(),
+        _ => options.reading.clone(),
+    };
+    let first = ask(before, &reading(dirs[0]), progress, |first| {
+        ask(after, &reading(dirs[1]), progress, |second| {
+            scan(first, before, progress, |one| {
+                scan(second, after, progress, |other| question([one, other]))
+            })
+        })
+    })?;
+    let second = first.answer;
+    Ok((second.answer, vec![second.state, first.state]))
+}
+
+/// Runs `job` on the key space of `input`, as [`Input::scan`] does. An error gets the name of this input here; otherwise
+/// the outer `ask` would add the other one's.
+fn scan<T>(
+    input: &Input,
+    path: &Path,
+    progress: &dyn Progress,
+    job: impl Fn(One<'_, '_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let result = input.scan(Passes::Several, progress, |db| {
+        let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
+        job(One { space: &space, path, committed: input.committed() })
+    });
+    result.map_err(|error| named(input, error))?
+}
+
+/// One of the two inputs.
+#[derive(Clone, Copy)]
+pub(crate) struct One<'c, 'a> {
+    space: &'c KeySpace<'a>,
+    path: &'c Path,
+    pub(crate) committed: Committed,
+}
+
+/// Compares the keys of both inputs.
+///
+/// # Errors
+/// If a page or record is damaged, or a revision is compacted or not reached.
+pub(crate) fn keys<'a>(
+    [before, after]: [One<'_, 'a>; 2],
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<([Side; 2], mvcc::Diff<'a>), Error> {
+    let compared = mvcc::Diff::between(
+        mvcc::Side { space: before.space, revision: options.from },
+        mvcc::Side { space: after.space, revision: options.to },
+        &options.prefix,
+        progress,
+    );
+    let compared = compared.map_err(|error| about(error, before, after))?;
+    let side = |of: One<'_, '_>, revision| Side {
+        path: of.path.to_path_buf(),
+        revision,
+        compact_revision: of.space.compact_revision(),
+        committed: of.committed,
+    };
+    let (from, to) = compared.revisions();
+    Ok(([side(before, from), side(after, to)], compared))
+}
+
+fn compare<T, S: Sink<T>>(
+    sides: [One<'_, '_>; 2],
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Difference) -> T,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Long<Head, S>, Error> {
+    let (both, compared) = keys(sides, options, progress)?;
+    let ([before, after], counts) = (sides, compared.counts());
+    let [first, second] = both;
+    let head = Head {
+        before: first,
+        after: second,
+        added: counts.added,
+        changed: counts.changed,
+        removed: counts.removed,
+        equal: counts.equal,
+    };
+    let mut sink = begin(&head);
+    for difference in compared.differences() {
+        let difference = difference.map_err(|error| about(error, before, after))?;
+        let difference = Difference::of(&difference, options.values, before, after);
+        sink.push(render(difference)).map_err(full)?;
+    }
+    Ok(Long { head, sink })
+}
+
+impl Difference {
+    fn of(of: &Compared<'_>, values: bool, before: One<'_, '_>, after: One<'_, '_>) -> Self {
+        let record = |record: &mvcc::Record<'_>| Record::of(record, values);
+        let lacks = |side: One<'_, '_>, record: Option<&mvcc::Record<'_>>| {
+            record.is_some_and(|record| side.committed.lacks(record.key.revision.main))
+        };
+        Self {
+            key: of.key.into(),
+            change: of.change,
+            value_changed: of.before.map(|one| one.kv.value) != of.after.map(|one| one.kv.value),
+            before: of.before.as_ref().map(record),
+            after: of.after.as_ref().map(record),
+            uncommitted: lacks(before, of.before.as_ref()) || lacks(after, of.after.as_ref()),
+        }
+    }
+}
+
+/// Adds the input's path to an error about a revision, if it is clear which input it comes from.
+pub(crate) fn about(error: mvcc::Error, before: One<'_, '_>, after: One<'_, '_>) -> Error {
+    let about = |space: &KeySpace<'_>| match &error {
+        mvcc::Error::Compacted { compact_revision, current_revision, .. }
+        | mvcc::Error::Future { compact_revision, current_revision, .. } => {
+            *compact_revision == space.compact_revision()
+                && *current_revision == space.current_revision()
+        }
+        _ => false,
+    };
+    let path = match (about(before.space), about(after.space)) {
+        (true, _) => Some(before.path),
+        (false, true) => Some(after.path),
+        (false, false) => None,
+    };
+    let hint = (path.is_none() && error.is_damage()).then_some(Hint::VerifyAndSalvage);
+    let error = Error::new(error);
+    let error = match path {
+        Some(path) => error.at(path),
+        None if hint.is_some() => {
+            error.while_doing(format!("{} or {}", before.path.display(), after.path.display()))
+        }
+        None => error,
+    };
+    hint.into_iter().fold(error, Error::hint)
+}

@@ -1,0 +1,122 @@
+//! Reads the Kubernetes objects of an input.
+
+mod export;
+mod get;
+mod namespace;
+mod served;
+
+use std::path::{Path, PathBuf};
+
+use super::kube_read::{Stored, each, stored};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::member,
+    jobs::{Answered, Long, Sink},
+    keyspace::mvcc::View,
+    kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration},
+};
+
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use export::{Exported, Unreadable, export, export_namespace};
+pub(in crate::jobs) use get::known_resources;
+pub use get::{GetOptions, Got, get};
+pub(in crate::jobs) use get::{Places, refused, resources};
+pub(in crate::jobs) use namespace::add_policies;
+pub use namespace::{Claim, Restoring};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use served::clusters;
+
+pub use super::kube_store::Coverage;
+
+/// Selects the objects to read, and the fields to decode.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub reading: member::Options,
+    /// Revision at which the objects are read; 0 for the latest.
+    pub revision: i64,
+    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has objects.
+    pub prefix: Option<String>,
+    /// Fields to decode; `None` for all.
+    pub fields: Option<Fields>,
+    /// Whether [`get`](fn@get) and [`export`](fn@export) show `metadata.managedFields`. Like kubectl, they hide them by default.
+    pub managed_fields: bool,
+    /// Path of the API server's encryption configuration, in YAML or JSON. Without it, encrypted objects cannot be
+    /// decoded.
+    pub encryption_config: Option<PathBuf>,
+}
+
+/// An object and where it is stored.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Found<'k> {
+    /// The object's resource, namespace and name, parsed from its key.
+    pub key: ObjectKey<'k>,
+    /// The decoded object, or the reason why it cannot be decoded.
+    pub object: Result<Object, kube::Error>,
+}
+
+/// The revision and the key prefixes of the objects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Head {
+    /// Revision at which the objects are read.
+    pub revision: i64,
+    /// Key prefixes of Kubernetes objects, such as `/registry`. Empty if the input has no Kubernetes objects.
+    pub prefixes: Vec<String>,
+}
+
+/// Lists the objects whose keys are `wanted`, in key order. Calls `begin` to create a sink, and `render` to convert
+/// each object for it. Objects that cannot be decoded are included.
+///
+/// # Errors
+/// If the input or the encryption configuration cannot be read, a page or record is damaged, the revision is compacted
+/// or in the future, or the sink fails.
+pub fn objects<T: Send, S: Sink<T>>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    wanted: impl Fn(&ObjectKey<'_>) -> bool + Sync,
+    render: impl Fn(Found<'_>) -> T + Sync,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Answered<Long<Head, S>>, Error> {
+    let render = |stored: &Stored<'_>, configuration: Option<&Configuration>| {
+        let object = decode(stored, configuration, options.fields.as_ref());
+        Some(render(Found { key: stored.key, object }))
+    };
+    each(path, options, progress, wanted, render, begin)
+}
+
+/// Decodes a stored object.
+///
+/// # Errors
+/// If the value cannot be decrypted, is damaged, or is not an object.
+pub(crate) fn decode(
+    stored: &Stored<'_>,
+    configuration: Option<&Configuration>,
+    fields: Option<&Fields>,
+) -> Result<Object, kube::Error> {
+    let value = stored.plain(configuration)?;
+    let mut object = match fields {
+        Some(fields) => Object::decode_fields(&value, fields)?,
+        None => Object::decode(&value)?,
+    };
+    if stored.revision > 0 {
+        object.set_resource_version(stored.revision);
+    }
+    Ok(object)
+}
+
+/// Reads the object at an etcd key; `None` if the key does not exist.
+pub(crate) fn read<'k>(
+    view: &View<'k>,
+    etcd_key: &'k [u8],
+    key: ObjectKey<'k>,
+    configuration: Option<&Configuration>,
+    fields: Option<&Fields>,
+) -> Result<Option<Found<'k>>, Error> {
+    let stored = stored(view, etcd_key, key)?;
+    Ok(stored.map(|stored| Found { key, object: decode(&stored, configuration, fields) }))
+}

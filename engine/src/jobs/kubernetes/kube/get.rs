@@ -1,0 +1,329 @@
+//! Prints the objects of an input as `kubectl get` would.
+
+mod ahead;
+mod selection;
+
+use std::{
+    collections::BTreeMap,
+    io::{self, BufWriter, Write},
+    path::Path,
+    slice,
+};
+
+use rayon::prelude::*;
+
+use self::selection::{Selection, Shown};
+use super::{Options, Restoring, decode, namespace, read};
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::{Cause, Error},
+    input::member::Unpack,
+    jobs::{
+        Answered, Sink,
+        kubernetes::kube_read::{self, configuration},
+        kubernetes::kube_store::{Layout, Run, Store, ask_store},
+        reading::sink::full,
+    },
+    kubernetes::kube::{
+        Fields, Object, ObjectKey,
+        encryption::Configuration,
+        view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
+    },
+};
+
+/// Selects the objects and the output format. Options that kubectl has too take the same values.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GetOptions {
+    /// How the objects are read. [`Options::fields`] is ignored.
+    pub objects: Options,
+    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`. Without arguments, or with `all`, every resource is shown.
+    pub arguments: Vec<String>,
+    /// Include only this namespace. With `None`, all namespaces are included, and tables have a column for them.
+    pub namespace: Option<String>,
+    /// A label selector, such as `app=web,tier!=db`.
+    pub selector: String,
+    /// A field selector, such as `status.phase=Running`.
+    pub field_selector: String,
+    /// JSONPath of the field to sort by; `None` for key order.
+    pub sort_by: Option<String>,
+    /// `wide`, `yaml`, `json`, `name`, `jsonpath=TEMPLATE` or `custom-columns=HEADER:PATH`; empty for a table.
+    pub output: String,
+    /// Whether to add a column with the labels to tables.
+    pub show_labels: bool,
+    /// Whether to omit the header line of tables.
+    pub no_headers: bool,
+    /// The current time, from which the ages in tables are computed.
+    pub now: Time,
+    /// Whether to remove fields that `kubectl apply` would reject. With a namespace and no type, the output also brings that
+    /// namespace back: it begins with the Namespace, and has neither other cluster-scoped objects, nor Events, nor objects that the
+    /// cluster recreates.
+    pub clean: bool,
+}
+
+impl GetOptions {
+    /// Prints all objects in tables, with ages relative to `now`.
+    pub fn new(now: Time) -> Self {
+        Self {
+            objects: Options::default(),
+            arguments: Vec::new(),
+            namespace: None,
+            selector: String::new(),
+            field_selector: String::new(),
+            sort_by: None,
+            output: String::new(),
+            show_labels: false,
+            no_headers: false,
+            now,
+            clean: false,
+        }
+    }
+
+    /// Returns the namespace, if all of it is requested for `kubectl apply`.
+    fn whole_namespace(&self) -> Option<&str> {
+        let is_whole = self.clean && self.arguments.iter().all(|argument| argument == "all");
+        self.namespace.as_deref().filter(|_| is_whole)
+    }
+}
+
+/// The output, and the objects that are missing from it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Got<S> {
+    /// The sink with the text.
+    pub text: S,
+    /// Number of objects in the text.
+    pub shown: u64,
+    /// Requested names that no object has, such as `pods/web-0`.
+    pub missing: Vec<String>,
+    /// Reasons why objects could not be read, each with the number of objects. The text has only their names, or
+    /// nothing.
+    pub unreadable: BTreeMap<String, u64>,
+    /// What is left out and what else is needed, if the text brings a whole namespace back.
+    pub restoring: Option<Restoring>,
+}
+
+/// Prints objects as `kubectl get` does. Calls `begin` to create a sink for the text.
+///
+/// # Errors
+/// If an option is invalid, the input cannot be read, a page or record is damaged, the revision is compacted or in the
+/// future, or the sink fails.
+pub fn get<S: Sink<Vec<u8>>>(
+    path: &Path,
+    options: &GetOptions,
+    progress: &dyn Progress,
+    begin: impl Fn() -> S,
+) -> Result<Answered<Got<S>>, Error> {
+    let encryption_config = options.objects.encryption_config.as_deref();
+    let question = Question {
+        options,
+        progress,
+        configuration: encryption_config.map(configuration).transpose()?,
+        labels: LabelSelector::parse(&options.selector).map_err(refused)?,
+        fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
+    };
+    let reading = options.objects.reading.needing(Unpack::Records);
+    ask_store(path, (&options.objects, &reading), progress, |store| question.answer(store, begin()))
+}
+
+pub(in crate::jobs) fn refused(error: view::Error) -> Error {
+    match error {
+        view::Error::Output(error) => full(error),
+        error => Cause::Option(error.to_string().into()).into(),
+    }
+}
+
+/// An etcd key, and the object that it names.
+type Stored<'v> = (&'v [u8], ObjectKey<'v>);
+
+/// The keys of each resource, by group and plural.
+pub(in crate::jobs) type Places<'v> = BTreeMap<(&'v str, &'v str), Vec<Stored<'v>>>;
+
+/// The runs of keys of each resource, by group and plural.
+type Runs<'v> = BTreeMap<(&'v str, &'v str), Vec<Run<'v>>>;
+
+fn runs<'v>(layout: &Layout<'v>) -> Runs<'v> {
+    let mut runs = Runs::new();
+    for &Run { prefix, keys } in &layout.runs {
+        for (first, keys) in ObjectKey::runs(prefix, keys) {
+            runs.entry((first.group, first.resource)).or_default().push(Run { prefix, keys });
+        }
+    }
+    runs
+}
+
+/// Returns the resources of `objects` in their order, each with a run for each of its objects.
+fn in_order<'a, 'v>(
+    asked: &'a [Asked],
+    objects: &'v [Stored<'v>],
+    layout: &Layout<'_>,
+) -> Vec<(&'a Asked, Vec<Run<'v>>)> {
+    let asked: BTreeMap<(&str, &str), _> =
+        asked.iter().map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect();
+    let place = |(_, key): &Stored<'v>| (key.group, key.resource);
+    let run = |(key, _): &'v Stored<'v>| {
+        Some(Run { prefix: layout.prefixes.find(key)?.0, keys: slice::from_ref(key) })
+    };
+    let resources = objects.chunk_by(|a, b| place(a) == place(b)).filter_map(|same| {
+        Some((*asked.get(&place(same.first()?))?, same.iter().filter_map(run).collect()))
+    });
+    resources.collect()
+}
+
+/// Returns the keys that [`resources`] needs: all definitions, and one key of each other resource.
+fn first_keys<'v>(runs: &Runs<'v>) -> Places<'v> {
+    let keys = runs.iter().map(|((group, resource), runs)| {
+        let objects = runs.iter().copied().flat_map(Run::objects);
+        let most = if *resource == "customresourcedefinitions" { usize::MAX } else { 1 };
+        ((*group, *resource), objects.take(most).collect())
+    });
+    keys.collect()
+}
+
+struct Question<'o> {
+    options: &'o GetOptions,
+    progress: &'o dyn Progress,
+    /// Configuration for decrypting objects.
+    configuration: Option<Configuration>,
+    labels: LabelSelector,
+    fields: FieldSelector,
+}
+
+impl Question<'_> {
+    fn answer<S: Sink<Vec<u8>>>(&self, store: &Store<'_>, sink: S) -> Result<Got<S>, Error> {
+        if self.options.objects.prefix.is_some() {
+            store.require_objects()?;
+        }
+        let (view, values, runs) = (store.view, store.input.values(), runs(store.layout));
+        let resources = resources(&first_keys(&runs), |(stored, key), fields| {
+            let Some(stored) = kube_read::stored(view, stored, *key)? else { return Ok(None) };
+            let stored = kube_read::Stored { value: &values.get(stored.value)?, ..stored };
+            Ok(decode(&stored, self.configuration.as_ref(), fields).ok())
+        })?;
+        let asked = Asked::parse(&self.options.arguments, &resources).map_err(refused)?;
+        let whole = self.options.whole_namespace().map(|whole| {
+            namespace::restorable(store, whole, self.configuration.as_ref(), self.progress)
+        });
+        let (kept, restoring) = whole.transpose()?.unzip();
+        let asked: Vec<_> = match &kept {
+            Some(kept) => in_order(&asked, kept, store.layout),
+            None => asked.iter().map(|one| (one, self.keys(one, &runs))).collect(),
+        };
+        // Several namespaces can have an object with this name.
+        let is_single =
+            matches!(asked.as_slice(), [(one, runs)] if one.name.is_some() && runs.len() < 2);
+        let format = self.format(asked.len() > 1)?;
+        let mut printer = Printer::new(BufWriter::new(Text(sink)), &format, is_single);
+        let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
+        let mut has_namespace = false;
+        for (one, runs) in asked {
+            let served = one.served();
+            self.fields.check(&served).map_err(refused)?;
+            // Once kubectl has printed a namespace column, all later tables have one.
+            has_namespace |= self.options.namespace.is_none() && one.resource.namespaced;
+            let form = format.form(&served).single(is_single).with_namespace(has_namespace);
+            let form = form.with_managed_fields(self.options.objects.managed_fields);
+            printer.begin(&form).map_err(refused)?;
+            if let Some(name) = one.name.as_ref().filter(|_| runs.is_empty()) {
+                missing.push(format!("{}/{name}", served.full_name()));
+            }
+            let mut print = |shown| match shown {
+                Shown::Piece(piece) => printer.print(piece).map_err(refused),
+                Shown::Not(why, piece) => {
+                    *unreadable.entry(why).or_default() += 1;
+                    piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
+                }
+            };
+            Selection::new(self, one, form).show(view, values, &runs, &mut print)?;
+        }
+        let (text, shown) = printer.finish().map_err(refused)?;
+        let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
+        Ok(Got { text, shown, missing, unreadable, restoring })
+    }
+
+    fn format(&self, has_several: bool) -> Result<Format, Error> {
+        let table = view::TableOptions {
+            wide: self.options.output == "wide",
+            kind: has_several,
+            labels: self.options.show_labels,
+            headers: !self.options.no_headers,
+            now: self.options.now,
+        };
+        Format::parse(&self.options.output, table).map_err(refused)
+    }
+
+    /// Returns the keys of the requested objects, before namespace and selectors are applied. With a name, there is a run
+    /// for each object that has it.
+    fn keys<'v>(&self, asked: &Asked, runs: &Runs<'v>) -> Vec<Run<'v>> {
+        let place = (asked.resource.group.as_ref(), asked.resource.plural.as_ref());
+        let runs = runs.get(&place).map(Vec::as_slice).unwrap_or_default();
+        let Some(name) = &asked.name else { return runs.to_vec() };
+        let named = |run: &Run<'v>| {
+            let Run { prefix, keys } = *run;
+            let is_named = move |key: &ObjectKey<'_>| key.name == name && self.is_in(asked, key);
+            let keys = keys
+                .par_iter()
+                .filter(move |key| ObjectKey::parse(prefix, key).as_ref().is_some_and(is_named));
+            keys.map(move |key| Run { prefix, keys: slice::from_ref(key) }).collect::<Vec<_>>()
+        };
+        runs.iter().flat_map(named).collect()
+    }
+
+    /// Returns whether an object is in the requested namespace.
+    fn is_in(&self, asked: &Asked, key: &ObjectKey<'_>) -> bool {
+        let namespace = self.options.namespace.as_deref().filter(|_| asked.resource.namespaced);
+        namespace.is_none_or(|namespace| namespace == key.namespace)
+    }
+}
+
+/// Returns the resources that can be requested by name. Memory use does not grow with the number of objects.
+pub(in crate::jobs) fn known_resources(
+    store: &Store<'_>,
+    configuration: Option<&Configuration>,
+) -> Result<Resources, Error> {
+    let places = first_keys(&runs(store.layout));
+    resources(&places, |(stored, key), fields| {
+        let found = read(store.view, stored, *key, configuration, fields)?;
+        Ok(found.and_then(|found| found.object.ok()))
+    })
+}
+
+/// Returns the built-in resources, those that the definitions at `places` define, and those that have objects but no
+/// definition. `read` decodes an object, or only some of its fields.
+pub(in crate::jobs) fn resources<'v>(
+    places: &Places<'v>,
+    read: impl Fn(&Stored<'v>, Option<&Fields>) -> Result<Option<Object>, Error>,
+) -> Result<Resources, Error> {
+    let mut custom = Vec::new();
+    let definitions = places.get(&("apiextensions.k8s.io", "customresourcedefinitions"));
+    for stored in definitions.into_iter().flatten() {
+        let definition = read(stored, Some(&Fields::without(["metadata"])))?;
+        custom.extend(definition.and_then(|definition| Resource::custom(definition.json())));
+    }
+    let mut resources = Resources::of_cluster(custom, places.keys().map(|(group, _)| *group));
+    for ((group, plural), keys) in places {
+        if resources.of(group, plural).is_none()
+            && let Some(stored) = keys.first()
+        {
+            let kind = read(stored, None)?.map(|object| object.kind().to_owned());
+            let kind = kind.unwrap_or_else(|| (*plural).to_owned());
+            let namespaced = !stored.1.namespace.is_empty();
+            resources.add(Resource::unknown(group, plural, &kind, namespaced));
+        }
+    }
+    Ok(resources)
+}
+
+/// Writes to a sink.
+struct Text<S>(S);
+
+impl<S: Sink<Vec<u8>>> Write for Text<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.push(bytes.to_vec())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,240 @@
+//! Selects and formats the objects of one resource, in parallel.
+
+use rayon::prelude::*;
+use serde_json::Value;
+
+use super::{Question, Run, Stored, ahead, refused};
+use crate::{
+    error::Error,
+    input::in_place::Values,
+    jobs::{
+        kubernetes::kube::decode,
+        kubernetes::kube_read::{self, BATCH},
+    },
+    keyspace::mvcc::View,
+    kubernetes::kube::{
+        self, Fields, ObjectKey,
+        encryption::Refused,
+        view::{Asked, Form, Piece, events, sort_by},
+    },
+};
+
+/// The output for one resource.
+pub(super) struct Selection<'a> {
+    question: &'a Question<'a>,
+    asked: &'a Asked,
+    form: Form<'a>,
+    /// JSONPath of the field to sort by.
+    order: Option<&'a str>,
+    /// Fields to decode; `None` for all.
+    decoded: Option<Fields>,
+    /// Whether all objects are shown, in key order and unchanged.
+    is_plain: bool,
+}
+
+impl<'a> Selection<'a> {
+    /// Prepares the output for one resource.
+    pub(super) fn new(question: &'a Question<'a>, asked: &'a Asked, form: Form<'a>) -> Self {
+        let is_any_field =
+            !question.options.field_selector.is_empty() || question.options.sort_by.is_some();
+        let order = question.options.sort_by.as_deref().or(form.order());
+        let decoded = if is_any_field { None } else { form.fields() };
+        let is_plain = !is_any_field
+            && order.is_none()
+            && !asked.is_second_view
+            && asked.version.is_none()
+            && question.options.selector.is_empty()
+            && !question.options.clean;
+        Self { question, asked, form, order, decoded, is_plain }
+    }
+
+    /// Prints the objects of `runs` that match the selectors.
+    pub(super) fn show(
+        &self,
+        view: &View<'_>,
+        values: Values<'_>,
+        runs: &[Run<'_>],
+        print: &mut dyn FnMut(Shown) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut kept = Vec::new();
+        let mut take = |chosen| {
+            match chosen {
+                Chosen::Shown(shown) => print(shown)?,
+                Chosen::Object(object) => kept.push(object),
+            }
+            Ok(())
+        };
+        match values.are_compressed() {
+            true => self.each_compressed(view, values, runs, &mut take)?,
+            false => self.each(view, runs, &mut take)?,
+        }
+        if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
+            for object in sort_by(order, kept, |object| object).map_err(refused)? {
+                print(Shown::Piece(self.form.piece(object).map_err(refused)?))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Selection::each`], but in batches that are as large as possible, because each can cost a pass over the file.
+    fn each_compressed(
+        &self,
+        view: &View<'_>,
+        values: Values<'_>,
+        runs: &[Run<'_>],
+        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let objects = runs
+            .iter()
+            .copied()
+            .flat_map(Run::objects)
+            .filter(|(_, key)| self.question.is_in(self.asked, key));
+        let objects = objects
+            .filter_map(|(etcd_key, key)| kube_read::stored(view, etcd_key, key).transpose());
+        for batch in
+            values.batches(objects, |one| self.form.piece_bytes(values.len_bytes(one.value)))
+        {
+            let choose = |one: &kube_read::Stored<'_>, value: &[u8]| {
+                self.choose(&kube_read::Stored { value, ..*one })
+            };
+            let chosen = values.map(&batch?, |one| one.value, self.question.progress, choose)?;
+            chosen.into_iter().filter_map(Result::transpose).try_for_each(|one| take(one?))?;
+        }
+        Ok(())
+    }
+
+    /// Passes the objects of `runs` that match the selectors to `take`, in order.
+    fn each(
+        &self,
+        view: &View<'_>,
+        runs: &[Run<'_>],
+        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        // The rows of pods are short and quickly made, so the threads take more of them at a time.
+        let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
+        let batches =
+            runs.iter().flat_map(|run| run.keys.chunks(batch).map(move |keys| (run.prefix, keys)));
+        for (prefix, keys) in batches {
+            let records = view.encoded(keys);
+            let choose = |(keys, records)| self.choose_all(view, Run { prefix, keys }, records);
+            // Hostile files have a resource for each key, and waking another thread takes longer than one object.
+            let chosen: Vec<_> = if keys.len() <= share {
+                vec![choose((keys, records))]
+            } else {
+                keys.par_chunks(share)
+                    .zip(records.par_chunks(share))
+                    .with_max_len(4)
+                    .map(choose)
+                    .collect()
+            };
+            for share in chosen {
+                share?.into_iter().try_for_each(&mut *take)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether only some parts of each record are read.
+    fn scouts(&self) -> bool {
+        self.is_plain && self.form.wants_scout()
+    }
+
+    /// Returns the objects of a run that match the selectors. `records` has the record of each key.
+    fn choose_all(
+        &self,
+        view: &View<'_>,
+        run: Run<'_>,
+        records: &[&[u8]],
+    ) -> Result<Vec<Chosen>, Error> {
+        let mut all = Vec::new();
+        let mut last: Option<Stored<'_>> = None;
+        let scouts = self.scouts() && self.question.options.namespace.is_none();
+        for (&etcd_key, record) in run.keys.iter().zip(ahead::decoded(records, scouts)) {
+            let key = last.and_then(|(own, last)| last.neighbour(own, etcd_key));
+            let Some(key) = key.or_else(|| ObjectKey::parse(run.prefix, etcd_key)) else {
+                continue;
+            };
+            last = Some((etcd_key, key));
+            if !self.question.is_in(self.asked, &key) {
+                continue;
+            }
+            let stored = match record {
+                Some(kv) => Some(kube_read::Stored {
+                    key,
+                    etcd_key,
+                    value: kv.value,
+                    revision: kv.mod_revision,
+                }),
+                // The file has changed. The lookup fails with the place of the record.
+                None => kube_read::stored(view, etcd_key, key)?,
+            };
+            let Some(stored) = stored else { continue };
+            let chosen = self.choose(&stored)?;
+            if let Some(Chosen::Shown(Shown::Piece(rows))) = all.last_mut()
+                && let Some(Chosen::Shown(Shown::Piece(row))) = &chosen
+                && rows.append(row)
+            {
+                continue;
+            }
+            all.extend(chosen);
+        }
+        Ok(all)
+    }
+
+    fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
+        if self.is_plain
+            && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
+        {
+            return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
+        }
+        let Question { labels, fields, options, configuration, .. } = self.question;
+        let ObjectKey { namespace, name, .. } = stored.key;
+        let mut object = match decode(stored, configuration.as_ref(), self.decoded.as_ref()) {
+            Ok(object) => object,
+            Err(_) if !fields.may_match(namespace, name) => return Ok(None),
+            Err(error) => {
+                let word = match error {
+                    kube::Error::Refused(Refused::Changed { .. }) => "<damaged>",
+                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => "<encrypted>",
+                    _ => "<damaged>",
+                };
+                let piece = self.form.unreadable(namespace, name, word);
+                return Ok(Some(Chosen::Shown(Shown::Not(error.to_string(), piece))));
+            }
+        };
+        let version = object.api_version().rsplit('/').next();
+        let is_other = self.asked.version.as_deref().is_some_and(|asked| Some(asked) != version);
+        let other_version = is_other.then(|| object.api_version().to_owned());
+        if self.asked.is_second_view {
+            events::convert(object.json_mut());
+        }
+        if !labels.matches(object.json()) || !fields.matches(object.json()) {
+            return Ok(None);
+        }
+        if let Some(version) = other_version {
+            let why = format!("stored as {version}, and only an API server converts versions");
+            return Ok(Some(Chosen::Shown(Shown::Not(why, None))));
+        }
+        if options.clean {
+            object.clean();
+        }
+        let json = object.into_json();
+        Ok(Some(match self.order {
+            Some(_) => Chosen::Object(json),
+            None => Chosen::Shown(Shown::Piece(self.form.piece(json).map_err(refused)?)),
+        }))
+    }
+}
+
+/// An object that matches the selectors.
+enum Chosen {
+    Shown(Shown),
+    /// An object that must be sorted before it is printed.
+    Object(Value),
+}
+
+pub(super) enum Shown {
+    Piece(Piece),
+    /// The reason why the object cannot be read, and what to print instead, if anything.
+    Not(String, Option<Piece>),
+}

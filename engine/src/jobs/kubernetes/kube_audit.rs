@@ -1,0 +1,397 @@
+//! Converts changes of objects to events of an API server's audit log, for programs that read such logs.
+//!
+//! The files do not record who requested a change, or how. Each event is therefore marked as reconstructed, and
+//! contains only what the files prove.
+
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    kube as objects,
+    kube_changes::{Change, Verb, walk},
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
+};
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::Error,
+    input::{clock::Clock, member::Committed},
+    jobs::{Answered, Long, Sink, reading::sink::full},
+    kubernetes::kube::{
+        Object, ObjectKey,
+        changes::{Author, author, authors},
+        encryption::Configuration,
+    },
+};
+
+/// Selects the objects and the level of detail.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the objects are read. Changes after the given revision are ignored.
+    pub objects: objects::Options,
+    /// Whether to include the values of Secrets.
+    pub secrets: bool,
+}
+
+/// An audit event in the format of `audit.k8s.io/v1`.
+///
+/// Source: `staging/src/k8s.io/apiserver/pkg/apis/audit/v1/types.go` of Kubernetes.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Event {
+    kind: &'static str,
+    api_version: &'static str,
+    /// `RequestResponse` if the event includes the object, otherwise `Metadata`.
+    level: &'static str,
+    #[serde(rename = "auditID")]
+    audit_id: String,
+    stage: &'static str,
+    #[serde(rename = "requestURI")]
+    request_uri: String,
+    verb: &'static str,
+    /// Always empty, because etcd does not store who sent the request.
+    user: Value,
+    /// The field manager. By default, this is the first word of the client's user agent.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    user_agent: String,
+    object_ref: ObjectRef,
+    response_status: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request_object: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response_object: Option<Value>,
+    request_received_timestamp: String,
+    stage_timestamp: String,
+    annotations: BTreeMap<&'static str, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ObjectRef {
+    resource: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    namespace: String,
+    name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    uid: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    api_group: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    api_version: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    resource_version: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    subresource: String,
+}
+
+/// The range of revisions that was searched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Head {
+    /// The last revision that was searched.
+    pub revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+}
+
+/// The events, and the number of changes without one.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Audit<S> {
+    /// The events, in the order of revisions. If an object's first versions are compacted, its `managedFields` may
+    /// still describe them; such events come before that of the first available version.
+    pub events: Long<Head, S>,
+    /// Number of objects that expired. They have no event, because no client deleted them.
+    pub expired: u64,
+    /// Number of changes without an event, because their time is unknown.
+    pub timeless: u64,
+    /// Reasons why objects could not be read, each with the number of events that lack an object.
+    pub unreadable: BTreeMap<String, u64>,
+}
+
+/// Lists the changes of objects as events. Calls `begin` to create a sink, and `render` to convert each event for it,
+/// on several threads.
+///
+/// # Errors
+/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the future, or the sink
+/// fails.
+pub fn audit<T: Send, S: Sink<T>>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Event) -> T + Sync,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Answered<Audit<S>>, Error> {
+    let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        // A prefix that the caller chose may have only deleted objects.
+        if options.objects.prefix.is_none() {
+            store.require_objects()?;
+        }
+        let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
+        let reader = Reader {
+            clock: Clock::read(input, progress)?,
+            committed: input.committed(),
+            by: by.as_ref(),
+            secrets: options.secrets,
+        };
+        let mut sink = begin(&head);
+        let (expired, timeless) = (AtomicU64::new(0), AtomicU64::new(0));
+        let mut unreadable = BTreeMap::new();
+        walk(
+            (space, view),
+            &layout.prefixes,
+            progress,
+            |key| !key.is_internal(),
+            |change| {
+                let verb = change.verb(&reader.clock);
+                if verb == Verb::Expire {
+                    expired.fetch_add(1, Ordering::Relaxed);
+                    return None;
+                }
+                // Programs that read audit logs reject events without a time.
+                let Some(time) = reader.clock.moment(change.revision()) else {
+                    timeless.fetch_add(1, Ordering::Relaxed);
+                    return None;
+                };
+                let (events, reason) = reader.events(change, verb, time);
+                Some((events.into_iter().map(&render).collect::<Vec<T>>(), reason))
+            },
+            |(events, reason)| {
+                reason.into_iter().for_each(|reason| *unreadable.entry(reason).or_default() += 1);
+                events.into_iter().try_for_each(|event| sink.push(event)).map_err(full)
+            },
+        )?;
+        let (expired, timeless) = (expired.into_inner(), timeless.into_inner());
+        Ok(Audit { events: Long { head, sink }, expired, timeless, unreadable })
+    })
+}
+
+struct Reader<'a> {
+    clock: Clock,
+    committed: Committed,
+    by: Option<&'a Configuration>,
+    secrets: bool,
+}
+
+impl Reader<'_> {
+    /// Returns the events of a change, and the reason why they lack the object if it could not be read.
+    fn events(&self, change: &Change<'_>, verb: Verb, time: Time) -> (Vec<Event>, Option<String>) {
+        let revision = change.revision();
+        let before = change.object_before(self.by).and_then(Result::ok);
+        let (object, reason) = match change.object(self.by) {
+            Some(Ok(object)) => (Some(object), None),
+            Some(Err(reason)) => (None, Some(reason.to_string())),
+            None => (None, None),
+        };
+        let verb = match verb {
+            Verb::Create => "create",
+            // Only a delete request sets `deletionTimestamp`. The object is removed once its finalizers are done and
+            // its grace period is over.
+            Verb::Update if !is_ending(before.as_ref()) && is_ending(object.as_ref()) => "delete",
+            Verb::Update => "update",
+            Verb::Delete | Verb::Expire => "delete",
+        };
+        let author = object.as_ref().and_then(|object| {
+            author(before.as_ref().map(Object::json), object.json()).filter(|_| verb != "delete")
+        });
+        let written = self.clock.written(revision);
+        let of = Of {
+            key: &change.key,
+            object: object.as_ref().or(before.as_ref()),
+            revision: Some(revision),
+            time,
+            span: [written.not_before, written.not_after].map(|end| end.map(|end| end.time)),
+        };
+        let mut event = of.event(self.id(change, &of), verb, author.clone());
+        if self.committed.lacks(revision) {
+            event.annotations.insert("etcdsnap/uncommitted", "true".to_owned());
+        }
+        let is_first = change.before.is_none() && change.record.kv.version > 1;
+        let known = object.as_ref().filter(|_| is_first);
+        let mut events =
+            known.map_or_else(Vec::new, |object| earlier(change, object, author.as_ref()));
+        let shown = object.filter(|_| !change.key.is_secret() || self.secrets);
+        if let Some(mut object) = shown.filter(|_| verb != "delete") {
+            object.set_resource_version(revision);
+            let json = object.into_json();
+            event.level = "RequestResponse";
+            (event.request_object, event.response_object) = (Some(json.clone()), Some(json));
+        }
+        events.push(event);
+        (events, reason)
+    }
+
+    /// Returns an id that is the same in every backup with this change, so that programs can merge events from several
+    /// backups. The id depends on the value, because two clusters can change the same key at the same revision. Their
+    /// values differ, because objects contain random ids.
+    fn id(&self, change: &Change<'_>, of: &Of<'_>) -> String {
+        if change.record.kv.version == 1 && !of.uid().is_empty() {
+            return created_id(of.uid());
+        }
+        let mut digest = Sha256::new();
+        digest.update(change.revision().to_be_bytes());
+        digest.update(change.record.key.revision.sub.to_be_bytes());
+        digest.update(change.record.kv.key);
+        digest.update([0]);
+        // A deletion has no value. Use the version before it, which compaction never removes without the deletion.
+        let valued = if change.record.key.tombstone { change.before } else { Some(change.record) };
+        digest.update(valued.map_or(&[][..], |valued| valued.kv.value));
+        uuid(&digest.finalize())
+    }
+}
+
+/// Returns the id of the event that created an object.
+fn created_id(uid: &str) -> String {
+    uuid(&Sha256::digest(format!("create {uid}")))
+}
+
+/// The change that an event describes.
+struct Of<'e> {
+    key: &'e ObjectKey<'e>,
+    object: Option<&'e Object>,
+    /// Revision of the change; `None` if unknown.
+    revision: Option<i64>,
+    /// Estimated time of the change.
+    time: Time,
+    /// The earliest and the latest possible time of the change.
+    span: [Option<Time>; 2],
+}
+
+impl Of<'_> {
+    fn uid(&self) -> &str {
+        let metadata = self.object.and_then(Object::metadata);
+        metadata.and_then(|metadata| metadata.get("uid")?.as_str()).unwrap_or_default()
+    }
+
+    fn event(&self, audit_id: String, verb: &'static str, author: Option<Author>) -> Event {
+        let version = self.object.map_or("", Object::api_version);
+        let version = match version.rsplit('/').next().unwrap_or_default() {
+            // The core group only has `v1`.
+            "" if self.key.group.is_empty() => "v1",
+            version => version,
+        };
+        let author = author.unwrap_or_default();
+        let revision = self.revision.map(|revision| revision.to_string());
+        let object_ref = ObjectRef {
+            resource: self.key.resource.to_owned(),
+            namespace: self.key.namespace.to_owned(),
+            name: self.key.name.to_owned(),
+            uid: self.uid().to_owned(),
+            api_group: self.key.group.to_owned(),
+            api_version: version.to_owned(),
+            resource_version: revision.clone().unwrap_or_default(),
+            subresource: author.subresource,
+        };
+        let time = format!("{:.6}", self.time);
+        let [not_before, not_after] = self.span.map(|end| end.map(|end| format!("{end:.3}")));
+        let annotations = [
+            ("etcdsnap/reconstructed", Some("true".to_owned())),
+            ("etcdsnap/revision", revision),
+            ("etcdsnap/not-before", not_before),
+            ("etcdsnap/not-after", not_after),
+        ];
+        let code = if verb == "create" { 201 } else { 200 };
+        Event {
+            kind: "Event",
+            api_version: "audit.k8s.io/v1",
+            level: "Metadata",
+            audit_id,
+            stage: "ResponseComplete",
+            request_uri: uri(&object_ref, verb),
+            verb,
+            user: json!({}),
+            user_agent: author.manager,
+            object_ref,
+            response_status: json!({ "metadata": {}, "code": code }),
+            request_object: None,
+            response_object: None,
+            request_received_timestamp: time.clone(),
+            stage_timestamp: time,
+            annotations: annotations
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect(),
+        }
+    }
+}
+
+/// Returns the events of compacted versions that the object's metadata still describes: its creation, and the last
+/// change by each client except `last`, which wrote this version.
+fn earlier(change: &Change<'_>, object: &Object, last: Option<&Author>) -> Vec<Event> {
+    let created =
+        object.metadata().and_then(|metadata| metadata.get("creationTimestamp")?.as_str());
+    let created = created.unwrap_or_default();
+    let event = |time: &str, revision, id: &dyn Fn(&str) -> String, verb, author| {
+        // API servers truncate times to seconds.
+        let time = Time::parse(time)?;
+        let span = [Some(time), Some(time.plus(Duration::from_secs(1)))];
+        let (key, object) = (&change.key, Some(object));
+        let of = Of { key, object, revision, time, span };
+        let mut event = of.event(id(of.uid()), verb, author);
+        event.annotations.insert("etcdsnap/source", "metadata of a later version".to_owned());
+        Some(event)
+    };
+    let mut others = authors(None, object.json());
+    others.retain(|author| Some(author) != last);
+    // The creator's entry has the creation time only if that client did not write the object again.
+    let creator = others.iter().position(|author| author.time == created);
+    let creator = creator.map(|place| others.remove(place));
+    let revision = Some(change.record.kv.create_revision);
+    let first = event(created, revision, &created_id, "create", creator);
+    let later = others.into_iter().filter_map(|author| {
+        let time = author.time.clone();
+        let id = |uid: &str| uuid(&Sha256::digest(format!("{uid} {author:?}")));
+        event(&time, None, &id, "update", Some(author.clone()))
+    });
+    first.into_iter().chain(later).collect()
+}
+
+/// Formats a digest as a UUID of version 8, which is for custom formats. Source: RFC 9562, 5.8.
+fn uuid(digest: &[u8]) -> String {
+    let mut bytes = [0; 16];
+    bytes.iter_mut().zip(digest).for_each(|(byte, digest)| *byte = *digest);
+    let number = u128::from_be_bytes(bytes);
+    let number = number & !(0xf << 76) | 0x8 << 76;
+    let number = number & !(0x3 << 62) | 0x2 << 62;
+    let hex = format!("{number:032x}");
+    let part = |from, to| hex.get(from..to).unwrap_or_default();
+    [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
+}
+
+/// Returns whether the object is being deleted but still exists.
+fn is_ending(object: Option<&Object>) -> bool {
+    let metadata = object.and_then(Object::metadata);
+    metadata.is_some_and(|metadata| metadata.contains_key("deletionTimestamp"))
+}
+
+/// Returns the path of the request. It contains the object's storage version, although the client may have used another
+/// one.
+fn uri(object: &ObjectRef, verb: &str) -> String {
+    let mut uri = match object.api_group.as_str() {
+        "" => format!("/api/{}", object.api_version),
+        group => format!("/apis/{group}/{}", object.api_version),
+    };
+    if !object.namespace.is_empty() {
+        uri += &format!("/namespaces/{}", object.namespace);
+    }
+    uri += &format!("/{}", object.resource);
+    if verb != "create" {
+        uri += &format!("/{}", object.name);
+    }
+    if !object.subresource.is_empty() {
+        uri += &format!("/{}", object.subresource);
+    }
+    uri
+}

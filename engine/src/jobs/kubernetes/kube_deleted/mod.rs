@@ -1,0 +1,179 @@
+//! Finds deleted Kubernetes objects that the files still contain.
+//!
+//! `search` looks for them in the history of the database, in log entries whose revisions are compacted, and on pages
+//! that the database no longer uses. `lives` collects the findings by key, and `settle` assigns them to objects. `show`
+//! selects and decodes the objects.
+//!
+//! Start reading at [`deleted`].
+
+mod lives;
+mod search;
+mod settle;
+mod show;
+
+use std::{collections::BTreeMap, path::Path};
+
+use serde::Serialize;
+
+pub use lives::FoundIn;
+
+use super::{
+    kube::{Claim, Head, Options as Objects, add_policies},
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
+};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::clock::{Bounds, Clock},
+    jobs::{Answered, Long, Sink},
+    kubernetes::kube::{Object, PREFIX},
+};
+use search::Search;
+
+/// Selects the deleted objects to return.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read. With a revision, only objects that were deleted up to it are returned.
+    pub objects: Objects,
+    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`, as for kubectl. `all` selects every resource. Without arguments, Events are
+    /// left out, because they expire all the time.
+    pub arguments: Vec<String>,
+    /// Include only objects in this namespace, and the namespace itself.
+    pub namespace: Option<String>,
+    /// Whether to prepare the objects for `kubectl apply`. This removes fields that it would reject, and keeps only the
+    /// newest object with each name. Objects that exist again are returned only if `arguments` name them. If
+    /// `arguments` name no type, objects that the cluster recreates by itself are left out.
+    pub clean: bool,
+}
+
+/// An object that was deleted.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Deleted {
+    /// The resource, such as `deployments.apps`.
+    pub resource: String,
+    /// The kind as kubectl prints it before names, such as `deployment.apps`.
+    #[serde(skip)]
+    pub kind: String,
+    /// The namespace; empty for a cluster-scoped object.
+    pub namespace: String,
+    /// The name.
+    pub name: String,
+    /// The uid, if the object can be read.
+    pub uid: Option<String>,
+    /// Where the object was found; `None` if only its name is left.
+    pub found_in: Option<FoundIn>,
+    /// Revision of the version that was found. It can be unknown for a version from the log.
+    pub revision: Option<i64>,
+    /// Whether the object had a newer version, which was not found.
+    pub outdated: bool,
+    /// Revision of the deletion, if it is known.
+    pub deleted_revision: Option<i64>,
+    /// When the object was deleted.
+    #[serde(flatten)]
+    pub deleted: Bounds,
+    /// Raft index of the log entry that deleted the object, if it is known.
+    pub raft_index: Option<u64>,
+    /// Whether the deletion is not known to be committed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uncommitted: bool,
+    /// Whether a new object has this name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exists_again: bool,
+    /// The reason why the object cannot be read although it was found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The object.
+    #[serde(skip)]
+    pub object: Option<Object>,
+}
+
+/// Totals that are available after the last object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Summary {
+    /// Number of objects that were passed to the sink.
+    pub objects: u64,
+    /// Number of these objects of which only the name is left.
+    pub lost: u64,
+    /// Reasons why objects cannot be read although they were found, each with the number of objects.
+    pub unreadable: BTreeMap<String, u64>,
+    /// Requested names that no deleted object has.
+    pub missing: Vec<Missing>,
+    /// Number of the returned objects that exist again.
+    pub existing: u64,
+    /// Number of objects that are left out because they exist again.
+    pub existing_left_out: u64,
+    /// Number of objects that are left out because the cluster recreates them.
+    pub remade_left_out: u64,
+    /// Whether the objects include custom resources and their definition. `kubectl apply` must then run twice, because
+    /// it looks up all kinds first.
+    pub has_definitions: bool,
+    /// Whether Events are left out.
+    pub events_left_out: bool,
+    /// Objects that were deleted up to this revision are left out, because there are too many.
+    pub left_out_to: Option<i64>,
+    /// With [`Options::clean`], the returned claims whose volume is not among the returned objects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
+}
+
+/// A name that no deleted object has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Missing {
+    /// The name, such as `deployments.apps/web`.
+    pub name: String,
+    /// Whether the object still exists.
+    pub exists: bool,
+}
+
+/// Finds deleted objects. Calls `begin` to create a sink, and `render` to convert each object for it. A namespace comes
+/// before its objects, and a custom resource definition before its custom resources, so that `kubectl apply` can create
+/// them in this order.
+///
+/// # Errors
+/// If an argument is invalid, the input has no Kubernetes objects or cannot be read, a page or record is damaged, the
+/// revision is compacted or in the future, or the sink fails.
+pub fn deleted<T: Send, S: Sink<T>>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Deleted) -> T + Sync,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Answered<Long<Summary, S>>, Error> {
+    let encryption_config = options.objects.encryption_config.as_deref();
+    let configuration = encryption_config.map(configuration).transpose()?;
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
+        if in_use.is_empty() {
+            // All objects may have been deleted, so search below the default prefix.
+            prefixes.add(PREFIX);
+            in_use.push(options.objects.prefix.as_deref().unwrap_or(PREFIX).to_owned());
+        }
+        let search = Search {
+            input,
+            space,
+            view,
+            layout,
+            prefixes: &prefixes,
+            configuration: configuration.as_ref(),
+            has_events: !options.arguments.is_empty(),
+            progress,
+        };
+        let objects = search.run()?;
+        if objects.ended.is_empty() {
+            store.require_objects()?;
+        }
+        let clock = Clock::read(input, progress)?;
+        let mut sink = begin(&Head { revision: view.revision(), prefixes: in_use });
+        let mut summary = show::show(&search, &objects, options, &clock, &render, &mut sink)?;
+        add_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
+        Ok(Long { head: summary, sink })
+    })
+}

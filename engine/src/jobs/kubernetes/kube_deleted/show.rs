@@ -1,0 +1,282 @@
+//! Selects, sorts and decodes deleted objects.
+
+use std::collections::{HashMap, HashSet};
+
+use rayon::prelude::*;
+
+use super::{
+    Deleted, Missing, Options, Summary,
+    lives::Life,
+    search::{Objects, Search},
+};
+use crate::{
+    error::Error,
+    input::clock::{Bounds, Clock},
+    jobs::{
+        Sink,
+        kubernetes::kube::{Claim, Places, decode, read, refused, resources},
+        kubernetes::kube_read::{BATCH, Stored},
+        reading::sink::full,
+    },
+    kubernetes::kube::{
+        Fields, Object, ObjectKey,
+        view::{Asked, Resources},
+        with_group,
+    },
+};
+
+/// A deleted object.
+#[derive(Clone, Copy)]
+struct Item<'k, 'i> {
+    etcd_key: &'k [u8],
+    key: ObjectKey<'k>,
+    life: &'k Life<'i>,
+}
+
+/// Converts deleted objects to [`Deleted`].
+struct Shower<'s, 'i> {
+    search: &'s Search<'i>,
+    objects: &'s Objects<'i>,
+    options: &'s Options,
+    clock: &'s Clock,
+    resources: Resources,
+}
+
+/// Passes the objects that `options` select to `sink`.
+///
+/// # Errors
+/// If an argument is invalid, a page or record is damaged, the work was interrupted, or the sink fails.
+pub(super) fn show<T: Send, S: Sink<T>>(
+    search: &Search<'_>,
+    objects: &Objects<'_>,
+    options: &Options,
+    clock: &Clock,
+    render: &(impl Fn(Deleted) -> T + Sync),
+    sink: &mut S,
+) -> Result<Summary, Error> {
+    let item = |(etcd_key, life)| Some(Item { etcd_key, key: search.object(etcd_key)?, life });
+    let ended = objects.ended.iter().map(|(key, life)| (key.as_ref(), life));
+    let items: Vec<Item<'_, '_>> = ended.filter_map(item).collect();
+    let shower =
+        Shower { search, objects, options, clock, resources: known(search, objects, &items)? };
+    let asked = Asked::parse(&options.arguments, &shower.resources).map_err(refused)?;
+    let mut chosen: Vec<Item<'_, '_>> =
+        items.into_iter().filter(|item| options.includes(item.key, &asked)).collect();
+    chosen.sort_by_key(|item| item.key.apply_order());
+    let mut summary = Summary {
+        missing: missing(search, options, &asked, &chosen),
+        events_left_out: objects.lacks_events,
+        left_out_to: objects.dropped_to,
+        ..Summary::default()
+    };
+    if options.clean {
+        keep_newest(&mut chosen);
+        summary.existing_left_out = leave_out_existing(search, &asked, &mut chosen)?;
+        summary.has_definitions = has_definitions(&chosen);
+    }
+    let volumes = chosen.iter().filter(|item| item.key.resource == "persistentvolumes");
+    let volumes: HashSet<&str> = volumes.map(|item| item.key.name).collect();
+    for batch in chosen.chunks(BATCH) {
+        search.progress.go_on()?;
+        let shown = batch.par_iter().map(|item| {
+            let Some(deleted) = shower.show(item)? else { return Ok(None) };
+            let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
+            let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
+            Ok(Some((facts, claim, render(deleted))))
+        });
+        for shown in shown.collect::<Result<Vec<_>, Error>>()? {
+            let Some(((reason, is_lost, exists_again), claim, piece)) = shown else {
+                summary.remade_left_out += 1;
+                continue;
+            };
+            summary.objects += 1;
+            summary.claims.extend(claim.filter(|claim| !volumes.contains(claim.volume.as_str())));
+            summary.lost += u64::from(is_lost);
+            summary.existing += u64::from(exists_again);
+            if let Some(reason) = reason {
+                *summary.unreadable.entry(reason).or_default() += 1;
+            }
+            sink.push(piece).map_err(full)?;
+        }
+    }
+    Ok(summary)
+}
+
+/// Returns the resources that can be requested, including those whose definitions were deleted.
+fn known(
+    search: &Search<'_>,
+    objects: &Objects<'_>,
+    items: &[Item<'_, '_>],
+) -> Result<Resources, Error> {
+    let mut places = Places::new();
+    for (etcd_key, key) in search.layout.objects().filter(|(_, key)| key.is_definition()) {
+        places.entry((key.group, key.resource)).or_default().push((etcd_key, key));
+    }
+    let ended: HashMap<&[u8], &Item<'_, '_>> =
+        items.iter().map(|item| (item.etcd_key, item)).collect();
+    for Item { etcd_key, key, .. } in items {
+        places.entry((key.group, key.resource)).or_default().push((etcd_key, *key));
+    }
+    resources(&places, |(etcd_key, key), fields| {
+        let found = read(search.view, etcd_key, *key, search.configuration, fields)?;
+        let existing = found.and_then(|found| found.object.ok());
+        let ended = || object(search, objects, ended.get(etcd_key)?, fields)?.ok();
+        Ok(existing.or_else(ended))
+    })
+}
+
+/// Decodes the version that was found; `None` if only the name is left.
+fn object(
+    search: &Search<'_>,
+    objects: &Objects<'_>,
+    Item { etcd_key, key, life }: &Item<'_, '_>,
+    fields: Option<&Fields>,
+) -> Option<Result<Object, crate::kubernetes::kube::Error>> {
+    let value = search.value(&objects.entries, etcd_key, life)?;
+    let revision = life.older.or(life.revision).unwrap_or_default();
+    let stored = Stored { key: *key, etcd_key, value: &value, revision };
+    Some(decode(&stored, search.configuration, fields))
+}
+
+impl Options {
+    /// Returns whether the arguments name a type.
+    fn names_type(&self) -> bool {
+        self.arguments.iter().any(|argument| argument != "all")
+    }
+
+    fn includes(&self, key: ObjectKey<'_>, asked: &[Asked]) -> bool {
+        let is_asked = |one: &Asked| {
+            (one.resource.group.as_ref(), one.resource.plural.as_ref()) == (key.group, key.resource)
+                && one.name.as_deref().is_none_or(|name| name == key.name)
+        };
+        let is_in = |namespace: &str| match key.namespace {
+            // Without a type, the namespace itself is the only cluster-scoped object to return.
+            "" => self.names_type() || key.belongs_to(namespace),
+            own => own == namespace,
+        };
+        // Clients cannot create the objects that API servers use internally.
+        let is_internal = key.is_internal() && (self.clean || self.arguments.is_empty());
+        !is_internal && self.namespace.as_deref().is_none_or(is_in) && asked.iter().any(is_asked)
+    }
+}
+
+/// Keeps only the newest object with each name. Otherwise `kubectl apply` would change one into the other.
+fn keep_newest(chosen: &mut Vec<Item<'_, '_>>) {
+    chosen.dedup_by(|newer, older| {
+        let is_same = newer.etcd_key == older.etcd_key;
+        if is_same && newer.life.value.is_some() {
+            *older = *newer;
+        }
+        is_same
+    });
+}
+
+/// Removes objects that exist again, unless the arguments name them, and returns their number. `kubectl apply` would
+/// revert them to their old state.
+fn leave_out_existing(
+    search: &Search<'_>,
+    asked: &[Asked],
+    chosen: &mut Vec<Item<'_, '_>>,
+) -> Result<u64, Error> {
+    let is_named =
+        |key: ObjectKey<'_>| asked.iter().any(|one| one.name.as_deref() == Some(key.name));
+    let mut kept = Vec::with_capacity(chosen.len());
+    for item in chosen.iter() {
+        if is_named(item.key) || search.view.get(item.etcd_key)?.is_none() {
+            kept.push(*item);
+        }
+    }
+    let left_out = chosen.len() - kept.len();
+    *chosen = kept;
+    Ok(left_out as u64)
+}
+
+/// Returns whether the objects include custom resources and their definition.
+fn has_definitions(chosen: &[Item<'_, '_>]) -> bool {
+    let keys = || chosen.iter().map(|item| item.key);
+    let defined: HashSet<&str> =
+        keys().filter(ObjectKey::is_definition).map(|key| key.name).collect();
+    keys().any(|key| defined.contains(with_group(key.resource, key.group).as_str()))
+}
+
+/// Returns the requested names that are not among the chosen objects, and whether such objects exist.
+fn missing(
+    search: &Search<'_>,
+    options: &Options,
+    asked: &[Asked],
+    chosen: &[Item<'_, '_>],
+) -> Vec<Missing> {
+    let mut missing = Vec::new();
+    for one in asked {
+        let Some(name) = &one.name else { continue };
+        let is_one = |key: ObjectKey<'_>| options.includes(key, std::slice::from_ref(one));
+        if chosen.iter().any(|item| item.life.value.is_some() && is_one(item.key)) {
+            continue;
+        }
+        let exists = search.layout.objects().any(|(_, key)| is_one(key));
+        missing.push(Missing { name: format!("{}/{name}", one.resource.full_name()), exists });
+    }
+    if let Some(namespace) = options.namespace.as_ref().filter(|_| chosen.is_empty())
+        && missing.is_empty()
+    {
+        let exists = search.layout.objects().any(|(_, key)| key.belongs_to(namespace));
+        missing.push(Missing { name: format!("namespaces/{namespace}"), exists });
+    }
+    missing
+}
+
+impl Shower<'_, '_> {
+    /// Decodes an object. Returns `None` if it is left out because the cluster recreates it.
+    fn show(&self, item: &Item<'_, '_>) -> Result<Option<Deleted>, Error> {
+        let Item { key, life, .. } = *item;
+        // `clean` needs the managed fields to learn who made an object, and removes them itself.
+        let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
+        let decoded = object(self.search, self.objects, item, Some(&fields)).transpose();
+        let reason = decoded.as_ref().err().map(ToString::to_string);
+        let mut object = decoded.ok().flatten();
+        let uid = object.as_ref().map(|object| object.uid().to_owned());
+        if self.options.clean {
+            if !self.options.names_type() && object.as_ref().is_some_and(Object::is_remade) {
+                return Ok(None);
+            }
+            object.iter_mut().for_each(Object::clean);
+        }
+        let resource = self.resources.of(key.group, key.resource);
+        let entry = life.deleted.and_then(|revision| self.clock.made_by(revision));
+        let committed = self.search.input.committed();
+        let exists_again = self.search.view.get(item.etcd_key)?.is_some();
+        Ok(Some(Deleted {
+            resource: with_group(key.resource, key.group),
+            kind: resource
+                .map_or_else(|| key.resource.to_owned(), |resource| resource.short_kind()),
+            namespace: key.namespace.to_owned(),
+            name: key.name.to_owned(),
+            uid: uid.filter(|uid| !uid.is_empty()),
+            found_in: life.found_in(),
+            revision: life.older.or(life.revision).filter(|_| life.value.is_some()),
+            outdated: life.older.is_some(),
+            deleted_revision: life.deleted,
+            deleted: self.deleted(life),
+            raft_index: life.deleted_by.or(entry.map(|entry| entry.index)),
+            uncommitted: life.deleted.is_some_and(|revision| committed.lacks(revision)),
+            exists_again,
+            reason,
+            object,
+        }))
+    }
+
+    /// Returns when an object was deleted.
+    fn deleted(&self, life: &Life<'_>) -> Bounds {
+        let compacted = self.search.space.compact_revision();
+        match (life.deleted, life.deleted_by) {
+            (Some(revision), _) if revision > compacted => self.clock.written(revision),
+            (_, Some(index)) => self.objects.times.written(index),
+            (Some(revision), None) => self.clock.written(revision),
+            // A later deletion would be in the history.
+            (None, None) => Bounds {
+                not_before: life.revision.and_then(|last| self.clock.written(last).not_before),
+                not_after: self.clock.written(compacted).not_after,
+            },
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Shows how objects changed: when, by whom, and in which fields.
+
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use serde::Serialize;
+
+use super::{
+    kube::{self as objects, known_resources},
+    kube_changes::{Change, walk},
+    kube_read::configuration,
+    kube_store::{Store, ask_store},
+};
+use crate::{
+    base::progress::Progress,
+    error::{Cause, Error},
+    input::clock::{Bounds, Clock},
+    input::member::Committed,
+    jobs::{Answered, Long, Sink, reading::sink::full},
+    kubernetes::kube::{
+        self, Object, ObjectKey,
+        changes::{Author, Changes, FieldChange, Owned, Shown, author, compare, owned},
+        encryption::Configuration,
+        view::{Asked, Resource, Resources},
+    },
+};
+
+pub use super::kube_changes::Verb;
+
+/// Selects the objects and the fields to show.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the objects are read. Changes after the given revision are ignored.
+    pub objects: objects::Options,
+    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`, as for `kubectl get`. Without arguments, all objects are included, except
+    /// those that change all the time, such as Events and Leases.
+    pub arguments: Vec<String>,
+    /// Include only this namespace; `None` for all namespaces and cluster-scoped objects.
+    pub namespace: Option<String>,
+    /// Fields to show.
+    pub shown: Shown,
+}
+
+/// The range of revisions that was searched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Head {
+    /// The last revision that was searched.
+    pub revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+}
+
+/// A version of an object, or its deletion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Version {
+    /// The object.
+    #[serde(flatten)]
+    pub object: ObjectName,
+    /// How the object changed.
+    pub verb: Verb,
+    /// Revision of the change.
+    pub revision: i64,
+    /// The earliest and the latest possible time of the change.
+    #[serde(flatten)]
+    pub written: Bounds,
+    /// The client that made the change, as far as the object's `managedFields` show.
+    pub author: Option<Author>,
+    /// The fields that changed; `None` if the previous version is compacted or cannot be read.
+    pub fields: Option<Vec<FieldChange>>,
+    /// Number of changed fields that `fields` leaves out.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub more_fields: u64,
+    /// The fields that each client last wrote, if the previous versions are compacted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub owned: Vec<Owned>,
+    /// The reason why the object could not be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
+    /// Whether the change comes from an entry that is not known to be committed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uncommitted: bool,
+    /// Whether all objects were requested by name. Otherwise there may be too many to show every field.
+    #[serde(skip)]
+    pub is_named: bool,
+}
+
+/// The name of an object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[non_exhaustive]
+pub struct ObjectName {
+    /// The resource with its group, such as `deployments.apps`.
+    pub resource: String,
+    /// The namespace; empty for a cluster-scoped object.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
+    /// The name.
+    pub name: String,
+}
+
+impl From<&ObjectKey<'_>> for ObjectName {
+    fn from(key: &ObjectKey<'_>) -> Self {
+        Self {
+            resource: kube::with_group(key.resource, key.group),
+            namespace: key.namespace.to_owned(),
+            name: key.name.to_owned(),
+        }
+    }
+}
+
+impl std::fmt::Display for ObjectName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let slash = if self.namespace.is_empty() { "" } else { "/" };
+        write!(f, "{} {}{slash}{}", self.resource, self.namespace, self.name)
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+pub(crate) fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// The versions, and the number of those that are left out.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct History<S> {
+    /// The versions, in the order of revisions.
+    pub versions: Long<Head, S>,
+    /// Number of versions.
+    pub found: u64,
+    /// Number of updates that are left out because they only changed fields that are not shown.
+    pub left_out: u64,
+    /// Objects that were requested by name, but have no version.
+    pub missing: Vec<String>,
+    /// Reasons why versions could not be read, each with the number of versions.
+    pub unreadable: BTreeMap<String, u64>,
+}
+
+/// Lists the versions of objects. Calls `begin` to create a sink, and `render` to convert each version for it, on
+/// several threads.
+///
+/// # Errors
+/// If an argument is invalid, the input cannot be read, a page or record is damaged, the revision is compacted or in
+/// the future, or the sink fails.
+pub fn history<T: Send, S: Sink<T>>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Version) -> T + Sync,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Answered<History<S>>, Error> {
+    let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
+    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+        let Store { input, space, view, layout } = *store;
+        // A prefix that the caller chose may have only deleted objects.
+        if options.objects.prefix.is_none() {
+            store.require_objects()?;
+        }
+        let chosen = Chosen::new(store, options, by.as_ref())?;
+        let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
+        let reader = Reader {
+            clock: Clock::read(input, progress)?,
+            committed: input.committed(),
+            by: by.as_ref(),
+            shown: options.shown,
+            is_named: chosen.is_named(),
+        };
+        let mut sink = begin(&head);
+        let (mut found, mut left_out, mut unreadable) = (0, 0, BTreeMap::new());
+        walk(
+            (space, view),
+            &layout.prefixes,
+            progress,
+            |key| chosen.has(key),
+            |change| {
+                let version = reader.version(change);
+                let is_quiet =
+                    version.verb == Verb::Update && version.fields.as_deref() == Some(&[]);
+                let reason = version.unreadable.clone();
+                let shown = !is_quiet || reader.is_named;
+                Some((reason, shown.then(|| render(version))))
+            },
+            |(reason, shown)| {
+                reason.into_iter().for_each(|reason| *unreadable.entry(reason).or_default() += 1);
+                let Some(shown) = shown else {
+                    left_out += 1;
+                    return Ok(());
+                };
+                found += 1;
+                sink.push(shown).map_err(full)
+            },
+        )?;
+        let missing = chosen.missing();
+        Ok(History { versions: Long { head, sink }, found, left_out, missing, unreadable })
+    })
+}
+
+struct Reader<'a> {
+    clock: Clock,
+    committed: Committed,
+    by: Option<&'a Configuration>,
+    shown: Shown,
+    is_named: bool,
+}
+
+impl Reader<'_> {
+    fn version(&self, change: &Change<'_>) -> Version {
+        let revision = change.revision();
+        let mut version = Version {
+            object: (&change.key).into(),
+            verb: change.verb(&self.clock),
+            revision,
+            written: self.clock.written(revision),
+            author: None,
+            fields: None,
+            more_fields: 0,
+            owned: Vec::new(),
+            unreadable: None,
+            uncommitted: self.committed.lacks(revision),
+            is_named: self.is_named,
+        };
+        let Some(object) = change.object(self.by) else {
+            version.fields = Some(Vec::new());
+            return version;
+        };
+        let before = change.object_before(self.by).transpose();
+        match (before, object) {
+            (Ok(before), Ok(object)) => self.compare(change, before, object, &mut version),
+            (_, Err(reason)) | (Err(reason), _) => version.unreadable = Some(reason.to_string()),
+        }
+        version
+    }
+
+    fn compare(
+        &self,
+        change: &Change<'_>,
+        before: Option<Object>,
+        object: Object,
+        version: &mut Version,
+    ) {
+        let is_secret = change.key.is_secret() || object.kind() == "Secret";
+        version.author = author(before.as_ref().map(Object::json), object.json());
+        if before.is_none() && version.verb != Verb::Create {
+            version.owned = owned(object.json(), self.shown, is_secret);
+            return;
+        }
+        let (before, after) = (before.map(Object::into_json), Some(object.into_json()));
+        let Changes { fields, more } = compare(before, after, self.shown, is_secret);
+        (version.fields, version.more_fields) = (Some(fields), more);
+    }
+}
+
+/// Returns whether to leave an object out unless it is requested, because such objects change all the time: Events,
+/// Leases, and those that API servers use internally.
+fn is_busy(key: &ObjectKey<'_>) -> bool {
+    let is_lease = (key.group, key.resource) == ("coordination.k8s.io", "leases");
+    key.is_event() || is_lease || key.is_internal()
+}
+
+/// The requested objects.
+struct Chosen<'o> {
+    /// The requests, and whether an object was found for each. Empty for all objects.
+    asked: Vec<(Asked, AtomicBool)>,
+    options: &'o Options,
+}
+
+impl<'o> Chosen<'o> {
+    fn new(
+        store: &Store<'_>,
+        options: &'o Options,
+        by: Option<&Configuration>,
+    ) -> Result<Self, Error> {
+        if options.arguments.is_empty() {
+            return Ok(Self { asked: Vec::new(), options });
+        }
+        let mut resources = known_resources(store, by)?;
+        // An argument after a type is a name, which can also contain dots.
+        let types = options.arguments.iter().enumerate();
+        let types = types.filter(|(place, argument)| *place == 0 || argument.contains('/'));
+        types.for_each(|(_, argument)| add_deleted(argument, &mut resources));
+        let asked = Asked::parse(&options.arguments, &resources)
+            .map_err(|error| Error::from(Cause::Option(error.to_string().into())))?;
+        let asked = asked.into_iter().map(|one| (one, AtomicBool::new(false))).collect();
+        Ok(Self { asked, options })
+    }
+
+    fn is_named(&self) -> bool {
+        !self.asked.is_empty() && self.asked.iter().all(|(one, _)| one.name.is_some())
+    }
+
+    fn has(&self, key: &ObjectKey<'_>) -> bool {
+        let namespace = self.options.namespace.as_deref();
+        let is_there = |of_cluster: bool| {
+            namespace.is_none_or(|namespace| {
+                key.namespace == namespace || of_cluster && key.namespace.is_empty()
+            })
+        };
+        if self.asked.is_empty() {
+            return is_there(false) && !is_busy(key);
+        }
+        let found = self.asked.iter().find(|(one, _)| {
+            (&*one.resource.group, &*one.resource.plural) == (key.group, key.resource)
+                && one.name.as_deref().is_none_or(|name| name == key.name)
+        });
+        let Some((_, seen)) = found.filter(|_| is_there(true)) else { return false };
+        seen.store(true, Ordering::Relaxed);
+        true
+    }
+
+    fn missing(&self) -> Vec<String> {
+        let missing = self.asked.iter().filter(|(_, seen)| !seen.load(Ordering::Relaxed));
+        let name = |(one, _): &(Asked, _)| {
+            Some(format!("{}/{}", one.resource.full_name(), one.name.as_ref()?))
+        };
+        missing.filter_map(name).collect()
+    }
+}
+
+/// Adds the resource that an argument names in full, such as `widgets.example.com`, if it is unknown. Its definition
+/// may have been deleted.
+fn add_deleted(argument: &str, resources: &mut Resources) {
+    let name = argument.split('/').next().unwrap_or_default();
+    if let Some((plural, group)) = name.split_once('.')
+        && resources.named(name).is_err()
+    {
+        resources.add(Resource::unknown(group, plural, plural, true));
+    }
+}

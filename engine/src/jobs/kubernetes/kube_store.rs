@@ -1,0 +1,270 @@
+//! Finds the keys of a store that hold Kubernetes objects, and counts the objects that a job does not read.
+
+use std::{collections::BTreeMap, path::Path};
+
+use rayon::prelude::*;
+
+use super::kube::Options;
+use crate::{
+    base::{progress::Progress, source::prefetch},
+    error::{Cause, Error},
+    input::member,
+    jobs::{Answered, Input, ask, not_negative},
+    keyspace::mvcc::{KeySpace, View},
+    kubernetes::kube::{Held, ObjectKey, Prefixes, default_prefix},
+};
+
+/// Number of keys that one thread divides into folders.
+const SHARE: usize = 1 << 14;
+/// Maximum number of values that are looked at together.
+const MOST_VALUES: usize = 1 << 20;
+
+/// Which of the stored objects a job about Kubernetes has read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// The prefixes that were read and have a namespace `default`. If there are several, the answer mixes clusters.
+    pub clusters: Vec<String>,
+    /// The prefixes that were not read because another one was chosen, each with its number of objects.
+    pub other_prefixes: BTreeMap<String, u64>,
+    /// Number of objects that were not read because their keys do not name a resource, a namespace and a name.
+    pub strays: u64,
+    /// The first of these keys.
+    pub first_stray: Option<Vec<u8>>,
+}
+
+impl Coverage {
+    /// Returns the number of objects that were not read.
+    pub fn skipped(&self) -> u64 {
+        self.strays + self.other_prefixes.values().sum::<u64>()
+    }
+}
+
+/// Consecutive keys of objects below one prefix.
+#[derive(Clone, Copy)]
+pub(crate) struct Run<'k> {
+    pub(crate) prefix: &'k str,
+    pub(crate) keys: &'k [&'k [u8]],
+}
+
+impl<'k> Run<'k> {
+    /// Iterates over the keys, each with the object that it names.
+    pub(crate) fn objects(self) -> impl Iterator<Item = (&'k [u8], ObjectKey<'k>)> {
+        self.keys.iter().filter_map(move |key| Some((*key, ObjectKey::parse(self.prefix, key)?)))
+    }
+}
+
+/// Where a store has its objects.
+pub(crate) struct Layout<'k> {
+    pub(crate) prefixes: Prefixes,
+    /// The keys of the objects to read, in order.
+    pub(crate) runs: Vec<Run<'k>>,
+    pub(crate) coverage: Coverage,
+    chosen: Option<String>,
+}
+
+impl<'k> Layout<'k> {
+    /// Surveys the live keys of `input`.
+    ///
+    /// # Errors
+    /// If a page or record is damaged, or the work was interrupted.
+    pub(crate) fn of(
+        input: &Input,
+        view: &'k View<'_>,
+        chosen: Option<&str>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Self::survey(view.keys(b""), chosen, |keys| {
+            progress.go_on()?;
+            let record = |key: &&'k [u8]| {
+                Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
+            };
+            let records: Vec<_> = keys.par_iter().map(record).collect::<Result<_, Error>>()?;
+            let held = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
+            Ok(input.values().map(&records, |(_, value)| value, progress, held)?)
+        })
+    }
+
+    /// Surveys sorted keys. `look` tells what some of them hold; it is only asked about keys that no known prefix explains.
+    ///
+    /// # Errors
+    /// Those of `look`.
+    pub(crate) fn survey(
+        keys: &'k [&'k [u8]],
+        chosen: Option<&str>,
+        look: impl Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error>,
+    ) -> Result<Self, Error> {
+        let folders: Vec<_> = keys.par_chunks(SHARE).flat_map_iter(folders).collect();
+        let defaults: Vec<&[u8]> =
+            folders.iter().filter_map(|one| default_namespace(one)).collect();
+        let mut prefixes = Prefixes::new(chosen);
+        if prefixes.add_clusters(defaults.iter().copied()).is_empty() {
+            let mut first = folders.iter().filter_map(|folder| folder.first());
+            first.find_map(|key| default_prefix(key)).inspect(|prefix| prefixes.add(prefix));
+        }
+        let strays = discover(&folders, &mut prefixes, look)?;
+        let clusters = defaults.iter().filter_map(|key| {
+            let (prefix, object) = prefixes.find(key)?;
+            (prefixes.reads(prefix) && object.is_namespace()).then(|| prefix.to_owned())
+        });
+        let mut coverage = Coverage {
+            clusters: clusters.collect(),
+            other_prefixes: BTreeMap::new(),
+            strays: strays.len() as u64,
+            first_stray: strays.first().map(|key| key.to_vec()),
+        };
+        let prefix = |folder: &[&'k [u8]]| Some(prefixes.find(folder.first()?)?.0);
+        let owned: Vec<_> = folders.par_iter().map(|one| (prefix(one), one.len())).collect();
+        let (mut runs, mut rest) = (Vec::new(), keys);
+        for same in owned.chunk_by(|a, b| a.0 == b.0) {
+            let (keys, after) = rest.split_at(same.iter().map(|(_, keys)| keys).sum());
+            rest = after;
+            match same.first().and_then(|(prefix, _)| *prefix) {
+                Some(prefix) if prefixes.reads(prefix) => runs.push(Run { prefix, keys }),
+                Some(prefix) => {
+                    let objects = coverage.other_prefixes.entry(prefix.to_owned()).or_default();
+                    *objects += keys.len() as u64;
+                }
+                None => {}
+            }
+        }
+        Ok(Self { prefixes, runs, coverage, chosen: chosen.map(str::to_owned) })
+    }
+
+    /// Iterates over the objects to read, in the order of their keys.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = (&'k [u8], ObjectKey<'k>)> + '_ {
+        self.runs.iter().copied().flat_map(Run::objects)
+    }
+
+    /// Returns the prefixes that are read and have objects.
+    pub(crate) fn in_use(&self) -> Vec<String> {
+        let mut prefixes: Vec<&str> = self.runs.iter().map(|run| run.prefix).collect();
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        prefixes.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Rejects a store without objects to read.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub(crate) fn require_objects(&self, path: &Path) -> Result<(), Error> {
+        if self.runs.is_empty() {
+            let others: Vec<_> = self.coverage.other_prefixes.keys().map(String::as_str).collect();
+            return Err(none(self.chosen.as_deref(), &others).at(path));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the error for a store without objects below the `chosen` prefix, or without any. `others` have objects.
+pub(crate) fn none(chosen: Option<&str>, others: &[&str]) -> Error {
+    let others: Vec<_> = others.iter().take(10).map(|one| format!("{one:?}")).collect();
+    let message = match chosen {
+        Some(chosen) if others.is_empty() => format!("no Kubernetes objects below {chosen:?}"),
+        Some(chosen) => {
+            format!("no Kubernetes objects below {chosen:?}, but below {}", others.join(" and "))
+        }
+        None => "no Kubernetes objects: no key ends in /namespaces/default".to_owned(),
+    };
+    Error::new(Cause::Option(message.into()))
+}
+
+/// Divides sorted keys into folders: consecutive keys that only differ in the name after their last slash. Either all keys
+/// of a folder name objects, or none does.
+fn folders<'k>(keys: &'k [&'k [u8]]) -> impl Iterator<Item = &'k [&'k [u8]]> {
+    let folder = |key: &'k [u8]| {
+        let (folder, name) = key.split_at(memchr::memrchr(b'/', key)? + 1);
+        (!name.is_empty() && (name.is_ascii() || str::from_utf8(name).is_ok())).then_some(folder)
+    };
+    let mut rest = keys;
+    std::iter::from_fn(move || {
+        let own = folder(rest.first()?);
+        let others = rest.iter().enumerate().skip(1).take_while(|(at, key)| {
+            // The keys are spread over the whole file.
+            rest.get(at + 16).inspect(|soon| prefetch(soon));
+            own.is_some() && folder(key) == own
+        });
+        let (keys, after) = rest.split_at(1 + others.count());
+        rest = after;
+        Some(keys)
+    })
+}
+
+/// Returns the key of a folder that can be that of the namespace `default`.
+fn default_namespace<'k>(folder: &[&'k [u8]]) -> Option<&'k [u8]> {
+    let first = *folder.first()?;
+    let place = first.get(..memchr::memrchr(b'/', first)?)?;
+    let keys = if place.ends_with(b"/namespaces") { folder } else { &[] };
+    keys.iter().copied().find(|key| key.ends_with(b"/default"))
+}
+
+/// Adds the prefixes that the values of unexplained keys show. Returns the keys of objects that stay unexplained.
+fn discover<'k>(
+    folders: &[&'k [&'k [u8]]],
+    prefixes: &mut Prefixes,
+    look: impl Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error>,
+) -> Result<Vec<&'k [u8]>, Error> {
+    let is_open = |key: &[u8], prefixes: &Prefixes| prefixes.find(key).is_none();
+    let open =
+        folders.par_iter().filter(|one| one.first().is_some_and(|key| is_open(key, prefixes)));
+    let open: Vec<_> = open.copied().collect();
+    let mut open = open.into_iter().flatten().copied();
+    let (mut objects, mut most) = (Vec::new(), 1);
+    loop {
+        let keys: Vec<_> = open.by_ref().filter(|key| is_open(key, prefixes)).take(most).collect();
+        if keys.is_empty() {
+            objects.retain(|key: &&[u8]| is_open(key, prefixes));
+            return Ok(objects);
+        }
+        // One object explains all keys of its prefix, and in a compressed snapshot, each batch can cost a pass.
+        most = MOST_VALUES.min(most * 4);
+        for (held, key) in look(&keys)?.into_iter().zip(keys) {
+            if let Held::Below(prefix) = held {
+                prefixes.add(prefix);
+            }
+            objects.extend((held != Held::Other).then_some(key));
+        }
+    }
+}
+
+/// The state of an input at a revision, and where it has objects.
+pub(crate) struct Store<'a> {
+    pub(crate) input: &'a Input,
+    pub(crate) space: &'a KeySpace<'a>,
+    pub(crate) view: &'a View<'a>,
+    pub(crate) layout: &'a Layout<'a>,
+}
+
+impl Store<'_> {
+    /// Rejects a store without objects to read.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub(crate) fn require_objects(&self) -> Result<(), Error> {
+        self.layout.require_objects(&self.input.located().path)
+    }
+}
+
+/// Answers a question about the objects of an input, and records which of them it could not see.
+///
+/// # Errors
+/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the future, or `question` fails.
+pub(crate) fn ask_store<T>(
+    path: &Path,
+    (options, reading): (&Options, &member::Options),
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    not_negative(options.revision)?;
+    let answered = ask(path, reading, progress, |input: &Input| {
+        let space = input.key_space(progress)?;
+        let view = View::at(&space, Some(options.revision), progress)?;
+        let layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
+        let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
+        Ok((answer, layout.coverage))
+    })?;
+    let Answered { answer: (answer, coverage), committed, mut state } = answered;
+    state.kube = coverage;
+    Ok(Answered { answer, committed, state })
+}

@@ -1,0 +1,277 @@
+//! Computes how much space Kubernetes resources, namespaces and objects use.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use serde::Serialize;
+
+use super::{
+    kube::Options as Objects,
+    kube_read::{Stored, configuration},
+    kube_store::none,
+};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    jobs::{
+        Answered, KeyName, ask,
+        inspect::top::{Prediction, Records, Sums, measure},
+        not_negative,
+    },
+    keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage},
+    kubernetes::kube::{
+        ObjectKey, Prefixes, default_prefix, encryption::Configuration, managed_bytes, with_group,
+    },
+};
+
+/// Depth to which keys are grouped. No object's key has this many parts, so that each group has the objects of one
+/// resource and namespace.
+const DEPTH: usize = 16;
+/// Maximum number of parts between the prefix and the name of an object: the group, resource and namespace of a custom
+/// resource.
+const PARTS: usize = 3;
+/// The part after the prefix in keys of namespaces.
+const NAMESPACES: &[u8] = b"/namespaces/";
+
+/// Selects the objects to count.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub objects: Objects,
+    /// Maximum length of the lists of resources, namespaces and objects.
+    pub limit: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { objects: Objects::default(), limit: 20 }
+    }
+}
+
+/// The resources, namespaces and objects that use the most space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Top {
+    /// Revision at which the input is read.
+    pub revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+    /// All records of the database.
+    pub records: Records,
+    /// How the bytes of the database are used.
+    pub bytes: Account,
+    /// The resources with the most bytes, the largest first.
+    pub resources: Vec<Resource>,
+    /// All other resources.
+    pub other_resources: Others,
+    /// The namespaces with the most bytes, the largest first.
+    pub namespaces: Vec<Namespace>,
+    /// All other namespaces.
+    pub other_namespaces: Others,
+    /// Whether some objects are counted without their namespace, because there are too many groups.
+    pub lacks_namespaces: bool,
+    /// Records of keys that are not objects.
+    pub other_keys: Sums,
+    /// The objects with the most bytes, the largest first.
+    pub objects: Vec<Object>,
+    /// Space that compaction and defragmentation would free.
+    pub prediction: Prediction,
+}
+
+/// The objects of a resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Resource {
+    /// The resource, such as `deployments.apps`.
+    pub resource: String,
+    /// Their records.
+    #[serde(flatten)]
+    pub sums: Sums,
+}
+
+/// The objects of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Namespace {
+    /// The namespace; empty for cluster-scoped objects.
+    pub namespace: String,
+    /// Their records.
+    #[serde(flatten)]
+    pub sums: Sums,
+}
+
+/// The entries that a list leaves out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Others {
+    /// Number of resources or namespaces.
+    pub count: u64,
+    /// Their records.
+    #[serde(flatten)]
+    pub sums: Sums,
+}
+
+/// An object, or another key, with all its records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Object {
+    /// The resource; empty for a key that is not an object.
+    pub resource: String,
+    /// The namespace; empty for a cluster-scoped object.
+    pub namespace: String,
+    /// The name.
+    pub name: String,
+    /// The key in etcd.
+    #[serde(flatten)]
+    pub key: KeyName,
+    /// Bytes of all its records.
+    pub bytes: u64,
+    /// Number of its records in the database, including its history.
+    pub records: u64,
+    /// Bytes of the newest value.
+    pub value_bytes: u64,
+    /// Bytes of `managedFields` in the newest value; `None` if the value cannot be read.
+    pub managed_fields_bytes: Option<u64>,
+    /// Number of writes since the object was created.
+    pub version: i64,
+}
+
+/// Computes how much space each resource, namespace and object uses. Memory use does not grow with the number of
+/// versions.
+///
+/// # Errors
+/// If the input has no Kubernetes objects or cannot be read, a page or record is damaged, or the revision is compacted
+/// or in the future.
+pub fn top(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answered<Top>, Error> {
+    let encryption_config = options.objects.encryption_config.as_deref();
+    let configuration = encryption_config.map(configuration).transpose()?;
+    let wanted = stats::Options {
+        grouping: Grouping { depth: DEPTH, ..Grouping::default() },
+        revision: Some(not_negative(options.objects.revision)?),
+        compaction: None,
+        most: options.limit,
+    };
+    ask(path, &options.objects.reading, progress, |input| {
+        let (top, bytes, _) = measure(input, &wanted, progress, |usage| {
+            let mut prefixes = Prefixes::new(options.objects.prefix.as_deref());
+            add_prefixes(usage, &mut prefixes);
+            let keys = usage.prefixes.iter().map(|group| [group.prefix, b"name"].concat());
+            let found = keys.filter_map(|key| Some(prefixes.find(&key)?.0.to_owned()));
+            let (read, others): (Vec<_>, Vec<_>) =
+                found.collect::<BTreeSet<_>>().into_iter().partition(|one| prefixes.reads(one));
+            if read.is_empty() {
+                let others: Vec<_> = others.iter().map(String::as_str).collect();
+                return Err(none(options.objects.prefix.as_deref(), &others).at(path));
+            }
+            let counted = Counted { usage, prefixes: &prefixes, read: &read, limit: options.limit };
+            Ok(counted.top(configuration.as_ref()))
+        })?;
+        Ok(Top { bytes, ..top? })
+    })
+}
+
+/// Adds the prefixes that have namespaces. Keys below any others count as other keys, because no value is read.
+fn add_prefixes(usage: &Usage<'_>, prefixes: &mut Prefixes) {
+    let live = usage.prefixes.iter().filter(|group| group.tally.live.records > 0);
+    let namespaces = live.filter(|group| group.prefix.ends_with(NAMESPACES));
+    let keys: Vec<_> = namespaces.map(|group| [group.prefix, b"default"].concat()).collect();
+    if prefixes.add_clusters(keys.iter().map(Vec::as_slice)).is_empty() {
+        let default = usage.prefixes.iter().find_map(|group| default_prefix(group.prefix));
+        default.inspect(|prefix| prefixes.add(prefix));
+    }
+}
+
+/// The use of the key space, and the prefixes that distinguish objects from other keys.
+struct Counted<'u, 'a> {
+    usage: &'u Usage<'a>,
+    prefixes: &'u Prefixes,
+    /// The prefixes that are read and have keys.
+    read: &'u [String],
+    limit: usize,
+}
+
+impl Counted<'_, '_> {
+    /// Leaves the bytes empty.
+    fn top(&self, configuration: Option<&Configuration>) -> Top {
+        let mut resources = BTreeMap::<String, Tally>::new();
+        let mut namespaces = BTreeMap::<String, Tally>::new();
+        let mut other_keys = Tally::default();
+        for group in &self.usage.prefixes {
+            // A key needs a name to be parsed, but only its resource and namespace are used.
+            let key = [group.prefix, b"name"].concat();
+            match self.object(&key) {
+                Some(object) => {
+                    let resource = with_group(object.resource, object.group);
+                    resources.entry(resource).or_default().add(&group.tally);
+                    let namespace = object.namespace.to_owned();
+                    namespaces.entry(namespace).or_default().add(&group.tally);
+                }
+                None => other_keys.add(&group.tally),
+            }
+        }
+        let (resources, other_resources) = largest(resources, self.limit);
+        let (namespaces, other_namespaces) = largest(namespaces, self.limit);
+        let resource = |(resource, sums)| Resource { resource, sums };
+        let namespace = |(namespace, sums)| Namespace { namespace, sums };
+        let depth = |prefix: &String| prefix.trim_start_matches('/').split('/').count() + PARTS;
+        Top {
+            revision: self.usage.revision,
+            compact_revision: self.usage.compact_revision,
+            records: (&self.usage.total).into(),
+            bytes: Account::default(),
+            resources: resources.into_iter().map(resource).collect(),
+            other_resources,
+            namespaces: namespaces.into_iter().map(namespace).collect(),
+            other_namespaces,
+            lacks_namespaces: self.read.iter().any(|prefix| self.usage.depth < depth(prefix)),
+            other_keys: (&other_keys).into(),
+            objects: self.usage.heaviest.iter().map(|key| self.show(key, configuration)).collect(),
+            prediction: (&self.usage.prediction).into(),
+        }
+    }
+
+    fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
+        self.prefixes.parse(key)
+    }
+
+    fn show(&self, of: &KeyUse<'_>, configuration: Option<&Configuration>) -> Object {
+        let key = self.object(of.key);
+        let managed = key.and_then(|key| {
+            let stored =
+                Stored { key, etcd_key: of.key, value: of.value, revision: of.mod_revision };
+            managed_bytes(&stored.plain(configuration).ok()?)
+        });
+        Object {
+            resource: key.map_or_else(String::new, |key| with_group(key.resource, key.group)),
+            namespace: key.map_or("", |key| key.namespace).to_owned(),
+            name: key.map_or("", |key| key.name).to_owned(),
+            key: of.key.into(),
+            bytes: of.records.bytes,
+            records: of.records.records,
+            value_bytes: of.value_bytes,
+            managed_fields_bytes: managed,
+            version: of.version,
+        }
+    }
+}
+
+/// Returns the entries with the most bytes, and the sum of all others.
+fn largest(all: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
+    let mut all: Vec<(String, Tally)> = all.into_iter().collect();
+    all.sort_by_key(|(_, tally)| Reverse(tally.bytes()));
+    let rest = all.split_off(limit.min(all.len()));
+    let mut sum = Tally::default();
+    rest.iter().for_each(|(_, tally)| sum.add(tally));
+    let listed = all.iter().map(|(name, tally)| (name.clone(), tally.into()));
+    (listed.collect(), Others { count: rest.len() as u64, sums: (&sum).into() })
+}

@@ -1,0 +1,230 @@
+//! Reads an input and answers one question about its state.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::input::{of_archive, refused};
+use crate::{
+    base::{finding::Finding, progress::Progress},
+    error::{Cause, Error, ErrorKind},
+    input::archive::{self, Archive},
+    input::container::{Container, Facts},
+    input::datadir::Kind,
+    input::member::{Committed, Lacking, Options, open_shared, still},
+    input::replay::{self, Base},
+    jobs::Input,
+    keyspace::snapshot::Depth,
+};
+
+/// An answer about the state of an input, and how much of that state is known to be committed.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Answered<T> {
+    /// The answer.
+    #[serde(flatten)]
+    pub answer: T,
+    /// How much of the state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+    /// Which state was read.
+    #[serde(skip)]
+    pub state: StateRead,
+}
+
+/// Describes which state of an input was read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StateRead {
+    /// The path that was given.
+    pub path: PathBuf,
+    /// Whether a server had the files open.
+    pub running: bool,
+    /// Result of applying the WAL; `None` if no WAL was applied.
+    pub report: Option<replay::Report>,
+    /// Entries that the state lacks because the WAL is damaged before its end.
+    pub lacking: Option<Lacking>,
+    /// If the state comes from a log that a restore created, without the restored data: the number of later requests that
+    /// delete keys or have conditions, which may have changed nothing.
+    pub without_restored: Option<u64>,
+    /// Whether the caller asked for a member's db without its WAL.
+    pub db_alone: bool,
+    /// Damage in the compressed file that held the state.
+    pub archive_damage: Vec<Finding>,
+    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    pub remarks: Vec<Finding>,
+    /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
+    #[cfg(feature = "kube")]
+    pub kube: crate::jobs::kubernetes::kube::Coverage,
+}
+
+impl StateRead {
+    /// Describes the state that `input` was opened with.
+    pub fn of(input: &Input) -> Self {
+        Self {
+            #[cfg(feature = "kube")]
+            kube: crate::jobs::kubernetes::kube::Coverage::default(),
+            path: input.located().path.clone(),
+            running: input.is_running(),
+            report: input.report().cloned(),
+            lacking: input.lacking(),
+            without_restored: without_restored(input),
+            db_alone: input.located().member.is_some() && input.files().is_none(),
+            archive_damage: input
+                .unpacked()
+                .map(|one| one.checked.findings.clone())
+                .unwrap_or_default(),
+            remarks: input.remarks().to_vec(),
+        }
+    }
+
+    /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.
+    pub fn entries_applied(&self) -> Option<u64> {
+        self.report.as_ref().map(|report| report.applied)
+    }
+
+    /// Describes an input that could not be read.
+    fn unread(path: &Path) -> Self {
+        let path = path.to_path_buf();
+        Self {
+            #[cfg(feature = "kube")]
+            kube: crate::jobs::kubernetes::kube::Coverage::default(),
+            path,
+            running: false,
+            report: None,
+            lacking: None,
+            without_restored: None,
+            db_alone: false,
+            archive_damage: Vec::new(),
+            remarks: Vec::new(),
+        }
+    }
+}
+
+fn without_restored(input: &Input) -> Option<u64> {
+    input.report().filter(|report| report.base == Base::Empty)?;
+    let restored = input.wal()?.restored?;
+    Some(input.raft_files()?.log().dependent_after(restored))
+}
+
+impl<T> Answered<T> {
+    /// Combines `answer` with the state of `input`.
+    pub fn of(input: &Input, answer: T) -> Self {
+        Self { answer, committed: input.committed(), state: StateRead::of(input) }
+    }
+
+    /// Creates an answer about an input at `path` that could not be read.
+    pub fn unread(path: &Path, answer: T) -> Self {
+        Self { answer, committed: Committed::default(), state: StateRead::unread(path) }
+    }
+}
+
+/// Opens `path` and answers `question` about it. Tries again if the files change meanwhile: a running server commits
+/// only now and then, and its files do not change between two commits.
+///
+/// # Errors
+/// If the path cannot be opened, if the files changed during every attempt, or if `question` fails.
+pub fn ask<T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl Fn(&Input) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    let answered = still(|| open_shared(path, options, progress).map(Input), question);
+    let (input, answer) = answered.map_err(|error| refused(path, error))?;
+    finish(&input, answer)
+}
+
+/// Like [`ask`], for a question that reads only a few records: it uses the db before all records are verified. If
+/// `question` meets damage or its answer is `doubtful`, and the WAL can replace the db, verifies all records and asks
+/// again.
+///
+/// # Errors
+/// As [`ask`].
+pub fn ask_about_few<T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl Fn(&Input) -> Result<T, Error>,
+    doubtful: impl Fn(&T) -> bool,
+) -> Result<Answered<T>, Error> {
+    let few = Options { depth: Depth::Small, ..options.clone() };
+    let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
+    let (input, answer) = answered.map_err(|error| refused(path, error))?;
+    let doubtful = match &answer {
+        Ok(answer) => doubtful(answer),
+        Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),
+    };
+    if doubtful && input.is_replaceable() {
+        drop(input);
+        return ask(path, options, progress, question);
+    }
+    finish(&input, answer)
+}
+
+/// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the caller must use [`ask`]
+/// instead: the input is anything else, its manifest or seek table is damaged, or `question` returns `None`.
+///
+/// # Errors
+/// If the file cannot be read or decrypted, or changes meanwhile.
+pub(crate) fn ask_container<T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
+) -> Result<Option<Answered<T>>, Error> {
+    if options.asks_for_log()
+        || options.chain.as_ref().is_some_and(|chain| !chain.deltas.is_empty())
+    {
+        return Ok(None);
+    }
+    let ask = || -> Result<_, archive::Error> {
+        let Some(archive) = Archive::open(path, &options.unpacking, progress)? else {
+            return Ok(None);
+        };
+        let container = archive.container()?.filter(Container::has_sound_ends);
+        let opened = container.as_ref().and_then(|one| Some((one, &one.manifest()?.facts)));
+        let Some((container, facts)) = opened else { return Ok(None) };
+        let answer = question(container, facts, archive.kind())?;
+        archive.check()?;
+        let committed =
+            Committed { entries_uncommitted: 0, revision_committed: Some(facts.revision) };
+        Ok(answer.map(|answer| Answered { committed, ..Answered::unread(path, answer) }))
+    };
+    match ask() {
+        // It may be a folder.
+        Err(error) if error.is_missing() => Ok(None),
+        asked => asked.map_err(of_archive(path)),
+    }
+}
+
+fn finish<T>(input: &Input, answer: Result<T, Error>) -> Result<Answered<T>, Error> {
+    match answer {
+        Ok(answer) => Ok(Answered::of(input, answer)),
+        Err(error) => Err(input.beside_server(named(input, error))),
+    }
+}
+
+/// Adds the path and a hint to an error about pages or the key space, unless the error already has details of its own.
+pub(crate) fn named(input: &Input, error: Error) -> Error {
+    if !error.is_bare() || !matches!(error.cause(), Cause::KeySpace(_) | Cause::Bolt(_)) {
+        return error;
+    }
+    match error.into_cause() {
+        Cause::KeySpace(error) => input.name(error),
+        Cause::Bolt(error) => input.explain(error),
+        cause => cause.into(),
+    }
+}
+
+/// Checks a requested revision, where 0 is the latest.
+///
+/// # Errors
+/// If it is negative.
+pub(crate) fn not_negative(revision: i64) -> Result<i64, Error> {
+    if revision < 0 {
+        let message = format!("invalid revision {revision}: revisions are never negative");
+        return Err(Cause::Option(message.into()).into());
+    }
+    Ok(revision)
+}

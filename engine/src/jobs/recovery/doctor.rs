@@ -1,0 +1,126 @@
+//! Diagnoses the files of one or more members and recommends the next command.
+
+use std::path::{Path, PathBuf};
+
+use super::several_inputs::Examiner;
+use crate::{
+    base::{finding::counted, progress::Progress, shell},
+    error::{Cause, Error},
+    input::{archive, member},
+    jobs::{Input, Words, reading::meant::backups_beside},
+};
+
+pub use crate::recovery::diagnose::{
+    Way,
+    cluster::{
+        Answer, DifferenceAnswer, LackingAnswer, LeftOut, MemberAnswer, QuorumAnswer, Recovery,
+        Step, Task,
+    },
+};
+
+/// How to read the inputs, and what no file shows.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the inputs are read.
+    pub reading: member::Options,
+    /// The directory of the log for each data dir among the paths, or none if each log is in its data dir.
+    pub wal_dirs: Vec<PathBuf>,
+    /// The bump of the restore that created the members' logs; 0 if it had none. It is only needed if their dbs are lost, and
+    /// the logs do not show it.
+    pub restored_with_bump: Option<u64>,
+    /// The quota of the servers; `None` for etcd's default.
+    pub quota_bytes: Option<u64>,
+}
+
+/// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the
+/// others. `wal_dirs` is empty, or contains the directory of the log for each data dir in `paths`.
+///
+/// # Errors
+/// If the number of `wal_dirs` is wrong, if no path can be read, for example because a server keeps changing the files,
+/// or if a page turns out to be damaged after the check found it sound.
+pub fn doctor(
+    paths: &[PathBuf],
+    wal_dirs: &[PathBuf],
+    reading: &member::Options,
+    progress: &dyn Progress,
+    words: &dyn Words,
+) -> Result<Answer, Error> {
+    let options =
+        Options { reading: reading.clone(), wal_dirs: wal_dirs.to_vec(), ..Options::default() };
+    doctor_with(paths, &options, progress, words)
+}
+
+/// Like [`doctor`], with all options.
+///
+/// # Errors
+/// As [`doctor`].
+pub fn doctor_with(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+    words: &dyn Words,
+) -> Result<Answer, Error> {
+    let outside = paths.iter().find_map(|path| outside(path));
+    let placed = |paths: &[PathBuf]| -> Vec<PathBuf> {
+        let absolute = |path: &PathBuf| outside.as_ref().and_then(|_| path.canonicalize().ok());
+        paths.iter().map(|path| absolute(path).unwrap_or_else(|| path.clone())).collect()
+    };
+    let options = Options { wal_dirs: placed(&options.wal_dirs), ..options.clone() };
+    let (paths, readings) = readings(&placed(paths), &options, progress)?;
+    let mut examiner = Examiner::new(&paths, &readings, progress, words);
+    let mut answer =
+        examiner.recovered((options.restored_with_bump, options.quota_bytes))?.1.answer;
+    if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
+        let why = "leave the data dir: the next commands write to the current directory".to_owned();
+        let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);
+        answer.next.insert(0, Step { only_if: None, why, command });
+    }
+    Ok(answer)
+}
+
+/// The directory that contains the data dir `path`, if the current directory is inside that data dir.
+fn outside(path: &Path) -> Option<PathBuf> {
+    let (path, current) = (path.canonicalize().ok()?, std::env::current_dir().ok()?);
+    current.canonicalize().ok()?.starts_with(&path).then(|| path.parent().map(Path::to_path_buf))?
+}
+
+/// Returns the inputs, and how to read each. The data dirs among them use the WAL dirs in order. Backups take the place of an
+/// empty data dir that they lie beside.
+pub(crate) fn readings(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<(Vec<PathBuf>, Vec<member::Options>), Error> {
+    let Options { reading, wal_dirs, .. } = options;
+    // With several inputs, the logs belong to the members.
+    let has_log = |path: &PathBuf| paths.len() == 1 || !archive::is_file(path);
+    let dirs = paths.iter().filter(|path| has_log(path)).count();
+    if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
+        let message = format!(
+            "{} given for {}: give one for each data dir, in the same order",
+            counted(wal_dirs.len() as u64, "WAL directory was", "WAL directories were"),
+            counted(dirs as u64, "data dir", "data dirs"),
+        );
+        return Err(Cause::Option(message.into()).into());
+    }
+    let mut wal_dirs = wal_dirs.iter();
+    let mut inputs = Vec::new();
+    for path in paths {
+        let own = if has_log(path) { wal_dirs.next().cloned() } else { None };
+        let own =
+            member::Options { wal_dir: own.or_else(|| reading.wal_dir.clone()), ..reading.clone() };
+        let opened = (!backups_beside(path).is_empty())
+            .then(|| Input::open(path, &own, progress).ok())
+            .flatten();
+        let meant = opened.map(|input| input.meant()).unwrap_or_default();
+        inputs.extend(meant.is_empty().then(|| (path.clone(), own)));
+        inputs.extend(
+            meant
+                .into_iter()
+                .filter(|file| !paths.contains(file))
+                .map(|file| (file, reading.for_file())),
+        );
+    }
+    Ok(inputs.into_iter().unzip())
+}

@@ -1,0 +1,219 @@
+//! The cluster that a recovery creates: the old one, except for what the caller overrides.
+
+use std::{
+    hash::{Hash as _, Hasher as _},
+    path::PathBuf,
+};
+
+use siphasher::sip::SipHasher13;
+
+use super::Found;
+#[cfg(feature = "kube")]
+use crate::jobs::recovery::restore_nodes;
+use crate::{
+    base::{progress::Progress, staging::Owner},
+    error::{Cause, Error},
+    jobs::recovery::restore,
+    keyspace::schema::Store,
+    recovery::diagnose::fingerprint,
+    recovery::restore::{Contents, InitialCluster, Target},
+};
+
+/// Where the data dirs go, and what differs from the old cluster. With `None`, the recovery chooses.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Cluster {
+    /// The directory for the data dirs of all members, each with the member's name.
+    pub root: Option<PathBuf>,
+    /// Without `root`: the data dir of one member.
+    pub data_dir: Option<PathBuf>,
+    /// The directory for its WAL, or with `root` for all WAL dirs; `None` for `member/wal` in each data dir.
+    pub wal_dir: Option<PathBuf>,
+    /// The name of that member. By default, it is the only voter, or else the member whose log is the newest.
+    pub name: Option<String>,
+    /// Its peer URLs, separated by commas.
+    pub initial_advertise_peer_urls: Option<String>,
+    /// All members, as `name=url,…`. By default, they are the old voters.
+    pub initial_cluster: Option<String>,
+    /// The token. By default, it is a hash of the old cluster id, the members and the state: equal states form one cluster
+    /// on every node, and different ones cannot join each other.
+    pub initial_cluster_token: Option<String>,
+    /// How much to raise the revision. With 0, the history stays.
+    pub bump_revision: Option<u64>,
+    /// Which parts of the state to write. Alarms are always left out.
+    pub contents: Contents,
+    /// The owner of the created files.
+    pub owner: Option<Owner>,
+    /// Whether to check everything without writing anything.
+    pub dry_run: bool,
+}
+
+#[cfg(feature = "kube")]
+impl Cluster {
+    /// Describes the nodes of `manifests` as they are, without reading any input.
+    ///
+    /// # Errors
+    /// As [`restore_nodes::nodes`].
+    pub fn describe(&self, manifests: &[PathBuf]) -> Result<restore_nodes::Nodes, Error> {
+        restore_nodes::nodes(&self.node_options(manifests))
+    }
+
+    /// The options for these nodes, without a token and without the restore.
+    fn node_options(&self, manifests: &[PathBuf]) -> restore_nodes::Options {
+        let of_one = |path: &Option<PathBuf>| path.clone().filter(|_| self.root.is_none());
+        let given = restore_nodes::Given {
+            name: self.name.clone(),
+            initial_advertise_peer_urls: self.initial_advertise_peer_urls.clone(),
+            initial_cluster: self.initial_cluster.clone(),
+            initial_cluster_token: Some(String::new()),
+            data_dir: of_one(&self.data_dir),
+            wal_dir: of_one(&self.wal_dir),
+        };
+        let (root, wal_root) = (self.root.clone(), self.root.as_ref().and(self.wal_dir.clone()));
+        restore_nodes::Options {
+            manifests: manifests.to_vec(),
+            given,
+            root,
+            wal_root,
+            ..Default::default()
+        }
+    }
+}
+
+impl Found {
+    /// The options of the restore, without its members.
+    pub(super) fn restoring(&self, cluster: &Cluster) -> Result<restore::Options, Error> {
+        let bump = cluster.bump_revision.unwrap_or(self.state()?.1.bump_revision);
+        let mut options = restore::Options {
+            reading: self.reading.clone(),
+            dry_run: cluster.dry_run,
+            ..Default::default()
+        };
+        // An alarm belongs to a member of the old cluster, and all new members have the same db.
+        options.plan.contents =
+            Contents { clear_alarms: true, compact: true, ..cluster.contents.clone() };
+        (options.plan.bump_revision, options.plan.mark_compacted) = (bump, bump > 0);
+        options.plan.owner = cluster.owner;
+        Ok(options)
+    }
+
+    /// All members of the new cluster, and those that get a data dir.
+    pub(super) fn members(&self, cluster: &Cluster) -> Result<(String, Target), Error> {
+        let old = &self.state()?.1.initial_cluster;
+        let all = cluster.initial_cluster.as_ref().unwrap_or(old);
+        if let Some(root) = &cluster.root {
+            return Ok((
+                all.clone(),
+                Target::All { root: root.clone(), wal_root: cluster.wal_dir.clone() },
+            ));
+        }
+        let listed = parsed(all)?;
+        let names: Vec<&str> = listed.names().collect();
+        let newest = self.name.as_deref().filter(|name| names.contains(name));
+        let only = names.first().copied().filter(|_| names.len() == 1);
+        let Some(name) = cluster.name.as_deref().or(only).or(newest) else {
+            let message = format!(
+                "the cluster has the members {}: name the one that gets this data dir",
+                names.join(", ")
+            );
+            return Err(Cause::Option(message.into()).into());
+        };
+        let own = urls(&listed, name).or_else(|| urls(&listed, only?));
+        let advertised = cluster.initial_advertise_peer_urls.clone().or(own).unwrap_or_default();
+        let all = match cluster.initial_cluster {
+            Some(_) => all.clone(),
+            None => with_member(&listed, name, &advertised)?,
+        };
+        let target = Target::One {
+            name: name.to_owned(),
+            initial_advertise_peer_urls: advertised,
+            data_dir: cluster.data_dir.clone().unwrap_or_else(|| format!("{name}.etcd").into()),
+            wal_dir: cluster.wal_dir.clone(),
+        };
+        Ok((all, target))
+    }
+
+    /// The token for these members.
+    pub(super) fn token(
+        &self,
+        cluster: &Cluster,
+        members: &str,
+        progress: &dyn Progress,
+    ) -> Result<String, Error> {
+        if let Some(token) = &cluster.initial_cluster_token {
+            return Ok(token.clone());
+        }
+        let (state, recovery) = self.state()?;
+        let mut members: Vec<&str> = members.split(',').collect();
+        members.sort_unstable();
+        let Contents { revision, orphans, keys, cancel_downgrade, .. } = &cluster.contents;
+        let part = (
+            revision,
+            orphans.map(|orphans| orphans as u8),
+            &keys.keep,
+            &keys.drop,
+            cancel_downgrade,
+        );
+        let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
+        let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
+        let state = hashed.map_err(|error| state.root_cause(error))?;
+        let mut hasher = SipHasher13::new();
+        (self.cluster.map(|id| id.0), members, state, bump, part).hash(&mut hasher);
+        Ok(format!("recovered-{:016x}", hasher.finish()))
+    }
+
+    /// The options for the nodes of `manifests`. A single node keeps the other members of its old cluster.
+    #[cfg(feature = "kube")]
+    pub(super) fn node_options(
+        &self,
+        cluster: &Cluster,
+        manifests: &[PathBuf],
+        progress: &dyn Progress,
+    ) -> Result<restore_nodes::Options, Error> {
+        let mut options = restore_nodes::Options {
+            restore: self.restoring(cluster)?,
+            ..cluster.node_options(manifests)
+        };
+        let described = restore_nodes::nodes(&options)?;
+        let members = match (described.nodes.as_slice(), &cluster.initial_cluster, &cluster.root) {
+            ([one], None, None) => with_member(
+                &parsed(&self.state()?.1.initial_cluster)?,
+                &one.name,
+                &one.initial_advertise_peer_urls,
+            )?,
+            _ => described.initial_cluster,
+        };
+        options.given.initial_cluster_token = Some(self.token(cluster, &members, progress)?);
+        options.given.initial_cluster = Some(members);
+        Ok(options)
+    }
+}
+
+fn parsed(members: &str) -> Result<InitialCluster, Error> {
+    Ok(InitialCluster::parse(members).map_err(crate::recovery::restore::Error::from)?)
+}
+
+/// The peer URLs of a member, separated by commas.
+fn urls(members: &InitialCluster, name: &str) -> Option<String> {
+    Some(members.peer_urls(name)?.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// The `old` members, of which one gets this name and these URLs: the one that has either, or the only one.
+fn with_member(old: &InitialCluster, name: &str, advertised: &str) -> Result<String, Error> {
+    let names: Vec<&str> = old.names().collect();
+    let by_urls = || names.iter().find(|one| urls(old, one).as_deref() == Some(advertised));
+    let only = || names.first().filter(|_| names.len() == 1);
+    let Some(own) = names.iter().find(|one| **one == name).or_else(by_urls).or_else(only) else {
+        let message = format!(
+            "the old cluster had no member {name:?}, only {}: name one of these, or give all members of the new cluster",
+            names.join(", ")
+        );
+        return Err(Cause::Option(message.into()).into());
+    };
+    let pairs = names.iter().flat_map(|one| {
+        let (name, urls) =
+            if one == own { (name, Some(advertised.to_owned())) } else { (*one, urls(old, one)) };
+        urls.unwrap_or_default().split(',').map(|url| format!("{name}={url}")).collect::<Vec<_>>()
+    });
+    Ok(pairs.collect::<Vec<_>>().join(","))
+}

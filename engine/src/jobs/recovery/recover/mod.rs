@@ -1,0 +1,308 @@
+//! Writes the best state that data dirs, logs and backups give together.
+//!
+//! [`find`] builds that state and checks it against every input, exactly as [`doctor`](super::doctor) does. [`Found`] then
+//! writes it as data dirs or as a snapshot.
+//!
+//! ```no_run
+//! # use etcdsnap_engine::{Error, jobs::{Words, doctor::{self, Task}, recover}, progress::Silent};
+//! # struct Plain;
+//! # impl Words for Plain {
+//! #     fn sentence(&self, error: &Error) -> String { error.to_string() }
+//! #     fn command(&self, task: &Task) -> String { format!("{task:?}") }
+//! # }
+//! # fn main() -> Result<(), Error> {
+//! let paths = ["cp1".into(), "backup.db".into()];
+//! let found = recover::find(&paths, &doctor::Options::default(), &Silent, &Plain)?;
+//! let mut cluster = recover::Cluster::default();
+//! cluster.root = Some("recovered".into());
+//! let restored = found.data_dirs(&cluster, &Silent)?;
+//! let is_whole = found.answer.recovery.as_ref().is_some_and(|recovery| recovery.is_whole());
+//! println!("revision {}, nothing left out: {is_whole}", restored.revision);
+//! # Ok(())
+//! # }
+//! ```
+
+mod cluster;
+
+use std::path::{Path, PathBuf};
+
+pub use cluster::Cluster;
+
+#[cfg(feature = "kube")]
+use super::restore_nodes::{self, RestoredNodes};
+use super::{
+    doctor::{Answer, Options, Recovery, Step, readings},
+    restore::{self, Restored},
+    several_inputs::Examiner,
+};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity},
+    base::ids::ClusterId,
+    base::progress::Progress,
+    base::time::Time,
+    error::{Cause, Error, Hint},
+    input::{member, replay::restored},
+    jobs::{
+        Input, Words,
+        backup::manifest_facts::Origin,
+        backup::save::{self, Order, Saved},
+        inspect::at::{self, At},
+        writing::restore_plan,
+    },
+    keyspace::{schema::members::Member, snapshot::Verification},
+    recovery::diagnose::cluster::Distribution,
+};
+
+/// What is wrong with a member whose log continues another db. The state does not have that damage.
+const LOST_DB: [Code; 7] = [
+    Code::DbBlank,
+    Code::DbDamaged,
+    Code::DbMissing,
+    Code::DbUnreadable,
+    Code::LogOnly,
+    Code::RestoredLog,
+    Code::WalPurged,
+];
+
+/// The best state of some inputs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Found {
+    /// The diagnosis. Without its `recovery`, nothing can be written, and its findings say why.
+    pub answer: Answer,
+    state: Option<Input>,
+    /// The verification of the state, if it is an input as it was examined.
+    verification: Option<Verification>,
+    reading: member::Options,
+    /// The paths that were read.
+    sources: Vec<PathBuf>,
+    cluster: Option<ClusterId>,
+    members: Vec<Member>,
+    /// The name of the member whose log is the newest.
+    name: Option<String>,
+    distribution: Option<Distribution>,
+}
+
+/// Builds the best state of `paths`, and checks it against each of them.
+///
+/// # Errors
+/// As [`doctor`](super::doctor::doctor). Also if a path that may hold data cannot be read, or a server is using one.
+pub fn find(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+    words: &dyn Words,
+) -> Result<Found, Error> {
+    let (paths, readings) = readings(paths, options, progress)?;
+    let mut examiner = Examiner::new(&paths, &readings, progress, words).without_times();
+    let (mut examined, recovered) =
+        examiner.recovered((options.restored_with_bump, options.quota_bytes))?;
+    if let Some(error) = examiner.into_unread() {
+        return Err(error);
+    }
+    if let Some(running) = recovered.answer.members.iter().find(|member| member.running) {
+        let cause =
+            Cause::Option("nothing was written, because its server may still accept writes".into());
+        return Err(Error::new(cause).at(running.path.as_ref()).hint(Hint::StopServer));
+    }
+    let base = examined.get_mut(recovered.base).filter(|_| recovered.built.is_none());
+    let (opened, verification) = match base {
+        Some(base) => (base.opened.take(), base.verification.take()),
+        None => (recovered.built, None),
+    };
+    let others = options.wal_dirs.iter().chain(&options.reading.unpacking.identities.files);
+    Ok(Found {
+        state: opened.filter(|_| recovered.answer.recovery.is_some()).map(Input::from),
+        answer: recovered.answer,
+        verification,
+        reading: readings.get(recovered.base).unwrap_or(&options.reading).clone(),
+        sources: paths.iter().chain(others).cloned().collect(),
+        cluster: recovered.cluster,
+        members: recovered.members,
+        name: recovered.name,
+        distribution: recovered.distribution,
+    })
+}
+
+impl Found {
+    /// What to know about the inputs, besides the repairs and the losses of the recovery. Notes ask for no action.
+    pub fn warnings(&self, with_notes: bool) -> Vec<Finding> {
+        // These only matter to a server on the old files.
+        const OF_OLD_FILES: [Code; 4] =
+            [Code::DiskFull, Code::FileOwner, Code::Nospace, Code::SnapshotAhead];
+        let Some(recovery) = &self.answer.recovery else { return self.answer.findings.clone() };
+        let is_told = |it: &Finding| {
+            let is_repaired = it.code == Code::WriteNotInDb && it.severity == Severity::Damage;
+            let is_lent = !recovery.logs.is_empty()
+                && self.answer.members.iter().any(|one| one.findings.contains(it))
+                && LOST_DB.contains(&it.code);
+            let is_left_out = it.code == Code::HeldAlone && it.severity == Severity::Warning;
+            is_repaired
+                || is_lent
+                || is_left_out
+                || recovery.repairs.contains(it)
+                || OF_OLD_FILES.contains(&it.code)
+        };
+        // A difference that may be a refused write is only a note, but nothing settles it.
+        let matters = |it: &Finding| {
+            with_notes || it.severity != Severity::Note || it.code == Code::WriteNotInDb
+        };
+        let mut warnings: Vec<Finding> =
+            self.answer.findings.iter().filter(|it| matters(it) && !is_told(it)).cloned().collect();
+        let has_log = self
+            .state
+            .as_ref()
+            .is_some_and(|state| state.located().member.is_some() || state.report().is_some());
+        if !has_log && !warnings.iter().any(|it| it.code == Code::NoMajority) {
+            let message = format!(
+                "no log continues {}: the members may have had later writes",
+                recovery.base
+            );
+            warnings.push(Finding::warning(Code::NoMajority, Place::File, message));
+        }
+        warnings
+    }
+
+    /// Finds the newest revision of the state that existed at `time`.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`at::at`].
+    pub fn at(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
+        at::choose(self.state()?.0, time, at::Wanted::Possible, progress)
+    }
+
+    /// Finds the newest revision of the state that was certainly written before `time`.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`at::before`].
+    pub fn before(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
+        at::choose(self.state()?.0, time, at::Wanted::Certain, progress)
+    }
+
+    /// Creates the data dirs of a new cluster.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`restore::restore`].
+    pub fn data_dirs(&self, cluster: &Cluster, progress: &dyn Progress) -> Result<Restored, Error> {
+        let (initial_cluster, target) = self.members(cluster)?;
+        let mut options = self.restoring(cluster)?;
+        options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
+        (options.plan.initial_cluster, options.plan.target) = (initial_cluster, target);
+        self.restore(&options, progress)
+    }
+
+    /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each manifest.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`restore_nodes::restore`].
+    #[cfg(feature = "kube")]
+    pub fn nodes(
+        &self,
+        cluster: &Cluster,
+        manifests: &[PathBuf],
+        progress: &dyn Progress,
+    ) -> Result<RestoredNodes, Error> {
+        let options = self.node_options(cluster, manifests, progress)?;
+        restore_nodes::restore_with(&self.sources(), &options, progress, |options| {
+            self.restore(options, progress)
+        })
+    }
+
+    /// Describes the nodes of [`Found::nodes`], without writing anything.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`restore_nodes::nodes`].
+    #[cfg(feature = "kube")]
+    pub fn plan_nodes(
+        &self,
+        cluster: &Cluster,
+        manifests: &[PathBuf],
+        progress: &dyn Progress,
+    ) -> Result<restore_nodes::Nodes, Error> {
+        restore_nodes::nodes(&self.node_options(cluster, manifests, progress)?)
+    }
+
+    /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as compacted, for programs
+    /// that restore without a bump of their own.
+    ///
+    /// # Errors
+    /// If there is no state to recover, and as [`save::save`].
+    pub fn snapshot(
+        &self,
+        out: &Path,
+        options: &save::Options,
+        bump: u64,
+        progress: &dyn Progress,
+    ) -> Result<Saved, Error> {
+        let (state, recovery) = self.state()?;
+        let order = Order::new(&self.sources(), out, options, progress)?;
+        let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
+        if bump == 0 {
+            return order.save(state, &origin).map_err(|error| state.root_cause(error));
+        }
+        let revision = crate::recovery::restore::raised(recovery.revision, bump)?;
+        let saved = raised(state, revision)
+            .and_then(|raised| {
+                order.save(&raised, &|| {
+                    Origin::of(&raised, &options.reading, options.packing.created, progress)
+                })
+            })
+            .map_err(|error| state.root_cause(error))?;
+        let entries_replayed = recovery.entries_applied;
+        Ok(Saved {
+            wal_applied: state.report().is_some(),
+            entries_replayed,
+            v2: state.v2(),
+            ..saved
+        })
+    }
+
+    /// If k3s or RKE2 manages the cluster, the steps that restore `snapshot` with it. It cannot use data dirs.
+    pub fn distribution_steps(&self, snapshot: &Path) -> Vec<Step> {
+        self.distribution.map(|one| one.restore(snapshot)).unwrap_or_default()
+    }
+
+    fn state(&self) -> Result<(&Input, &Recovery), Error> {
+        let none = || {
+            Cause::Option("nothing was written: the inputs give no state to recover".into()).into()
+        };
+        self.state.as_ref().zip(self.answer.recovery.as_ref()).ok_or_else(none)
+    }
+
+    fn sources(&self) -> Vec<&Path> {
+        self.sources.iter().map(PathBuf::as_path).collect()
+    }
+
+    fn restore(
+        &self,
+        options: &restore::Options,
+        progress: &dyn Progress,
+    ) -> Result<Restored, Error> {
+        let (state, recovery) = self.state()?;
+        let plan = restore_plan(&self.sources(), &options.plan, progress)?;
+        let known = restore::Known {
+            verification: self.verification.as_ref(),
+            members: Some(&self.members),
+            quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
+        };
+        let mut restored = restore::restore_input(state, &plan, options, &known, progress)
+            .map_err(|error| state.root_cause(error))?;
+        restored.entries_replayed = recovery.entries_applied;
+        let highest = recovery.highest_revision;
+        if restored.source_revision <= restored.revision && restored.revision < highest {
+            let message = format!(
+                "an input shows revision {highest}, and the new cluster begins at {}: clients that saw a later one miss changes",
+                restored.revision
+            );
+            restored.findings.push(Finding::warning(Code::RevisionLower, Place::File, message));
+        }
+        Ok(restored)
+    }
+}
+
+/// A copy of `state` at the higher `revision`, which is marked as compacted.
+fn raised(state: &Input, revision: i64) -> Result<Input, Error> {
+    let unchanged = |error| Cause::Option(format!("the revision cannot be raised: {error}").into());
+    let raised = state.changed(&restored::raised(&state.db()?, revision).map_err(unchanged)?)?;
+    Ok(Input::of_source(&state.located().path, raised))
+}

@@ -1,0 +1,288 @@
+//! Restores an input into new data dirs, on which etcd starts.
+
+mod running;
+
+use std::path::{Path, PathBuf};
+
+use serde::{Serialize, Serializer};
+
+use self::running::Restoring;
+use crate::{
+    base::finding::Finding,
+    base::ids::{ClusterId, MemberId},
+    base::progress::Progress,
+    base::staging::Owner,
+    error::{Cause, Error},
+    input::member::{self, Committed, Unpack},
+    input::v2store::Summary,
+    jobs::{
+        Input, Planned, Removed, StateRead,
+        backup::shelved::name_newest,
+        reading::json,
+        writing::{existing_above, restore_plan, sources},
+    },
+    keyspace::mvcc::{LeaseOrphans, Orphan},
+    keyspace::schema::{Store, members},
+    keyspace::snapshot::Verification,
+    recovery::restore::{self, Member, Plan, Target, warnings},
+};
+
+/// What to restore, and which data dirs to create.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read: [`member::Options`].
+    pub reading: member::Options,
+    /// The new cluster, its data dirs, and which parts of the input they contain: [`restore::Options`].
+    pub plan: restore::Options,
+    /// Whether to skip the digest check of a snapshot. The structure is always verified.
+    pub skip_hash_check: bool,
+    /// Whether to verify the input without writing anything.
+    pub dry_run: bool,
+}
+
+/// The data dirs that were created, or would be created.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Restored {
+    /// Whether this was a dry run, which writes nothing.
+    pub dry_run: bool,
+    /// The members that got a data dir. If there is only one, JSON has its fields next to the list too.
+    #[serde(flatten, serialize_with = "one_and_all")]
+    pub restored: Vec<DataDir>,
+    /// Id of the new cluster.
+    pub cluster_id: ClusterId,
+    /// All members of the new cluster.
+    #[serde(serialize_with = "members_json")]
+    pub members: Vec<Member>,
+    /// Latest revision of the new store.
+    pub revision: i64,
+    /// Number of live keys.
+    pub keys: u64,
+    /// Latest revision of the input's store.
+    pub source_revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+    /// Number of entries from the input's WAL that were applied.
+    pub entries_replayed: u64,
+    /// How much of the input's state is known to be committed.
+    #[serde(flatten)]
+    pub committed: Committed,
+    /// The input's v2 store, which is not restored. In JSON, the number of its keys.
+    #[serde(rename = "v2Keys", serialize_with = "json::v2_keys")]
+    pub v2: Summary,
+    /// Describes what was verified in the input.
+    pub verified: String,
+    /// What was removed.
+    pub removed: Removed,
+    /// Keys attached to leases that do not exist; `None` if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orphan_leases: Option<OrphanLeases>,
+    /// The created files and the space that they need.
+    #[serde(flatten)]
+    pub planned: Planned,
+    /// Warnings to read before the new cluster starts.
+    pub findings: Vec<Finding>,
+    /// The owner of the created files.
+    pub owner: Owner,
+    /// If the input has more voters than the new cluster has members: these voters, as `name=url,…`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_cluster: Option<String>,
+    /// Length of each member's db in bytes.
+    #[serde(skip)]
+    pub db_bytes: u64,
+    /// Which state was read.
+    #[serde(skip)]
+    pub state: StateRead,
+}
+
+/// A member's data dir.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DataDir {
+    /// The member's name.
+    pub name: String,
+    /// The member's new id.
+    pub member_id: MemberId,
+    /// The data dir.
+    #[serde(serialize_with = "json::path")]
+    pub data_dir: PathBuf,
+    /// The directory of the member's WAL.
+    #[serde(serialize_with = "json::path")]
+    pub wal_dir: PathBuf,
+    /// The command that starts the member, one element per argument. Its client URLs are those of the old member with this
+    /// name or address, if the input lists one.
+    pub start: Vec<String>,
+}
+
+/// Keys attached to leases that do not exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct OrphanLeases {
+    /// How the restore treated them.
+    pub treatment: LeaseOrphans,
+    /// The keys, in order.
+    pub keys: Vec<Orphan>,
+}
+
+/// Verifies the input at `path` and creates the data dirs. Each directory appears only when it is complete.
+///
+/// # Errors
+/// If the input is damaged, cannot be read or changes meanwhile, if the options do not describe a valid cluster or ask
+/// for something that the input does not contain, or if a data dir cannot be created. [`verify`](crate::jobs::backup::verify::verify)
+/// lists what is damaged.
+pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
+    let plan = restore_plan(&sources(path, &options.reading), &options.plan, progress)?;
+    // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are left out stay off that disk.
+    let first_db =
+        plan.first_db().filter(|_| !plan.selects() && !plan.contents.compact && !options.dry_run);
+    let directory = first_db.map(|db| existing_above(&db).to_path_buf());
+    let unpack = if plan.is_copy() { Unpack::Pages } else { Unpack::RecordsOrPages }(directory);
+    Input::work_on(path, &options.reading.needing(unpack), progress, |input| {
+        input.require_sound(&options.reading, progress)?;
+        restore_input(input, &plan, options, &Known::default(), progress)
+    })
+    .map_err(|error| name_newest(error, &options.reading, progress))
+}
+
+/// What the caller has found out about the input already.
+#[derive(Default)]
+pub(crate) struct Known<'k> {
+    pub verification: Option<&'k Verification>,
+    /// The old members, with the names and URLs that other inputs add.
+    pub members: Option<&'k [members::Member]>,
+    pub quota_bytes: Option<u64>,
+}
+
+pub(crate) fn restore_input(
+    input: &Input,
+    plan: &Plan,
+    options: &Options,
+    known: &Known<'_>,
+    progress: &dyn Progress,
+) -> Result<Restored, Error> {
+    let store = Store::new(input.db()?);
+    let old = members::members(&store)?.records;
+    if matches!(options.plan.target, Target::All { .. }) {
+        check_names(plan, &old)?;
+    }
+    let v2 = input.v2();
+    let origin = input.raft_identity(&options.reading).map(|identity| identity.cluster);
+    let restoring = Restoring { input, plan, options, known: known.verification, progress };
+    // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
+    let (committed, verified) = (input.committed(), restoring.covered());
+    let state = StateRead::of(input);
+    let parent = plan.targets().last().map(existing_above);
+    let old_dir = input
+        .located()
+        .member
+        .as_ref()
+        .map(|_| input.located().path.as_path())
+        .filter(|dir| dir.is_dir());
+    let other_owner = plan.other_owner(&parent.into_iter().chain(old_dir).collect::<Vec<_>>());
+    let (outcome, verification, mut findings) =
+        restoring.run(|outcome| Ok(warnings(&store, plan, outcome, origin)?))?;
+    let (dropped, old_cluster) = restore::dropped_members(plan, &old).unzip();
+    findings.splice(0..0, dropped.into_iter().chain(other_owner));
+    let start = restore::start_with_quota(
+        plan,
+        &options.plan,
+        &outcome,
+        known.members.unwrap_or(&old),
+        known.quota_bytes,
+    );
+    let removed = Removed {
+        records: outcome.records_removed,
+        keys: outcome.cut.keys_dropped,
+        leases: outcome.cut.leases_dropped,
+        alarms: outcome.alarms_cleared,
+    };
+    Ok(Restored {
+        dry_run: options.dry_run,
+        restored: data_dirs(plan, start),
+        cluster_id: plan.cluster.id,
+        members: plan.cluster.members.clone(),
+        revision: outcome.revision,
+        keys: outcome.cut.keys_kept.or(verification.live_keys).unwrap_or_default(),
+        source_revision: outcome.source_revision,
+        compact_revision: outcome.compact_revision,
+        entries_replayed: state.entries_applied().unwrap_or_default(),
+        committed,
+        v2,
+        verified,
+        removed,
+        orphan_leases: orphan_leases(plan, outcome.cut.orphans),
+        planned: Planned::new(outcome.files, outcome.space),
+        findings,
+        owner: plan.effective_owner(),
+        old_cluster,
+        db_bytes: outcome.db_bytes,
+        state,
+    })
+}
+
+/// Refuses to make one member of several old ones. `--initial-cluster` gives all URLs with the same name to one member,
+/// but the nodes of the old members would each start a cluster of their own with its data dir.
+fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
+    for member in &plan.cluster.members {
+        let is_own = |url: &String| member.peer_urls.contains(url);
+        // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same URLs.
+        let owners = old.iter().map(|one| &one.peer_urls).filter(|urls| urls.iter().any(is_own));
+        let owners = owners.collect::<std::collections::BTreeSet<_>>().len();
+        if owners > 1 {
+            let message = format!(
+                "{:?} has the URLs {} in the initial cluster, which belonged to {owners} members: give each its own name",
+                member.name,
+                member.peer_urls.join(" and "),
+            );
+            return Err(Cause::Option(message.into()).into());
+        }
+    }
+    Ok(())
+}
+
+/// Describes the data dirs of `plan`. `start` has the command line of each member, in the same order.
+pub(crate) fn data_dirs(plan: &Plan, start: Vec<Vec<String>>) -> Vec<DataDir> {
+    let members = plan.members.iter().zip(start);
+    let data_dirs = members.map(|(one, start)| DataDir {
+        name: one.member.name.clone(),
+        member_id: one.member.id,
+        data_dir: one.data_dir.clone(),
+        wal_dir: one.wal_dir(),
+        start,
+    });
+    data_dirs.collect()
+}
+
+fn orphan_leases(plan: &Plan, keys: Vec<Orphan>) -> Option<OrphanLeases> {
+    let treatment = plan.contents.orphans.unwrap_or(LeaseOrphans::Keep);
+    (!keys.is_empty()).then_some(OrphanLeases { treatment, keys })
+}
+
+fn one_and_all<S: Serializer>(restored: &[DataDir], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Json<'r> {
+        #[serde(flatten)]
+        one: Option<&'r DataDir>,
+        restored: &'r [DataDir],
+    }
+    let one = if let [one] = restored { Some(one) } else { None };
+    Json { one, restored }.serialize(serializer)
+}
+
+fn members_json<S: Serializer>(members: &[Member], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Json<'m> {
+        id: MemberId,
+        name: &'m str,
+        #[serde(rename = "peerURLs")]
+        peer_urls: &'m [String],
+    }
+    serializer.collect_seq(members.iter().map(|member| Json {
+        id: member.id,
+        name: &member.name,
+        peer_urls: &member.peer_urls,
+    }))
+}

@@ -1,0 +1,185 @@
+//! Overlaps the verification of an input with the writing of its data dirs, and publishes them after both.
+
+use std::{fs::File, path::Path};
+
+use super::Options;
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::limits::Limits,
+    base::progress::Progress,
+    base::source::Source,
+    base::staging::IoError,
+    error::Error,
+    formats::bolt::{Db, check::used_pages},
+    input::in_place::{Blanks, Outline},
+    jobs::{
+        Input, Planned,
+        reading::input::of_archive,
+        writing::{damaged, restore_error, scratch, verified, write_while_verifying},
+    },
+    keyspace::rewrite,
+    keyspace::snapshot::{Digest, Image, Trailer, Verification, has_right_digest},
+    recovery::restore::{Draft, Outcome, Plan, Prepared},
+};
+
+/// Parameters of a running restore.
+pub(super) struct Restoring<'r> {
+    pub input: &'r Input,
+    pub plan: &'r Plan,
+    pub options: &'r Options,
+    /// The verification of the input, if the caller has one.
+    pub known: Option<&'r Verification>,
+    pub progress: &'r dyn Progress,
+}
+
+/// A restore whose input has a sound structure. A dry run has no draft.
+type Drafted<'r> = (Prepared<'r, 'r>, Option<Draft>, Verification);
+
+impl<'r> Restoring<'r> {
+    /// `warn` reads the input, so it runs before the last check of the input and before anything gets its name.
+    pub fn run(
+        &self,
+        warn: impl Fn(&Outcome) -> Result<Vec<Finding>, Error>,
+    ) -> Result<(Outcome, Verification, Vec<Finding>), Error> {
+        let Self { input, plan, options, progress, .. } = *self;
+        let copies = plan.is_copy() && !options.dry_run && self.unpacked().is_none();
+        let (prepared, draft, verification) =
+            if copies { self.draft_at_once()? } else { self.draft_after_structure()? };
+        if let Some(outline) = input.outline() {
+            self.fill(outline, draft.as_ref().and_then(Draft::first_db))?;
+        }
+        let Some(draft) = draft else {
+            let outcome = prepared.outcome(progress).map_err(restore_error)?;
+            Planned::new(Vec::new(), outcome.space.clone()).check()?;
+            let findings = warn(&outcome)?;
+            input.settle()?;
+            return Ok((outcome, verification, findings));
+        };
+        let written = prepared.finish(draft, progress)?;
+        let findings = warn(written.outcome())?;
+        input.settle()?;
+        Ok((written.publish(progress)?, verification, findings))
+    }
+
+    /// A copy does not follow the pages, so it can begin before anything is verified.
+    fn draft_at_once(&self) -> Result<Drafted<'r>, Error> {
+        let verify = || self.verify(&self.image());
+        // The verification describes damage in more detail.
+        let prepared = self.prepare().or_else(|error| verify().and(Err(error)))?;
+        let (draft, verification) = write_while_verifying(
+            self.progress,
+            |progress| prepared.draft(progress),
+            || verify().inspect(|verification| prepared.note_used(verification.used.clone())),
+        )?;
+        Ok((prepared, Some(draft?), verification))
+    }
+
+    /// Choosing records needs sound pages. All cores check them first, so that the disk can begin early; the digest, which
+    /// cannot use a second core, runs beside the writing.
+    fn draft_after_structure(&self) -> Result<Drafted<'r>, Error> {
+        let image = self.image();
+        let is_later = matches!(image.trailer(), Trailer::Present(_))
+            && self.known.is_none()
+            && !self.plan.is_copy();
+        // Only the whole verification describes all damage.
+        let explain =
+            |error| if is_later { self.verify(&image).err().unwrap_or(error) } else { error };
+        let first = if is_later { Image::without_trailer(image.database()) } else { self.image() };
+        let verification = self.verify(&first).map_err(explain)?;
+        let prepared = self.prepare().map_err(explain)?;
+        prepared.note_used(verification.used.clone());
+        let write =
+            |progress: &dyn Progress| (!self.options.dry_run).then(|| prepared.draft(progress));
+        let (draft, ()) = write_while_verifying(self.progress, write, || {
+            if is_later && !has_right_digest(&image, self.progress)? {
+                return Err(explain(rewrite::Error::Changed.into()));
+            }
+            Ok(())
+        })?;
+        Ok((prepared, draft.transpose()?, verification))
+    }
+
+    fn verify(&self, image: &Image<'_>) -> Result<Verification, Error> {
+        if let Some(known) = self.known.filter(|known| known.is_usable()) {
+            return Ok(known.clone());
+        }
+        let data_dir = self.plan.targets().last().filter(|_| !self.options.dry_run);
+        let scratch = data_dir.and_then(|data_dir| scratch(Some(data_dir)));
+        verified(self.input, image, scratch.as_ref(), self.progress)
+    }
+
+    fn prepare(&self) -> Result<Prepared<'r, 'r>, Error> {
+        let abridged = self.input.outline().map(Outline::abridged);
+        match Prepared::expanding(self.plan, &self.input.db()?, abridged, self.progress) {
+            Ok(prepared) => Ok(prepared.adopting(self.unpacked())),
+            Err(error) => Err(restore_error(error).while_doing("nothing was written")),
+        }
+    }
+
+    /// The file to which the input was unpacked, if it can get a name beside the data dirs.
+    fn unpacked(&self) -> Option<&'r File> {
+        self.input.unpacked()?.linkable.as_ref()
+    }
+
+    /// Reads a compressed snapshot once more, for its digest and for the values of the new `db`.
+    fn fill(&self, outline: &Outline, db: Option<(&File, &Path)>) -> Result<(), Error> {
+        let blanks = db.map(|(file, path)| self.blanks(file, path)).transpose()?;
+        let computed = outline
+            .read_through(blanks.as_ref(), self.progress)
+            .map_err(of_archive(&self.input.located().path))?;
+        if let Some(stored) = self.outlined_digest().filter(|stored| *stored != computed) {
+            let message =
+                format!("sha256 differs: the trailer says {stored}, the data gives {computed}");
+            let place = Place::Offset(outline.meta.size_bytes());
+            return Err(damaged(self.input, vec![Finding::damage(Code::Digest, place, message)]));
+        }
+        let Some((blanks, (_, path))) = blanks.zip(db) else { return Ok(()) };
+        Ok(blanks.sync().map_err(IoError::at("write", path))?)
+    }
+
+    /// Reads the new db back, checks its pages, and finds the room for each value.
+    fn blanks<'f>(&self, file: &'f File, path: &Path) -> Result<Blanks<'f>, Error> {
+        let (old, source) = (self.input.db()?, Source::open(path, self.options.reading.access)?);
+        let blanks = match Db::from_bytes(source.bytes(), Limits::default()) {
+            Ok(new) if used_pages(&new, self.progress)?.is_some() => {
+                Blanks::find(&old, &new, file).ok().flatten()
+            }
+            _ => None,
+        };
+        source.check()?;
+        let differs = || {
+            std::io::Error::other(
+                "the written data reads back differently; the disk cannot be trusted",
+            )
+        };
+        Ok(blanks.ok_or_else(differs).map_err(IoError::at("write", path))?)
+    }
+
+    /// The digest to check, if the input is an outline.
+    fn outlined_digest(&self) -> Option<Digest> {
+        self.input.outline()?.digest.filter(|_| !self.options.skip_hash_check)
+    }
+
+    /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.
+    fn image(&self) -> Image<'_> {
+        let image = self.input.image().with_hashed(self.input.unpacked().map(|one| &one.hashed));
+        if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
+    }
+
+    /// Describes in one sentence what was verified.
+    pub fn covered(&self) -> String {
+        let trailer =
+            self.outlined_digest().map_or_else(|| self.image().trailer(), Trailer::Present);
+        match (trailer, self.options.skip_hash_check) {
+            (Trailer::Present(digest), _) => {
+                format!("sha256 {digest} and structure: every byte is as it was saved")
+            }
+            (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are sound; \
+                          changed values would go unnoticed"
+                .to_owned(),
+            (_, false) => "structure only, there is no digest: pages, key space, records and members are sound; \
+                           changed values, or a copy made while a server was writing, would go unnoticed"
+                .to_owned(),
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! Restores data dirs for nodes that run etcd as a static pod, such as those of kubeadm, or as a systemd service.
+//!
+//! The manifest of a service is its unit, its env file or the configuration file of etcd.
+
+mod read;
+mod service;
+mod steps;
+
+use std::{
+    borrow::Cow,
+    ffi::OsString,
+    io::Write as _,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use serde::{Serialize, Serializer};
+
+use read::Read;
+use steps::{Made, steps};
+
+pub use steps::Step;
+
+use super::restore::{self, Restored};
+use crate::{
+    base::os::{self, MetadataExt as _},
+    base::progress::Progress,
+    base::staging::{IoError, Owner, Stage, parent},
+    base::time::Time,
+    error::{Cause, Error},
+    jobs::{
+        reading::json,
+        writing::{apart, file_target, report_remains, sources},
+    },
+    kubernetes::manifest::{Change, Copied},
+    recovery::restore::{InitialCluster, Target},
+};
+
+/// Suffix of a new directory, which is next to the old one.
+const BESIDE: &str = "-restored";
+const NO_WAL_DIR: &str =
+    "no --wal-dir in the manifest: its etcd would not find a WAL outside the data dir";
+
+/// Selects the nodes, and the data to restore.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Options of the restore. The manifests determine the members and their data dirs.
+    pub restore: restore::Options,
+    /// The manifests of one node, or of all nodes of the new cluster.
+    pub manifests: Vec<PathBuf>,
+    /// Settings that override the manifests.
+    pub given: Given,
+    /// Directory for the data dirs of all nodes, each as `ROOT/NAME`. `None` for a single node, whose data dir is
+    /// created in its final place.
+    pub root: Option<PathBuf>,
+    /// Directory for the WAL dirs of all nodes, if they are separate.
+    pub wal_root: Option<PathBuf>,
+}
+
+/// Settings that override the manifests.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Given {
+    /// Name of the only member.
+    pub name: Option<String>,
+    /// Peer URLs of the only member, comma-separated.
+    pub initial_advertise_peer_urls: Option<String>,
+    /// All members, as `name=url,…`.
+    pub initial_cluster: Option<String>,
+    /// Token of the new cluster; `None` to generate one.
+    pub initial_cluster_token: Option<String>,
+    /// The data dir of the only member.
+    pub data_dir: Option<PathBuf>,
+    /// The WAL dir of the only member.
+    pub wal_dir: Option<PathBuf>,
+}
+
+/// The new cluster, and the nodes whose manifests were read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Nodes {
+    /// All members, as `name=url,…`.
+    pub initial_cluster: String,
+    /// Token of the new cluster.
+    pub initial_cluster_token: String,
+    /// Names of members that a manifest lists, but that the new cluster does not have.
+    pub left_out: Vec<String>,
+    /// The nodes, in the order of their manifests.
+    pub nodes: Vec<Node>,
+    /// Steps for the user, in order. The restore itself follows the first step.
+    pub next: Vec<Step>,
+}
+
+/// A node and its new manifest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Node {
+    /// Name of the member.
+    pub name: String,
+    /// Host in the first peer URL.
+    pub host: String,
+    /// Peer URLs of the member, comma-separated.
+    pub initial_advertise_peer_urls: String,
+    /// Path of the manifest that was read.
+    #[serde(serialize_with = "json::path")]
+    pub manifest: PathBuf,
+    /// Path of the changed copy.
+    #[serde(serialize_with = "json::path")]
+    pub new_manifest: PathBuf,
+    /// Current data dir on the node.
+    #[serde(serialize_with = "json::path")]
+    pub old_data_dir: PathBuf,
+    /// Data dir on the node, according to the new manifest.
+    #[serde(serialize_with = "json::path")]
+    pub data_dir: PathBuf,
+    /// WAL dir on the node, according to the new manifest, if it is separate.
+    #[serde(serialize_with = "optional_path")]
+    pub wal_dir: Option<PathBuf>,
+    /// Differences between the manifests.
+    pub changes: Vec<Change>,
+    /// Settings of the manifest that [`Given`] overrides. The new manifest still contains them.
+    pub overruled: Vec<Change>,
+    /// Whether the old data dir is a mount point, and the new one is outside that filesystem.
+    pub leaves_mount: bool,
+    /// The quota that the manifest sets.
+    #[serde(skip)]
+    pub quota_bytes: Option<u64>,
+    /// The user that a unit names, as `USER:GROUP` or `USER:`. The caller must look it up, and make it the owner.
+    #[serde(skip)]
+    pub user: Option<String>,
+    /// For a service: the place on the node that the new manifest takes.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_path")]
+    pub installed: Option<PathBuf>,
+    /// The name of the systemd unit; `None` for a static pod.
+    #[serde(skip)]
+    unit: Option<String>,
+    /// The new manifest, and then the copies of the files that it names.
+    #[serde(skip)]
+    copies: Vec<Copied>,
+    /// The user that etcd runs as, if the manifest or the old data dir shows it.
+    #[serde(skip)]
+    owner: Option<Owner>,
+}
+
+impl Node {
+    /// The copies, each with the path that it is written to.
+    fn files(&self) -> impl Iterator<Item = (PathBuf, &Copied)> {
+        let base = self.new_manifest.with_extension("");
+        self.copies.iter().map(move |copy| (with_suffix(&base, &copy.suffix), copy))
+    }
+
+    /// The end of the new manifest's name.
+    fn suffix(&self) -> &str {
+        self.copies.first().map_or("", |copy| &copy.suffix)
+    }
+}
+
+/// Data dirs that were created, or would be in a dry run, and their nodes.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RestoredNodes {
+    /// The data dirs.
+    #[serde(flatten)]
+    pub restored: Restored,
+    /// The nodes.
+    #[serde(flatten)]
+    pub nodes: Nodes,
+}
+
+/// Derives the new cluster from the manifests, without reading or writing anything else. With a single manifest, its
+/// node is the only member, unless [`Given::initial_cluster`] is set.
+///
+/// # Errors
+/// If a manifest cannot be read, does not describe a member, or contradicts another one.
+pub fn nodes(options: &Options) -> Result<Nodes, Error> {
+    let Options { given, manifests, .. } = options;
+    let read = manifests.iter().map(|path| Read::new(path, given));
+    let read = read.collect::<Result<Vec<_>, Error>>()?;
+    for (at, one) in read.iter().enumerate() {
+        if let Some(same) = read[..at].iter().find(|same| same.name == one.name) {
+            let message = format!("has the same --name as {}: {:?}", same.path.display(), one.name);
+            return Err(refused(message).at(&one.path));
+        }
+    }
+    let own =
+        |one: &Read| one.urls.iter().map(|url| format!("{}={url}", one.name)).collect::<Vec<_>>();
+    let derived = || read.iter().flat_map(own).collect::<Vec<_>>().join(",");
+    let initial_cluster = given.initial_cluster.clone().unwrap_or_else(derived);
+    let cluster =
+        InitialCluster::parse(&initial_cluster).map_err(crate::recovery::restore::Error::from)?;
+    if cluster.names().count() > manifests.len() && given.initial_cluster_token.is_none() {
+        let message = "members that are restored one by one need the same --initial-cluster-token: choose one";
+        return Err(refused(message));
+    }
+    let token = || format!("restored-{}", Time::from(SystemTime::now()).whole());
+    let mut left_out: Vec<String> = read.iter().flat_map(|one| one.others.clone()).collect();
+    left_out.retain(|name| cluster.peer_urls(name).is_none());
+    left_out.sort();
+    left_out.dedup();
+    let nodes = read.into_iter().map(|one| one.node(given, &initial_cluster, &cluster));
+    let mut nodes: Vec<Node> = nodes.collect::<Result<_, _>>()?;
+    if let Some(root) = &options.root {
+        let copy = |node: &Node| with_suffix(&root.join(&node.name), node.suffix());
+        nodes.iter_mut().for_each(|node| node.new_manifest = copy(node));
+    }
+    if manifests.len() > 1 || options.root.is_some() {
+        // These files are copies, whose places on their nodes are unknown.
+        let elsewhere = nodes
+            .iter_mut()
+            .filter(|node| node.suffix() != ".service")
+            .filter_map(|node| node.installed.as_mut());
+        elsewhere.for_each(|path| {
+            *path = Path::new("/path/to").join(path.file_name().unwrap_or_default())
+        });
+    }
+    let wal_root = wal_root(&nodes, options)?;
+    let made = options.root.as_deref().map(|root| Made { root, wal_root: wal_root.as_deref() });
+    Ok(Nodes {
+        next: steps(&nodes, made.as_ref(), &left_out, cluster.names().count()),
+        nodes,
+        initial_cluster_token: given.initial_cluster_token.clone().unwrap_or_else(token),
+        initial_cluster,
+        left_out,
+    })
+}
+
+/// Creates the data dir of a single node next to its old one, or the data dirs of all nodes in [`Options::root`]. Also
+/// writes a changed copy of each manifest, named after the data dir with the extension `.yaml`, `.service` or `.env`.
+///
+/// # Errors
+/// If [`nodes`] or [`restore::restore`] fails, or a copy cannot be written.
+pub fn restore(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<RestoredNodes, Error> {
+    let sources = sources(path, &options.restore.reading);
+    restore_with(&sources, options, progress, |options| restore::restore(path, options, progress))
+}
+
+/// Like [`restore`], with a function that restores the input at `sources`.
+pub(crate) fn restore_with(
+    sources: &[&Path],
+    options: &Options,
+    progress: &dyn Progress,
+    restore: impl FnOnce(&restore::Options) -> Result<Restored, Error>,
+) -> Result<RestoredNodes, Error> {
+    let nodes = nodes(options)?;
+    let mut restoring = options.restore.clone();
+    restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
+    restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
+    restoring.plan.target = target(&nodes.nodes, options)?;
+    let owner = nodes.nodes.first().and_then(|first| first.owner);
+    if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
+        restoring.plan.owner = owner;
+    }
+    if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
+        let mut read = sources.to_vec();
+        read.extend(one.copies.iter().map(|copy| copy.of.as_path()));
+        for (path, _) in one.files() {
+            apart(&read, &path)?;
+            // If the parent directory does not exist, the restore creates it.
+            if parent(&path).exists() {
+                file_target(&read, &path, progress)?;
+            }
+        }
+    } else {
+        nodes.nodes.iter().for_each(|node| report_remains(&node.new_manifest, progress));
+    }
+    let restored = restore(&restoring)?;
+    if !restoring.dry_run {
+        let context = "the data is restored, but a manifest may be missing (remove the new data dirs before you restore again)";
+        nodes
+            .nodes
+            .iter()
+            .flat_map(Node::files)
+            .try_for_each(|(path, copy)| write(&path, copy))
+            .map_err(|error| error.while_doing(context))?;
+    }
+    Ok(RestoredNodes { restored, nodes })
+}
+
+/// Returns where to create the data dirs.
+fn target(nodes: &[Node], options: &Options) -> Result<Target, Error> {
+    let Some(root) = &options.root else {
+        let [one] = nodes else {
+            return Err(refused("the data dirs of several nodes need a directory to go to"));
+        };
+        return Ok(Target::One {
+            name: one.name.clone(),
+            initial_advertise_peer_urls: one.initial_advertise_peer_urls.clone(),
+            data_dir: one.data_dir.clone(),
+            wal_dir: one.wal_dir.clone(),
+        });
+    };
+    Ok(Target::All { root: root.clone(), wal_root: wal_root(nodes, options)? })
+}
+
+/// Returns the directory for the WAL dirs of all nodes; `None` if they are part of the data dirs, or for a single node.
+fn wal_root(nodes: &[Node], options: &Options) -> Result<Option<PathBuf>, Error> {
+    let Some(root) = &options.root else { return Ok(None) };
+    let separate = nodes.iter().filter(|node| node.wal_dir.is_some()).count();
+    match (separate, &options.wal_root) {
+        (0, None) => Ok(None),
+        (0, Some(_)) => Err(refused(NO_WAL_DIR)),
+        (some, _) if some < nodes.len() => {
+            Err(refused("some of the manifests have --wal-dir: restore each node by itself"))
+        }
+        (_, given) => Ok(Some(given.clone().unwrap_or_else(|| with_suffix(root, "-wal")))),
+    }
+}
+
+/// Writes a copy with the permissions of its original. The server reads its configuration itself, so the copy gets the owner
+/// too, if this user may give it.
+fn write(path: &Path, copy: &Copied) -> Result<(), Error> {
+    let old = copy.of.metadata().map_err(IoError::at("open", &copy.of))?;
+    let stage = Stage::file(path)?;
+    let mut file = stage.handle();
+    let owner = Some(Owner { uid: old.uid(), gid: old.gid() }).filter(|_| os::own_ids().0 == 0);
+    let written = file
+        .write_all(copy.text.as_bytes())
+        .and_then(|()| owner.map_or(Ok(()), |owner| owner.take(file)));
+    written
+        .and_then(|()| os::set_mode(file, old.mode() & 0o777))
+        .and_then(|()| file.sync_all())
+        .map_err(IoError::at("write", path))?;
+    Ok(stage.commit()?)
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path: OsString = path.into();
+    path.push(suffix);
+    path.into()
+}
+
+fn refused(message: impl Into<Cow<'static, str>>) -> Error {
+    Error::new(Cause::Option(message.into()))
+}
+
+fn optional_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+    match path {
+        Some(path) => json::path(path, serializer),
+        None => serializer.serialize_none(),
+    }
+}

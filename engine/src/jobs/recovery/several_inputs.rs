@@ -1,0 +1,196 @@
+//! Examines several inputs, and compares them only while their files hold still.
+
+use std::path::{Path, PathBuf};
+
+use crate::{
+    base::progress::Progress,
+    error::{Cause, Error, ErrorKind},
+    input::archive,
+    input::datadir,
+    input::member::{Opened, Options, until_still},
+    jobs::{Input, Words, backup::shelved::name_newest},
+    recovery::diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
+};
+
+/// What no file shows: the bump of an earlier restore, and the quota of the servers.
+pub(crate) type Known = (Option<u64>, Option<u64>);
+
+/// Examines inputs, as often as a running server changes them. An input that never holds still is refused, and the
+/// others are judged without it.
+pub(crate) struct Examiner<'e> {
+    paths: &'e [PathBuf],
+    /// How to read each path.
+    readings: &'e [Options],
+    progress: &'e dyn Progress,
+    words: &'e dyn Words,
+    /// Why an input cannot be read, for each path.
+    refused: Vec<Option<Error>>,
+    /// Whether to find the times of the revisions.
+    with_times: bool,
+}
+
+impl<'e> Examiner<'e> {
+    pub fn new(
+        paths: &'e [PathBuf],
+        readings: &'e [Options],
+        progress: &'e dyn Progress,
+        words: &'e dyn Words,
+    ) -> Self {
+        let refused = paths.iter().map(|_| None).collect();
+        Self { paths, readings, progress, words, refused, with_times: true }
+    }
+
+    /// Spares the pass that finds the times of the revisions.
+    pub fn without_times(self) -> Self {
+        Self { with_times: false, ..self }
+    }
+
+    /// Examines the inputs and builds their best state, until their files hold still.
+    pub fn recovered(&mut self, known: Known) -> Result<(Vec<Examined>, Recovered), Error> {
+        until_still(|is_last| {
+            let attempt = self.examine().map(|examined| (self.compare(&examined, known), examined));
+            let inputs = attempt.iter().flat_map(|(_, examined)| examined);
+            let is_still = self.held_still(is_last, inputs.map(|one| one.opened.as_ref()));
+            is_still.then(|| attempt.and_then(|(recovered, examined)| Ok((examined, recovered?))))
+        })
+    }
+
+    /// The error of the first input that was refused and may hold data.
+    pub fn into_unread(mut self) -> Option<Error> {
+        let place = self.unread().into_iter().next()?;
+        self.refused.get_mut(place)?.take()
+    }
+
+    /// The inputs that were refused and may hold data. An empty directory and a ruined file hold none.
+    fn unread(&self) -> Vec<usize> {
+        let is_empty = |path: &Path| {
+            path.read_dir().is_ok_and(|mut entries| {
+                entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))
+            })
+        };
+        let may_hold = |(place, path): &(usize, &PathBuf)| {
+            self.refused(*place)
+                .is_some_and(|error| error.kind() == ErrorKind::Cannot && !is_empty(path))
+        };
+        self.paths.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
+    }
+
+    /// Examines all inputs that were not refused before.
+    ///
+    /// # Errors
+    /// If no input can be read, or the work was interrupted.
+    pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
+        let mut examined = Vec::new();
+        for (place, (path, reading)) in self.paths.iter().zip(self.readings).enumerate() {
+            if self.refused(place).is_none() {
+                match self.examine_still(path, reading) {
+                    Ok(one) => {
+                        examined.push(one);
+                        continue;
+                    }
+                    Err(error) if self.progress.interrupted() => return Err(error),
+                    Err(error) => self.refuse(place, error),
+                }
+            }
+            let problem = self.refused(place).map(|error| self.words.sentence(error));
+            let mut unread = Examined::unreadable(path, problem.unwrap_or_default());
+            if let Some(Cause::Locate(datadir::Error::NoDatabase { nearby, .. })) =
+                self.refused(place).map(Error::cause)
+            {
+                unread.facts.inside = nearby.meant().map(Path::to_path_buf);
+            }
+            examined.push(unread);
+        }
+        if self.refused.iter().any(Option::is_none) {
+            return Ok(examined);
+        }
+        let last = self.refused.pop().flatten();
+        self.report_refused();
+        Err(last.unwrap_or_else(no_path))
+    }
+
+    /// Reports each input that was refused.
+    pub fn report_refused(&self) {
+        for (path, refused) in self.paths.iter().zip(&self.refused) {
+            refused.iter().for_each(|error| self.words.refused(path, error));
+        }
+    }
+
+    fn refused(&self, place: usize) -> Option<&Error> {
+        self.refused.get(place)?.as_ref()
+    }
+
+    fn refuse(&mut self, place: usize, error: Error) {
+        if let Some(refused) = self.refused.get_mut(place) {
+            *refused = Some(error);
+        }
+    }
+
+    /// Compares the examined inputs.
+    ///
+    /// # Errors
+    /// If a page turns out to be damaged after the check found it sound, or a file changed.
+    pub fn answer(&self, examined: &[Examined]) -> Result<Answer, Error> {
+        Ok(self.compare(examined, (None, None))?.answer)
+    }
+
+    fn compare(
+        &self,
+        examined: &[Examined],
+        (restored_with_bump, quota_bytes): Known,
+    ) -> Result<Recovered, Error> {
+        let reading = self.readings.first().map(Options::for_file).unwrap_or_default();
+        let given = Given { reading, restored_with_bump, quota_bytes, unread: self.unread() };
+        Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)
+    }
+
+    /// Returns whether no file has changed, so that what was read can be trusted. After the last attempt, refuses the
+    /// inputs that changed. `opened` has each input that was opened at its place.
+    pub fn held_still<'o>(
+        &mut self,
+        is_last: bool,
+        opened: impl Iterator<Item = Option<&'o Opened>>,
+    ) -> bool {
+        let mut still = true;
+        for (place, opened) in opened.enumerate().filter_map(|(place, one)| Some((place, one?))) {
+            let Err(error) = opened.check() else { continue };
+            still = false;
+            if is_last {
+                self.refuse(
+                    place,
+                    crate::jobs::reading::input::refused(&opened.located().db, error),
+                );
+            }
+        }
+        still
+    }
+
+    fn examine_still(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
+        until_still(|is_last| {
+            let examined = self.examine_one(path, reading);
+            (is_last || !examined.as_ref().is_err_and(Error::has_moved)).then_some(examined)
+        })
+    }
+
+    fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
+        // With several inputs, the options about the WAL are meant for the members.
+        let alone = reading.for_file();
+        let is_alone = self.paths.len() > 1 && archive::is_file(path);
+        let reading = if is_alone { &alone } else { reading };
+        let input = Input::open(path, reading, self.progress)
+            .map_err(|error| name_newest(error, reading, self.progress))?;
+        if input.files().is_none()
+            && let Err(error) = input.file_db()
+            && error.kind() != ErrorKind::Damage
+        {
+            // This is not a database, unless its pages could not be read: return before reading all of its bytes.
+            input.settle()?;
+            return Err(error);
+        }
+        Ok(Examined::of(path, input.into_opened(), (reading, self.with_times), self.progress)?)
+    }
+}
+
+fn no_path() -> Error {
+    Cause::Option("no path was given".into()).into()
+}

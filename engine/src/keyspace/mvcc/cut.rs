@@ -1,0 +1,325 @@
+//! Selects part of a key space: a past revision, a compacted history, or only some keys. Decides for each record
+//! whether it stays.
+//!
+//! Whenever records are dropped, the history is marked as compacted, as a server does it. So a client that watches from
+//! an older revision gets an error instead of silently missing the dropped records.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use prost::Message as _;
+use serde::{Serialize, Serializer};
+
+use super::{Error, KeyIndex, KeyName, KeySpace, Record, index::RecordRef, is_readable};
+use crate::{
+    base::progress::Progress,
+    formats::{bolt::Item, pb::mvccpb::KeyValue},
+    keyspace::schema::{Revision, Store, small},
+};
+
+/// Selects keys by their prefixes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prefixes {
+    /// If this is not empty, a key must start with one of these prefixes.
+    pub keep: Vec<Vec<u8>>,
+    /// A key must not start with any of these prefixes.
+    pub drop: Vec<Vec<u8>>,
+}
+
+impl Prefixes {
+    /// Whether all keys are selected.
+    pub fn is_empty(&self) -> bool {
+        self.keep.is_empty() && self.drop.is_empty()
+    }
+
+    /// Whether `key` is selected.
+    pub fn chooses(&self, key: &[u8]) -> bool {
+        let begins = |prefix: &Vec<u8>| key.starts_with(prefix);
+        (self.keep.is_empty() || self.keep.iter().any(begins)) && !self.drop.iter().any(begins)
+    }
+
+    /// The prefixes that matched no key, probably because of a typing mistake. `seen` says which ones matched.
+    fn without_keys(&self, seen: &[bool]) -> Vec<Vec<u8>> {
+        let all = self.keep.iter().chain(&self.drop);
+        all.zip(seen).filter(|(_, seen)| !**seen).map(|(prefix, _)| prefix.clone()).collect()
+    }
+}
+
+/// What happens to keys whose lease no longer exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LeaseOrphans {
+    /// They are kept unchanged. A server logs an error for each of them and never deletes it.
+    Keep,
+    /// They are dropped, as they would have been when their lease ended.
+    DropKeys,
+    /// They are kept, but their newest record is written without the lease.
+    Detach,
+}
+
+/// The part of a key space to select.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The revision to show, or `None` for the newest.
+    pub revision: Option<i64>,
+    /// The keys to keep.
+    pub keys: Prefixes,
+    /// What happens to keys whose lease does not exist.
+    pub orphans: LeaseOrphans,
+}
+
+impl Part {
+    /// All keys at the newest revision.
+    pub(crate) fn whole() -> Self {
+        Self { revision: None, keys: Prefixes::default(), orphans: LeaseOrphans::Keep }
+    }
+}
+
+/// A key that is attached to a lease that does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Orphan {
+    /// Its name.
+    #[serde(flatten, serialize_with = "key_name")]
+    pub key: Vec<u8>,
+    /// The lease. In JSON in hex, as etcdctl shows it.
+    #[serde(serialize_with = "hex")]
+    pub lease: i64,
+}
+
+fn key_name<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    KeyName::from(key).serialize(serializer)
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+fn hex<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&format_args!("{id:x}"))
+}
+/// A selected part of a key space.
+#[derive(Debug)]
+pub struct Cut<'a> {
+    revision: i64,
+    /// The revision to which the history will be compacted.
+    compaction: Option<i64>,
+    /// Whether the caller raises the revision, and compacts to the raised one.
+    is_raised: bool,
+    keys: Prefixes,
+    orphans: LeaseOrphans,
+    /// The newest record of every key at `compaction` or at `revision`. `None` if it is not needed.
+    index: Option<KeyIndex<'a>>,
+    leases: LeaseUse,
+    summary: CutSummary,
+}
+
+/// The effect of a cut on keys and leases. Records are only counted when they are written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CutSummary {
+    /// Number of live keys that are kept, or `None` if they were not counted.
+    pub keys_kept: Option<u64>,
+    /// Number of live keys that are dropped.
+    pub keys_dropped: u64,
+    /// Number of leases that are dropped because all of their keys are dropped.
+    pub leases_dropped: u64,
+    /// Selected keys whose lease does not exist, in key order.
+    pub orphans: Vec<Orphan>,
+    /// Prefixes that match no key.
+    pub idle_prefixes: Vec<Vec<u8>>,
+    /// Prefixes to keep for which no key is left.
+    pub barren_prefixes: Vec<Vec<u8>>,
+}
+
+/// The number of kept and dropped keys for each existing lease.
+type LeaseUse = BTreeMap<i64, (u64, u64)>;
+
+/// Whether a record is kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision<'a> {
+    /// The record is dropped.
+    Drop,
+    /// The record is kept, with this value.
+    Keep(Cow<'a, [u8]>),
+}
+
+impl<'a> Cut<'a> {
+    /// Keeps all of `space` and compacts its history to revision `to`.
+    ///
+    /// # Errors
+    /// If `to` is already compacted or in the future, or if a page or record is damaged.
+    pub fn compacted(
+        space: &KeySpace<'a>,
+        to: i64,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            revision: space.current_revision(),
+            compaction: Some(space.compactable(to)?),
+            is_raised: false,
+            keys: Prefixes::default(),
+            orphans: LeaseOrphans::Keep,
+            index: Some(KeyIndex::build_confirmed(space.bucket(), to, progress)?),
+            leases: LeaseUse::new(),
+            summary: CutSummary::default(),
+        })
+    }
+
+    /// Selects `part` of `space`, which must belong to `store`.
+    ///
+    /// # Errors
+    /// If the revision is compacted or in the future, or if a page or record is damaged.
+    pub fn part(
+        store: &Store<'a>,
+        space: &KeySpace<'a>,
+        part: &Part,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Self::of(store, space, (part, false), progress)
+    }
+
+    /// Like [`Cut::part`], for a caller that raises the revision: keeps what a server's compaction to the raised one keeps.
+    pub(crate) fn live(
+        store: &Store<'a>,
+        space: &KeySpace<'a>,
+        part: &Part,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Self::of(store, space, (part, true), progress)
+    }
+
+    fn of(
+        store: &Store<'a>,
+        space: &KeySpace<'a>,
+        (part, is_raised): (&Part, bool),
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let revision = space.readable(part.revision)?;
+        let index = KeyIndex::build_confirmed(space.bucket(), revision, progress)?;
+        let mut cut = Self {
+            revision,
+            compaction: None,
+            is_raised,
+            keys: part.keys.clone(),
+            orphans: part.orphans,
+            index: None,
+            leases: LeaseUse::new(),
+            summary: CutSummary::default(),
+        };
+        cut.look_at_live(store, &index)?;
+        let orphans = !cut.summary.orphans.is_empty();
+        // Dropping keys requires a compaction; see the module.
+        let drops =
+            is_raised || !cut.keys.is_empty() || (orphans && cut.orphans == LeaseOrphans::DropKeys);
+        cut.compaction = drops.then_some(revision);
+        let detaches = orphans && cut.orphans == LeaseOrphans::Detach;
+        cut.index = (drops || detaches).then_some(index);
+        Ok(cut)
+    }
+
+    fn look_at_live(&mut self, store: &Store<'a>, index: &KeyIndex<'a>) -> Result<(), Error> {
+        self.leases =
+            small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect();
+        let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
+        let mut kept = vec![false; self.keys.keep.len()];
+        // The record that a bump leaves behind has no key.
+        let live = index.live_keys() - u64::from(index.get(b"")?.is_some());
+        let (mut summary, mut leases) = (CutSummary::default(), std::mem::take(&mut self.leases));
+        let matters = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
+        index.for_each(matters, &mut |record| {
+            let (key, lease) = (record.kv.key, record.kv.lease);
+            let prefixes = self.keys.keep.iter().chain(&self.keys.drop);
+            for (seen, prefix) in seen.iter_mut().zip(prefixes) {
+                *seen |= key.starts_with(prefix);
+            }
+            let chosen = self.keys.chooses(key);
+            summary.keys_dropped += u64::from(!chosen && !key.is_empty());
+            if chosen {
+                for (kept, prefix) in kept.iter_mut().zip(&self.keys.keep) {
+                    *kept |= key.starts_with(prefix);
+                }
+            }
+            match leases.get_mut(&lease) {
+                _ if lease == 0 => {}
+                Some((stay, go)) => *(if chosen { stay } else { go }) += 1,
+                None if chosen => summary.orphans.push(Orphan { key: key.to_vec(), lease }),
+                None => {}
+            }
+        })?;
+        summary.orphans.sort();
+        summary.idle_prefixes = self.keys.without_keys(&seen);
+        let barren = self.keys.keep.iter().zip(kept).filter(|(_, kept)| !kept);
+        summary.barren_prefixes = barren.map(|(prefix, _)| prefix.clone()).collect();
+        if self.orphans == LeaseOrphans::DropKeys {
+            summary.keys_dropped += summary.orphans.len() as u64;
+        }
+        summary.keys_kept = Some(live.saturating_sub(summary.keys_dropped));
+        self.leases = leases;
+        summary.leases_dropped =
+            self.leases.keys().filter(|id| !self.keeps_lease(**id)).count() as u64;
+        self.summary = summary;
+        Ok(())
+    }
+
+    /// The selected revision. It becomes the revision of the new store.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// The compaction mark to write, or `None` to leave the marks unchanged.
+    pub fn compaction(&self) -> Option<Revision> {
+        self.compaction.map(|main| Revision { main, sub: 0 })
+    }
+
+    /// The effect on keys and leases.
+    pub fn summary(&self) -> &CutSummary {
+        &self.summary
+    }
+
+    /// Whether lease `id` is kept. A lease is dropped if it had keys and all of them are dropped.
+    pub fn keeps_lease(&self, id: i64) -> bool {
+        !matches!(self.leases.get(&id), Some((0, 1..)))
+    }
+
+    /// Decides whether `item`, an element of bucket `key`, is kept.
+    ///
+    /// # Errors
+    /// If it is not a valid record.
+    pub fn decide(&self, item: &Item<'a>) -> Result<Decision<'a>, Error> {
+        let key = Record::key_of(item)?;
+        let main = key.revision.main;
+        let stays = Decision::Keep(Cow::Borrowed(item.value));
+        if main > self.revision {
+            return Ok(Decision::Drop);
+        }
+        let Some(index) = &self.index else { return Ok(stays) };
+        let record = Record::decode(item)?;
+        if !self.keys.chooses(record.kv.key) {
+            return Ok(Decision::Drop);
+        }
+        let newest = !key.tombstone && index.is_live(item, &record);
+        // The record of the new bump supersedes that of an earlier one.
+        if self.is_raised && !(newest && is_readable(record.kv.key)) {
+            return Ok(Decision::Drop);
+        }
+        if self.compaction.is_some_and(|compaction| {
+            // Like servers since 3.4.34 and 3.5.16, keep a deletion at the compacted revision itself.
+            main < compaction && !newest || main == compaction && !newest && !key.tombstone
+        }) {
+            return Ok(Decision::Drop);
+        }
+        let lost = |lease: i64| lease != 0 && !self.leases.contains_key(&lease);
+        match self.orphans {
+            LeaseOrphans::DropKeys if newest && lost(record.kv.lease) => Ok(Decision::Drop),
+            LeaseOrphans::Detach if newest && lost(record.kv.lease) => {
+                let kv = record.kv;
+                let detached = KeyValue {
+                    key: kv.key.to_vec(),
+                    create_revision: kv.create_revision,
+                    mod_revision: kv.mod_revision,
+                    version: kv.version,
+                    value: kv.value.to_vec(),
+                    lease: 0,
+                };
+                Ok(Decision::Keep(Cow::Owned(detached.encode_to_vec())))
+            }
+            _ => Ok(stays),
+        }
+    }
+}

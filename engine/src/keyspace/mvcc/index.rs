@@ -1,0 +1,649 @@
+//! An index of the newest record of each key. It is built in parallel and uses little memory.
+//!
+//! The bucket is read in waves of a few dozen megabytes. In each wave, threads decode leaves in parallel and create one
+//! *slot* per record: a fingerprint of the key and the position of the record. The slots are sorted by shard, which is
+//! part of the fingerprint. Then all shards add their slots in parallel, each in revision order, while the next wave is
+//! read. So the result does not depend on the number of threads. The index uses 20 bytes per key (28 with a [`Watch`]
+//! that compares successive records), plus the free space of the hash tables.
+//!
+//! A fingerprint has 96 bits. Its hash key is random for every index, so an attacker cannot construct collisions. Among
+//! a billion keys, the probability of a collision is below 2^−36. Lookups compare the full key with the record.
+
+mod backwards;
+mod confirmed;
+mod spill;
+mod table;
+
+pub(super) use backwards::Marked;
+pub(crate) use spill::sum_live;
+pub(super) use spill::{AT_ONCE, Stopped, Words, watch_spilled};
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use rayon::prelude::*;
+use siphasher::sip128::SipHasher13;
+
+use self::table::Table;
+use super::{
+    Error, Record, Scan,
+    by_key::{self, Keyed},
+};
+use crate::{
+    base::{progress::Progress, source::prefetch_all},
+    formats::bolt::{
+        Bucket, Error as BoltError, Item, PageId,
+        bucket::Root,
+        page::{Leaf, Node},
+        walk::Subtree,
+    },
+    keyspace::schema::{RecordError, RecordKey},
+    keyspace::status_hash::Sum,
+};
+
+/// How many bytes of the file each thread reads in one wave. This limits the number of slots in memory.
+const WAVE_BYTES: u64 = 16 << 20;
+/// How many bytes of the file form a part, the smallest unit of parallel work.
+const PART_BYTES: u64 = 2 << 20;
+/// How many records ahead a page is requested from memory.
+const AHEAD: usize = 8;
+/// Number of hash tables; a power of two.
+const SHARDS: usize = 64;
+
+/// The position of a record: page and element in a single word, to keep the index small.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RecordRef(u64);
+
+impl RecordRef {
+    /// A page has fewer than 2^16 elements.
+    const INDEX_BITS: u32 = 16;
+    /// The two highest bits describe the record. Page ids of real files never need them.
+    const TOMBSTONE: u64 = 1 << 63;
+    const LEASED: u64 = 1 << 62;
+    const MARKS: u64 = Self::TOMBSTONE | Self::LEASED;
+
+    pub(super) fn new(item: &Item<'_>, record: &Record<'_>) -> Self {
+        let tombstone = if record.key.tombstone { Self::TOMBSTONE } else { 0 };
+        let leased = if record.kv.lease == 0 { 0 } else { Self::LEASED };
+        Self((item.page.0 << Self::INDEX_BITS | item.index as u64) | tombstone | leased)
+    }
+
+    pub(super) fn is_tombstone(self) -> bool {
+        self.0 & Self::TOMBSTONE != 0
+    }
+
+    pub(super) fn is_leased(self) -> bool {
+        self.0 & Self::LEASED != 0
+    }
+
+    pub(super) fn page(self) -> PageId {
+        PageId((self.0 & !Self::MARKS) >> Self::INDEX_BITS)
+    }
+
+    /// The index of the element on its page.
+    pub(super) fn index(self) -> usize {
+        (self.0 & ((1 << Self::INDEX_BITS) - 1)) as usize
+    }
+
+    pub(super) fn record<'a>(self, bucket: &Bucket<'a>) -> Result<Record<'a>, Error> {
+        Record::decode(&self.item(bucket)?)
+    }
+
+    fn item<'a>(self, bucket: &Bucket<'a>) -> Result<Item<'a>, Error> {
+        let leaf = match bucket.root() {
+            Root::Inline(leaf) => leaf,
+            Root::Page(_) => leaf_at(bucket, self.page())?,
+        };
+        Ok(leaf.item(self.index())?)
+    }
+}
+
+pub(super) fn leaf_at<'a>(bucket: &Bucket<'a>, page: PageId) -> Result<Leaf<'a>, BoltError> {
+    let page = bucket.db().page(page)?;
+    match page.node()? {
+        Node::Leaf(leaf) => Ok(leaf),
+        Node::Branch(_) => {
+            Err(BoltError::WrongKind { page: page.id, found: page.header.flags, expected: "leaf" })
+        }
+    }
+}
+
+/// A hash of a key.
+type Fingerprint = [u32; 3];
+
+/// A key's fingerprint, the position of a record, and the data that a watch keeps about the record. All fields are
+/// 32-bit words, to avoid padding.
+#[derive(Clone, Copy, Default)]
+struct Slot<K> {
+    fingerprint: Fingerprint,
+    place: [u32; 2],
+    kept: K,
+}
+
+impl<K> Slot<K> {
+    fn new(fingerprint: Fingerprint, RecordRef(place): RecordRef, kept: K) -> Self {
+        Self { fingerprint, place: [(place >> 32) as u32, place as u32], kept }
+    }
+
+    fn place(&self) -> RecordRef {
+        let [high, low] = self.place;
+        RecordRef(u64::from(high) << 32 | u64::from(low))
+    }
+
+    fn shard(&self) -> usize {
+        shard(self.fingerprint)
+    }
+}
+
+fn shard([first, ..]: Fingerprint) -> usize {
+    first as usize % SHARDS
+}
+
+/// Computes fingerprints, with a different hash key for every index.
+#[derive(Clone, Copy)]
+struct Fingerprints {
+    hasher: SipHasher13,
+    #[cfg(test)]
+    is_blind: bool,
+}
+
+impl Fingerprints {
+    fn new() -> Self {
+        let random = RandomState::new();
+        Self {
+            hasher: SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)),
+            #[cfg(test)]
+            is_blind: confirmed::tests::is_next_blind(),
+        }
+    }
+
+    #[inline]
+    fn of(self, key: &[u8]) -> Fingerprint {
+        #[cfg(test)]
+        let key = if self.is_blind { &[] } else { key };
+        let hash = self.hasher.hash(key);
+        [hash.h1 as u32, (hash.h1 >> 32) as u32, hash.h2 as u32]
+    }
+}
+
+/// The newest record of each key at a revision. `K` is the data that a watch keeps about each record.
+pub struct KeyIndex<'a, K = ()> {
+    bucket: Option<Bucket<'a>>,
+    fingerprints: Fingerprints,
+    shards: Vec<Table<K>>,
+    live: u64,
+}
+
+impl<K> std::fmt::Debug for KeyIndex<'_, K> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyIndex").field("live", &self.live).finish()
+    }
+}
+
+/// Observes all records while an index is built, and each pair of successive records of the same key.
+///
+/// There are many instances. One for each part of the bucket sees the records of that part in order. One for each shard
+/// sees the successive records of its keys. At the end all are joined into one, first the parts in order, then the
+/// shards.
+pub(super) trait Watch<'a>: Send {
+    /// Data kept about the newest record of each key.
+    type Kept: Copy + Default + Send + Sync;
+    /// The result of joining a part, which is needed to interpret the data kept by that part.
+    type Link: Send + Sync;
+    /// Whether to observe successive records.
+    const SUCCESSIONS: bool;
+    /// Returns the data to keep about `record`, which is stored in `item`.
+    fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> Self::Kept;
+    /// Combines the data kept so far for a key with that of its next record, `next`. `link` is the result of joining
+    /// the part that contains the record.
+    fn follow(_previous: Option<Self::Kept>, next: Self::Kept, _link: &Self::Link) -> Self::Kept {
+        next
+    }
+    /// Whether the kept data alone shows that `next` is a valid successor of `previous`, or a valid first record. If
+    /// not, the records are read again and passed to [`Watch::first`] or [`Watch::pair`].
+    fn is_valid_successor(_previous: Option<Self::Kept>, _next: Self::Kept) -> bool {
+        true
+    }
+    /// Called for each leaf, before its records.
+    fn leaf(&mut self, _: &Leaf<'a>) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Called for each element after the requested revision.
+    fn beyond(&mut self, _: &Item<'a>) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Called for each record, in revision order.
+    fn record(&mut self, _: &Record<'a>) {}
+    /// Called for the first record of a key.
+    fn first(&mut self, _: &Record<'a>) {}
+    /// Called for two successive records of a key.
+    fn pair(&mut self, _previous: &Record<'a>, _next: &Record<'a>) {}
+    /// Called for an element that is not a valid record. By default, this stops with an error.
+    fn undecodable(&mut self, item: &Item<'a>, error: RecordError) -> Result<(), Error> {
+        Err(Error::Record { place: super::record::place(item), error })
+    }
+    /// Appends `next`, whose records directly follow those of `self`.
+    fn join(&mut self, next: Self) -> Self::Link;
+}
+
+/// Observes nothing.
+struct Plain;
+
+/// Computes the part of the status hash that covers this bucket.
+///
+/// The checksum would wait for memory most of the time. So the processor loads each value while its record is indexed,
+/// and the checksum stays one leaf behind.
+#[derive(Default)]
+struct Summing<'a> {
+    sum: Sum,
+    /// The keys and values of the last leaf, which the checksum still lacks.
+    behind: &'a [u8],
+}
+
+impl Summing<'_> {
+    fn caught_up(&mut self) -> &mut Sum {
+        self.sum.crc.update(std::mem::take(&mut self.behind));
+        &mut self.sum
+    }
+}
+
+impl<'a> Watch<'a> for Summing<'a> {
+    type Kept = ();
+    type Link = ();
+    const SUCCESSIONS: bool = false;
+    fn keep(&mut self, item: &Item<'a>, _: &Record<'a>) {
+        prefetch_all(item.value);
+    }
+    fn leaf(&mut self, leaf: &Leaf<'a>) -> Result<(), Error> {
+        self.behind = self.caught_up().begin_leaf(leaf)?;
+        Ok(())
+    }
+    fn join(&mut self, mut next: Self) {
+        self.caught_up().join(next.caught_up());
+    }
+}
+
+impl<'a> Watch<'a> for Plain {
+    type Kept = ();
+    type Link = ();
+    const SUCCESSIONS: bool = false;
+    fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
+    fn join(&mut self, Plain: Plain) {}
+}
+
+impl<'a> KeyIndex<'a> {
+    /// Indexes the records of `bucket` up to main revision `at`. The page tree must be sound. `None` is an empty
+    /// bucket.
+    ///
+    /// # Errors
+    /// If a page or record is damaged.
+    pub fn build(
+        bucket: Option<&Bucket<'a>>,
+        at: i64,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Self::build_scanned(bucket, at, Scan::Parallel, progress)
+    }
+
+    /// Like [`KeyIndex::build`]. With [`Scan::InOrder`], the page tree may be damaged.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn build_scanned(
+        bucket: Option<&Bucket<'a>>,
+        at: i64,
+        scan: Scan,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        Self::build_watched(bucket, at, scan, progress, || Plain).map(|(index, _)| index)
+    }
+
+    /// The newest records of all keys that are missing in `other`, in random order. Keys are compared by their
+    /// fingerprints, so `other` must have been built with this index in [`KeyIndex::build_backwards`].
+    pub(super) fn missing_in<'s>(
+        &'s self,
+        other: &'s Self,
+    ) -> impl ParallelIterator<Item = Result<Record<'a>, Error>> + 's {
+        let shards = self.shards.par_iter().zip(&other.shards);
+        let missing = shards.flat_map_iter(|(own, theirs)| {
+            let is_live = |slot: &Slot<()>| !slot.place().is_tombstone();
+            let lacks = move |slot: &&Slot<()>| !theirs.get(slot.fingerprint).is_some_and(is_live);
+            own.iter().filter(lacks)
+        });
+        missing.filter_map(|slot| {
+            let bucket = self.bucket.as_ref()?;
+            Some(slot.place().record(bucket))
+        })
+    }
+
+    /// Like [`KeyIndex::build`] for all records. Also computes the part of the status hash that covers the bucket, in
+    /// the same pass.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub(crate) fn build_summed(
+        bucket: &Bucket<'a>,
+        progress: &dyn Progress,
+    ) -> Result<(Self, Sum), Error> {
+        let (index, mut summing) = Self::build_watched(
+            Some(bucket),
+            i64::MAX,
+            Scan::Parallel,
+            progress,
+            Summing::default,
+        )?;
+        Ok((index, *summing.caught_up()))
+    }
+}
+
+impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
+    /// Like [`KeyIndex::build_scanned`], with a watch that observes the records.
+    pub(super) fn build_watched<W: Watch<'a, Kept = K>>(
+        bucket: Option<&Bucket<'a>>,
+        at: i64,
+        scan: Scan,
+        progress: &dyn Progress,
+        watch: impl Fn() -> W + Sync,
+    ) -> Result<(Self, W), Error> {
+        let fingerprints = Fingerprints::new();
+        let mut watched = watch();
+        let mut shards: Vec<(Table<K>, W)> =
+            (0..SHARDS).map(|_| (Table::default(), watch())).collect();
+        if let Some(bucket) = bucket {
+            let (parts, wave) = cut(bucket, scan);
+            let read = |wave: &[Subtree<'a>]| -> Vec<_> {
+                let read = |part| Part::read(part, fingerprints, at, watch(), progress);
+                wave.par_iter().map(read).collect()
+            };
+            // Only one thread joins the watches of a wave. Meanwhile the others read the next wave.
+            let mut previous = Vec::new();
+            for wave in parts.chunks(wave) {
+                let (added, next) =
+                    rayon::join(|| add(bucket, previous, &mut watched, &mut shards), || read(wave));
+                added?;
+                // Collect the results here: if several parts failed, rayon could return the error of any of them.
+                previous = next.into_iter().collect::<Result<_, _>>()?;
+            }
+            add(bucket, previous, &mut watched, &mut shards)?;
+        }
+        let mut tables = Vec::with_capacity(SHARDS);
+        for (table, watch) in shards {
+            watched.join(watch);
+            tables.push(table);
+        }
+        Ok((Self::of_tables(bucket, fingerprints, tables), watched))
+    }
+
+    fn of_tables(
+        bucket: Option<&Bucket<'a>>,
+        fingerprints: Fingerprints,
+        shards: Vec<Table<K>>,
+    ) -> Self {
+        let live = |table: &Table<K>| table.iter().filter(|it| !it.place().is_tombstone()).count();
+        let live = shards.par_iter().map(live).sum::<usize>() as u64;
+        Self { bucket: bucket.copied(), fingerprints, shards, live }
+    }
+
+    /// The position of each key's newest record and the data kept about it, shard by shard. It may include deleted keys.
+    pub(super) fn shards(
+        &self,
+    ) -> impl IndexedParallelIterator<Item = impl Iterator<Item = (RecordRef, &K)>> {
+        self.shards.par_iter().map(|table| table.iter().map(|slot| (slot.place(), &slot.kept)))
+    }
+
+    /// Number of live keys.
+    pub fn live_keys(&self) -> u64 {
+        self.live
+    }
+
+    /// Whether `item`, which contains `record`, is the newest record of a live key.
+    pub(super) fn is_live(&self, item: &Item<'_>, record: &Record<'_>) -> bool {
+        self.slot(record.kv.key).is_some_and(|slot| {
+            !record.key.tombstone && slot.place() == RecordRef::new(item, record)
+        })
+    }
+
+    fn slot(&self, key: &[u8]) -> Option<&Slot<K>> {
+        let print = self.fingerprints.of(key);
+        self.shards.get(shard(print))?.get(print)
+    }
+
+    /// The newest record of `key`, or `None` if the key does not exist.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
+        self.record_at(self.slot(key).map(Slot::place), key)
+    }
+
+    /// The record at `place`, if it is a put of `key`.
+    fn record_at(&self, place: Option<RecordRef>, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
+        let put = self.bucket.as_ref().zip(place.filter(|place| !place.is_tombstone()));
+        let record = put.map(|(bucket, place)| place.record(bucket)).transpose()?;
+        Ok(record.filter(|record| record.kv.key == key))
+    }
+
+    /// All live keys, in key order. Uses 16 bytes per key, and 56 while sorting: the keys themselves stay in the file.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn sorted_keys(&self) -> Result<Vec<&'a [u8]>, Error> {
+        let (keys, _) = self.sorted(|_| ())?;
+        Ok(keys.iter().map(|one| one.key).collect())
+    }
+
+    /// All live keys in key order, each with its encoded record.
+    pub(crate) fn sorted_records(
+        &self,
+    ) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])>, Error> {
+        let (keys, records) = self.sorted(|item| item.value)?;
+        Ok(keys.into_iter().filter_map(move |one| Some((one.key, *records.get(one.at)?))))
+    }
+
+    /// The live keys in order, and what `keep` takes from their elements. Each key has its position in the second list.
+    fn sorted<T: Clone + Default + Send>(
+        &self,
+        keep: impl Fn(&Item<'a>) -> T + Sync,
+    ) -> Result<(Vec<Keyed<'a>>, Vec<T>), Error> {
+        let Some(bucket) = &self.bucket else { return Ok((Vec::new(), Vec::new())) };
+        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
+        let mut places: Vec<_> = places.filter(|place| !place.is_tombstone()).collect();
+        // Memory is much faster if it is read in order.
+        places.par_sort_unstable_by_key(|place| place.0 & !RecordRef::MARKS);
+        let mut keys = vec![Keyed::default(); places.len()];
+        let mut kept = vec![T::default(); places.len()];
+        let all = places.par_iter().enumerate().zip(&mut keys).zip(&mut kept);
+        let read = all.map(|(((at, place), key), kept)| {
+            places.get(at + AHEAD).inspect(|soon| bucket.db().prefetch(soon.page()));
+            let item = place.item(bucket)?;
+            (*key, *kept) = (Keyed::new(Record::decode(&item)?.kv.key, at), keep(&item));
+            Ok::<_, Error>(())
+        });
+        read.find_first(Result::is_err).transpose()?;
+        by_key::sort(&mut keys);
+        Ok((keys, kept))
+    }
+
+    /// Calls `each` with the newest record of every live key, in random order.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn for_each_live(&self, mut each: impl FnMut(&Record<'a>)) -> Result<(), Error> {
+        self.for_each(|_| true, &mut each)
+    }
+
+    /// Like [`KeyIndex::for_each_live`], but only for keys that are attached to a lease.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn for_each_leased(&self, mut each: impl FnMut(&Record<'a>)) -> Result<(), Error> {
+        self.for_each(RecordRef::is_leased, &mut each)
+    }
+
+    pub(super) fn for_each(
+        &self,
+        wanted: impl Fn(RecordRef) -> bool,
+        each: &mut dyn FnMut(&Record<'a>),
+    ) -> Result<(), Error> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
+        for place in places.filter(|place| !place.is_tombstone() && wanted(*place)) {
+            each(&place.record(bucket)?);
+        }
+        Ok(())
+    }
+}
+
+/// Splits `bucket` into parts in key order. Also returns the number of parts per wave.
+pub(super) fn cut<'a>(bucket: &Bucket<'a>, scan: Scan) -> (Vec<Subtree<'a>>, usize) {
+    let threads = rayon::current_num_threads().max(1);
+    match scan {
+        Scan::InOrder => (bucket.subtrees(1), 1),
+        Scan::Parallel => {
+            let pieces =
+                usize::try_from(bucket.db().bytes_in_file() / PART_BYTES).unwrap_or(usize::MAX);
+            let parts = bucket.subtrees(pieces.clamp(threads * 4, 1 << 20));
+            let waves = bucket.db().bytes_in_file() / (WAVE_BYTES * threads as u64) + 1;
+            let wave = parts.len().div_ceil(usize::try_from(waves).unwrap_or(usize::MAX)).max(1);
+            (parts, wave)
+        }
+    }
+}
+
+/// The records of one part.
+struct Part<W, K> {
+    slots: Slots<K>,
+    watch: W,
+}
+
+/// Slots, sorted by shard and then by revision.
+struct Slots<K> {
+    all: Vec<Slot<K>>,
+    /// The end of each shard in `all`.
+    ends: Vec<usize>,
+}
+
+impl<K> Slots<K> {
+    fn of_shard(&self, shard: usize) -> &[Slot<K>] {
+        let end = |shard: usize| self.ends.get(shard).copied().unwrap_or(0);
+        self.all.get(shard.checked_sub(1).map_or(0, end)..end(shard)).unwrap_or_default()
+    }
+}
+
+impl<W, K: Copy + Default> Part<W, K> {
+    fn read<'a>(
+        part: &Subtree<'a>,
+        fingerprints: Fingerprints,
+        at: i64,
+        mut watch: W,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error>
+    where
+        W: Watch<'a, Kept = K>,
+    {
+        let mut found = Vec::new();
+        let mut done = 0;
+        for leaf in part.leaves() {
+            let leaf = leaf?;
+            progress.go_on()?;
+            leaf.prefetch();
+            watch.leaf(&leaf)?;
+            for item in leaf.items() {
+                let item = item?;
+                // Compare the key before the value is decoded. Continue with the part, because in a damaged tree
+                // smaller revisions may follow.
+                let beyond = |key: &RecordKey| key.revision.main > at;
+                if !item.is_bucket() && RecordKey::parse(item.key).as_ref().is_ok_and(beyond) {
+                    watch.beyond(&item)?;
+                    continue;
+                }
+                match Record::parse(&item) {
+                    Ok(record) => {
+                        watch.record(&record);
+                        let place = RecordRef::new(&item, &record);
+                        let kept = watch.keep(&item, &record);
+                        found.push(Slot::new(fingerprints.of(record.kv.key), place, kept));
+                    }
+                    Err(error) => watch.undecodable(&item, error)?,
+                }
+            }
+            done += leaf.len_bytes();
+        }
+        // Only once per part, because reporting progress reads the clock, which costs more than reading a leaf.
+        progress.advance(done);
+        Ok(Self { slots: by_shard(&found), watch })
+    }
+}
+
+/// Sorts slots by shard and keeps the order within each shard.
+fn by_shard<K: Copy + Default>(found: &[Slot<K>]) -> Slots<K> {
+    let mut ends = vec![0; SHARDS];
+    for slot in found {
+        if let Some(count) = ends.get_mut(slot.shard()) {
+            *count += 1;
+        }
+    }
+    let mut next = Vec::with_capacity(SHARDS);
+    let mut end = 0;
+    for count in &mut ends {
+        next.push(end);
+        end += *count;
+        *count = end;
+    }
+    let mut slots = vec![Slot::default(); found.len()];
+    for slot in found {
+        if let Some(at) = next.get_mut(slot.shard())
+            && let Some(place) = slots.get_mut(*at)
+        {
+            *place = *slot;
+            *at += 1;
+        }
+    }
+    Slots { all: slots, ends }
+}
+
+/// Joins the watches of a `wave` with `watched`, and adds its slots to the `shards`.
+fn add<'a, W: Watch<'a>>(
+    bucket: &Bucket<'a>,
+    wave: Vec<Part<W, W::Kept>>,
+    watched: &mut W,
+    shards: &mut [(Table<W::Kept>, W)],
+) -> Result<(), Error> {
+    let slots: Vec<_> =
+        wave.into_iter().map(|part| (part.slots, watched.join(part.watch))).collect();
+    let taken = shards.par_iter_mut().enumerate().map(|(shard, (table, watch))| {
+        let of_parts = slots
+            .iter()
+            .flat_map(|(slots, link)| slots.of_shard(shard).iter().map(move |slot| (slot, link)));
+        take(bucket, table, watch, of_parts)
+    });
+    taken.collect::<Vec<_>>().into_iter().collect()
+}
+
+/// Adds `slots`, which are in revision order, to the table of their shard. Each comes with the link of its part.
+fn take<'a, 's, W: Watch<'a, Kept: 's, Link: 's>>(
+    bucket: &Bucket<'a>,
+    table: &mut Table<W::Kept>,
+    watch: &mut W,
+    slots: impl Iterator<Item = (&'s Slot<W::Kept>, &'s W::Link)> + Clone,
+) -> Result<(), Error> {
+    let record = |slot: &Slot<W::Kept>| slot.place().record(bucket);
+    let mut soon = slots.clone().map(|(slot, _)| slot.fingerprint);
+    soon.by_ref().take(table::AHEAD).for_each(|print| table.prefetch(print));
+    for (slot, link) in slots {
+        soon.next().inspect(|print| table.prefetch(*print));
+        let entry = table.entry(slot.fingerprint);
+        let previous = entry.get().map(|previous| previous.kept);
+        if !W::SUCCESSIONS && slot.place().is_tombstone() {
+            entry.remove();
+            continue;
+        }
+        if W::SUCCESSIONS && !W::is_valid_successor(previous, slot.kept) {
+            match entry.get() {
+                Some(previous) => watch.pair(&record(previous)?, &record(slot)?),
+                None => watch.first(&record(slot)?),
+            }
+        }
+        entry.set(Slot { kept: W::follow(previous, slot.kept, link), ..*slot });
+    }
+    Ok(())
+}

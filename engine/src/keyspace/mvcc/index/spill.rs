@@ -1,0 +1,295 @@
+//! Observes successive records with bounded memory, by writing the slots of the index to a file.
+//!
+//! First the slots of each shard are written to the file. Then the shards are processed one after the other, each with
+//! its own table. A shard with many keys is processed in several rounds, each with some of its keys.
+
+use std::{fs::File, io};
+
+use rayon::prelude::*;
+
+use super::{Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, take};
+use crate::{
+    base::{os::FileExt as _, progress::Progress},
+    formats::bolt::{Bucket, Item},
+    keyspace::mvcc::{Error, Record, Scan, rules::SMALL},
+};
+
+/// Length of a slot in the file, in bytes.
+const SLOT: usize = 28;
+/// How many slots of a shard are collected before they are written.
+const GATHERED: usize = 2048;
+/// How many slots the tables of all threads contain together, which is 25 MB.
+pub(in crate::keyspace::mvcc) const AT_ONCE: usize = 1 << 19;
+
+/// Data of a watch that can be written to the file.
+pub(in crate::keyspace::mvcc) trait Words:
+    Copy + Default + Send + Sync
+{
+    /// Encodes the data as two words.
+    fn words(self) -> [u32; 2];
+    /// Decodes the data from two words.
+    fn of_words(words: [u32; 2]) -> Self;
+}
+
+/// Why the work stopped early.
+pub(in crate::keyspace::mvcc) enum Stopped {
+    /// The key space could not be read.
+    KeySpace(Error),
+    /// The scratch file could not be written or read.
+    Scratch,
+}
+
+impl From<Error> for Stopped {
+    fn from(error: Error) -> Self {
+        Self::KeySpace(error)
+    }
+}
+
+impl From<io::Error> for Stopped {
+    fn from(_: io::Error) -> Self {
+        Self::Scratch
+    }
+}
+
+/// Passes all records and successive records of `bucket` to watches, like an index does. Passes the newest record of
+/// each live key that is `wanted` to `take_live`. Holds `at_once` slots in memory at a time. Returns the number of live keys,
+/// and the joined watch.
+pub(in crate::keyspace::mvcc) fn watch_spilled<'a, W>(
+    bucket: &Bucket<'a>,
+    scan: Scan,
+    (scratch, at_once): (&File, usize),
+    progress: &dyn Progress,
+    watch: impl Fn() -> W + Sync,
+    wanted: fn(RecordRef) -> bool,
+    take_live: impl Fn(&mut W, &Item<'a>, &Record<'a>) + Sync,
+) -> Result<(u64, W), Stopped>
+where
+    W: Watch<'a, Link = ()>,
+    W::Kept: Words,
+{
+    let fingerprints = Fingerprints::new();
+    let mut watched = watch();
+    let mut spill = Spill::new(scratch);
+    let (parts, wave) = cut(bucket, scan);
+    for wave in parts.chunks(wave) {
+        let read: Vec<Result<Part<W, W::Kept>, Error>> = wave
+            .par_iter()
+            .map(|part| Part::read(part, fingerprints, i64::MAX, watch(), progress))
+            .collect();
+        for part in read {
+            let part = part?;
+            watched.join(part.watch);
+            spill.add(&part.slots.all)?;
+        }
+    }
+    let runs = spill.finish()?;
+    let at_once = (at_once / rayon::current_num_threads().max(1)).max(1);
+    let shards: Vec<Result<(u64, W), Stopped>> = runs
+        .par_iter()
+        .map(|runs| {
+            let (mut watch, mut live) = (watch(), 0);
+            let slots: usize = runs.iter().map(|run| run.slots).sum();
+            let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
+            for round in 0..rounds {
+                let mut table = Table::default();
+                for run in runs {
+                    let mut slots = run.read(scratch)?;
+                    // Use other bits of the fingerprint than those that selected the shard.
+                    slots.retain(|slot| {
+                        let [_, other, _] = slot.fingerprint;
+                        other % rounds == round
+                    });
+                    take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
+                }
+                for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
+                    live += 1;
+                    if wanted(place) {
+                        let item = place.item(bucket)?;
+                        take_live(&mut watch, &item, &Record::decode(&item)?);
+                    }
+                }
+            }
+            Ok((live, watch))
+        })
+        .collect();
+    let mut live = 0;
+    for shard in shards {
+        let (of_shard, watch) = shard?;
+        live += of_shard;
+        watched.join(watch);
+    }
+    Ok((live, watched))
+}
+
+/// Counts the live keys, and adds up what `value` gives for each key and its encoded record. If `scratch` can be written,
+/// memory does not grow with the number of keys.
+pub(crate) fn sum_live<'a>(
+    bucket: Option<&Bucket<'a>>,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+    value: impl Fn(&[u8], &[u8]) -> u64 + Sync,
+) -> Result<(u64, u128), Error> {
+    if let Some((bucket, scratch)) =
+        bucket.filter(|it| it.db().bytes_in_file() > SMALL).zip(scratch)
+    {
+        let add = |sum: &mut Total, item: &Item<'a>, record: &Record<'a>| {
+            sum.0 += u128::from(value(record.kv.key, item.value));
+        };
+        match watch_spilled(
+            bucket,
+            Scan::Parallel,
+            (scratch, AT_ONCE),
+            progress,
+            || Total(0),
+            |_| true,
+            add,
+        ) {
+            Ok((live, Total(sum))) => return Ok((live, sum)),
+            Err(Stopped::KeySpace(error)) => return Err(error),
+            Err(Stopped::Scratch) => {}
+        }
+    }
+    let index = KeyIndex::build(bucket, i64::MAX, progress)?;
+    let values = index.sorted_records()?.map(|(key, record)| u128::from(value(key, record)));
+    Ok((index.live_keys(), values.sum()))
+}
+
+/// The sum of [`sum_live`].
+struct Total(u128);
+
+impl<'a> Watch<'a> for Total {
+    type Kept = ();
+    type Link = ();
+    const SUCCESSIONS: bool = false;
+    fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
+    fn join(&mut self, next: Self) {
+        self.0 += next.0;
+    }
+}
+
+impl Words for () {
+    fn words(self) -> [u32; 2] {
+        [0; 2]
+    }
+    fn of_words(_: [u32; 2]) {}
+}
+
+/// Adjacent slots of one shard in the file.
+struct Run {
+    offset: u64,
+    slots: usize,
+}
+
+impl Run {
+    fn read<K: Words>(&self, file: &File) -> io::Result<Vec<Slot<K>>> {
+        let mut bytes = vec![0; self.slots * SLOT];
+        file.read_exact_at(&mut bytes, self.offset)?;
+        Ok(bytes.chunks_exact(SLOT).map(decode).collect())
+    }
+}
+
+/// Writes slots to the file.
+struct Spill<'f> {
+    file: &'f File,
+    end: u64,
+    gathered: Vec<Vec<u8>>,
+    runs: Vec<Vec<Run>>,
+}
+
+impl<'f> Spill<'f> {
+    fn new(file: &'f File) -> Self {
+        let gathered = (0..SHARDS).map(|_| Vec::new()).collect();
+        Self { file, end: 0, gathered, runs: (0..SHARDS).map(|_| Vec::new()).collect() }
+    }
+
+    fn add<K: Words>(&mut self, slots: &[Slot<K>]) -> io::Result<()> {
+        for slot in slots {
+            let shard = slot.shard();
+            let Some(gathered) = self.gathered.get_mut(shard) else { continue };
+            encode(slot, gathered);
+            if gathered.len() >= GATHERED * SLOT {
+                self.write(shard)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, shard: usize) -> io::Result<()> {
+        let (Some(gathered), Some(runs)) = (self.gathered.get_mut(shard), self.runs.get_mut(shard))
+        else {
+            return Ok(());
+        };
+        if gathered.is_empty() {
+            return Ok(());
+        }
+        self.file.write_all_at(gathered, self.end)?;
+        runs.push(Run { offset: self.end, slots: gathered.len() / SLOT });
+        self.end += gathered.len() as u64;
+        gathered.clear();
+        Ok(())
+    }
+
+    /// The positions of the slots of each shard.
+    fn finish(mut self) -> io::Result<Vec<Vec<Run>>> {
+        (0..SHARDS).try_for_each(|shard| self.write(shard))?;
+        Ok(self.runs)
+    }
+}
+
+fn encode<K: Words>(slot: &Slot<K>, to: &mut Vec<u8>) {
+    let ([a, b, c], [d, e], [f, g]) = (slot.fingerprint, slot.place, slot.kept.words());
+    for word in [a, b, c, d, e, f, g] {
+        to.extend(word.to_le_bytes());
+    }
+}
+
+fn decode<K: Words>(bytes: &[u8]) -> Slot<K> {
+    let mut words = bytes
+        .chunks_exact(4)
+        .map(|word| <[u8; 4]>::try_from(word).map(u32::from_le_bytes).unwrap_or_default());
+    let mut next = || words.next().unwrap_or_default();
+    let (fingerprint, place) = ([next(), next(), next()], [next(), next()]);
+    Slot { fingerprint, place, kept: K::of_words([next(), next()]) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    struct Two([u32; 2]);
+
+    impl Words for Two {
+        fn words(self) -> [u32; 2] {
+            self.0
+        }
+        fn of_words(words: [u32; 2]) -> Self {
+            Self(words)
+        }
+    }
+
+    #[test]
+    fn slots_come_back_shard_by_shard_in_their_order() {
+        let file = tempfile::tempfile().unwrap();
+        let mut spill = Spill::new(&file);
+        let slot = |n: u32| Slot {
+            fingerprint: [n.wrapping_mul(2_654_435_761), n, !n],
+            place: [n, n ^ 7],
+            kept: Two([n + 1, n + 2]),
+        };
+        let all: Vec<Slot<Two>> = (0..300_000).map(slot).collect();
+        all.chunks(777).for_each(|slots| spill.add(slots).unwrap());
+        let runs = spill.finish().unwrap();
+        let mut seen = 0;
+        for (shard, runs) in runs.iter().enumerate() {
+            let found = runs.iter().flat_map(|run| run.read::<Two>(&file).unwrap());
+            let expected = all.iter().filter(|slot| slot.shard() == shard);
+            for (found, expected) in found.zip(expected.clone()) {
+                assert_eq!(found.fingerprint, expected.fingerprint);
+                assert_eq!((found.place, found.kept), (expected.place, expected.kept));
+                seen += 1;
+            }
+        }
+        assert_eq!(seen, all.len());
+    }
+}

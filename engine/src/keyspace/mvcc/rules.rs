@@ -1,0 +1,604 @@
+//! Verifies the history of all keys.
+//!
+//! Above the compaction mark, nothing may be missing: transactions are numbered without gaps, so are the changes within
+//! each transaction, and the records of each key must form valid generations. At and below the mark, a compaction has
+//! removed records, so only their order is checked. Source: etcd `kvstore_txn.go`, `key_index.go`.
+
+use std::{collections::HashSet, fs::File};
+
+use super::{
+    Error, KeyIndex, KeySpace, Record, Scan,
+    index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
+    record::place,
+    record_summary::RecordSummary,
+};
+use crate::{
+    base::finding::{self, Code, Finding, Place, Severity},
+    base::progress::Progress,
+    formats::bolt::{Item, PageId},
+    keyspace::schema::{RecordError, RecordKey, Revision},
+};
+
+/// The result of verifying a key space.
+#[derive(Clone, Debug, Default)]
+pub struct Judgement {
+    /// The findings, unsorted.
+    pub findings: Vec<Finding>,
+    /// The number of records.
+    pub records: u64,
+    /// The number of records at or below the compaction mark.
+    pub records_below: u64,
+    /// Whether there is a record at the revision of the compaction mark.
+    pub record_at_mark: bool,
+    /// The number of live keys.
+    pub live_keys: u64,
+}
+
+/// Up to this size in bytes, a database is verified without a scratch file, because the index of all its records uses
+/// less memory than the rest of the work.
+pub(crate) const SMALL: u64 = 96 << 20;
+
+/// Verifies every record of `space`. `leases` contains the ids of all existing leases. `scan` must be [`Scan::InOrder`]
+/// unless the page tree is known to be sound. With a `scratch` file, memory use does not grow with the number of keys;
+/// the file is overwritten and takes 28 bytes per record. If it cannot be written, the verification works without it.
+///
+/// # Errors
+/// If a page is damaged or the work was interrupted. Damaged records are findings.
+pub fn judge(
+    space: &KeySpace<'_>,
+    leases: &HashSet<i64>,
+    max_findings: usize,
+    scan: Scan,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<Judgement, Error> {
+    let new = || Rules::new(space.compact_revision(), max_findings);
+    let leased = |rules: &mut Rules, record: &Record<'_>| {
+        lease_of(record, leases).into_iter().for_each(|finding| rules.report(finding));
+    };
+    if let (Some(scratch), Some(bucket)) = (scratch, space.bucket())
+        && bucket.db().bytes_in_file() > SMALL
+    {
+        match watch_spilled(
+            bucket,
+            scan,
+            (scratch, AT_ONCE),
+            progress,
+            new,
+            RecordRef::is_leased,
+            |rules, _, record| leased(rules, record),
+        ) {
+            Ok((live_keys, rules)) => return Ok(rules.finish(live_keys)),
+            Err(Stopped::KeySpace(error)) => return Err(error),
+            Err(Stopped::Scratch) => {}
+        }
+    }
+    let (index, mut rules) =
+        KeyIndex::build_watched(space.bucket(), i64::MAX, scan, progress, new)?;
+    index.for_each_leased(|record| leased(&mut rules, record))?;
+    Ok(rules.finish(index.live_keys()))
+}
+
+/// Checks the first record of a key in the file.
+fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
+    let Revision { main, sub } = record.key.revision;
+    let place = Place::Revision { main, sub };
+    let key = record.kv.key.escape_ascii();
+    if main <= compact {
+        return None;
+    }
+    if record.key.tombstone {
+        let message = format!(
+            "key {key} is deleted at {main}/{sub} but has no record before that: records are missing"
+        );
+        return Some(Finding::damage(Code::Generation, place, message));
+    }
+    if record.kv.version != 1 || record.kv.create_revision != main {
+        let message = format!(
+            "key {key} begins at {main}/{sub} with version {} created at {}, expected version 1 created there: records are missing",
+            record.kv.version, record.kv.create_revision
+        );
+        return Some(Finding::damage(Code::Generation, place, message));
+    }
+    None
+}
+
+fn lease_of(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
+    if record.kv.lease == 0 || leases.contains(&record.kv.lease) {
+        return None;
+    }
+    let Revision { main, sub } = record.key.revision;
+    let message = format!(
+        "live key {} is attached to lease {:x}, which does not exist",
+        record.kv.key.escape_ascii(),
+        record.kv.lease
+    );
+    // A server logs an error and keeps the key forever; see `LeaseOrphans::Keep`.
+    Some(Finding::warning(Code::LeaseMissing, Place::Revision { main, sub }, message))
+}
+
+struct Rules {
+    compact: i64,
+    max_findings: usize,
+    /// The first record that this instance has seen.
+    opening: Option<Revision>,
+    /// The first record above the compaction mark.
+    first: Option<Revision>,
+    last: Option<Revision>,
+    records: u64,
+    records_below: u64,
+    record_at_mark: bool,
+    /// The number of undecodable elements. The record after one cannot be compared with the record before it.
+    undecodable: u64,
+    /// The last leaf with an undecodable element, and the place of its first one.
+    broken_leaf: Option<(PageId, Place)>,
+    /// The first element without a readable revision since the last record. It explains a gap there.
+    unplaced: Option<Place>,
+    /// The value of `unplaced` at the first record.
+    unplaced_at_opening: Option<Place>,
+    findings: Vec<Finding>,
+    dropped: u64,
+    worst_dropped: Option<Severity>,
+}
+
+impl Rules {
+    fn new(compact: i64, max_findings: usize) -> Self {
+        Self {
+            compact,
+            max_findings,
+            opening: None,
+            first: None,
+            last: None,
+            records: 0,
+            records_below: 0,
+            record_at_mark: false,
+            undecodable: 0,
+            broken_leaf: None,
+            unplaced: None,
+            unplaced_at_opening: None,
+            findings: Vec::new(),
+            dropped: 0,
+            worst_dropped: None,
+        }
+    }
+
+    /// Returns the result for a key space with `live_keys` live keys.
+    fn finish(mut self, live_keys: u64) -> Judgement {
+        self.beginning();
+        self.keep_first();
+        if let Some(worst) = self.worst_dropped {
+            let message = format!("{} more findings in the key space are not listed", self.dropped);
+            self.findings.push(Finding::new(worst, Code::MoreFindings, Place::File, message));
+        }
+        Judgement {
+            findings: self.findings,
+            records: self.records,
+            records_below: self.records_below,
+            record_at_mark: self.record_at_mark,
+            live_keys,
+        }
+    }
+
+    fn report(&mut self, finding: Finding) {
+        self.findings.push(finding);
+        if self.findings.len() >= self.max_findings.saturating_mul(2).max(64) {
+            self.keep_first();
+        }
+    }
+
+    /// Keeps only the first findings in sort order. The overall first findings are among the first of every instance,
+    /// so the result does not depend on how the work was split or in which order findings were reported.
+    fn keep_first(&mut self) {
+        if self.findings.len() <= self.max_findings {
+            return;
+        }
+        finding::sort(&mut self.findings);
+        let dropped = self.findings.get(self.max_findings..).unwrap_or_default();
+        self.dropped += dropped.len() as u64;
+        let worst = dropped.iter().map(|finding| finding.severity).min();
+        self.worst_dropped = self.worst_dropped.into_iter().chain(worst).min();
+        self.findings.truncate(self.max_findings);
+    }
+
+    fn damage(&mut self, code: Code, at: Revision, message: String) {
+        self.report(Finding::damage(code, Place::Revision { main: at.main, sub: at.sub }, message));
+    }
+
+    /// Checks the first record above the compaction mark.
+    fn beginning(&mut self) {
+        let Some(first) = self.first else { return };
+        // The first write of a store has revision 2, unless the store was compacted later.
+        let expected = self.compact.saturating_add(1).max(2);
+        if self.undecodable == 0 && first.main > expected {
+            let message = format!(
+                "the first record{} is {first}, expected {expected}/0: records are missing",
+                self.above_mark()
+            );
+            self.damage(Code::RevisionGap, first, message);
+        }
+    }
+
+    /// The words that limit a rule to the history after the last compaction, if there was one.
+    fn above_mark(&self) -> String {
+        if self.compact < 0 {
+            String::new()
+        } else {
+            format!(" above the compaction mark {}", self.compact)
+        }
+    }
+
+    /// Checks two adjacent records. The tree already guarantees their order.
+    fn succession(&mut self, previous: Revision, next: Revision, unplaced: Option<Place>) {
+        if next.main <= self.compact {
+            return;
+        }
+        let from = if previous.main <= self.compact {
+            Revision { main: self.compact, sub: i64::MAX }
+        } else {
+            previous
+        };
+        let follows = (next.main == from.main && Some(next.sub) == from.sub.checked_add(1))
+            || (Some(next.main) == from.main.checked_add(1) && next.sub == 0);
+        if !follows {
+            let message = format!(
+                "revision {next} follows {previous}{}: records between them are missing",
+                self.above_mark()
+            );
+            let place = Place::Revision { main: next.main, sub: next.sub };
+            let finding = Finding::damage(Code::RevisionGap, place, message);
+            self.report(Finding { follows: unplaced, ..finding });
+        }
+    }
+
+    /// Processes the next record, even if it cannot be decoded.
+    fn follow(&mut self, revision: Revision) {
+        let unplaced = self.unplaced.take();
+        match self.last {
+            Some(last) => self.succession(last, revision, unplaced),
+            None => {
+                self.opening = Some(revision);
+                self.unplaced_at_opening = unplaced;
+            }
+        }
+        if revision.main > self.compact && self.first.is_none() {
+            self.first = Some(revision);
+        }
+        self.record_at_mark |= revision.main == self.compact;
+        self.last = Some(revision);
+    }
+
+    fn fields(&mut self, record: &Record<'_>) {
+        let revision = record.key.revision;
+        let kv = &record.kv;
+        if revision.main < 1 {
+            self.damage(
+                Code::Revision,
+                revision,
+                format!("revision {revision}: a store's first write is revision 2"),
+            );
+        }
+        if record.key.tombstone {
+            let bare = kv.create_revision == 0
+                && kv.mod_revision == 0
+                && kv.version == 0
+                && kv.lease == 0
+                && kv.value.is_empty();
+            if !bare {
+                self.damage(
+                    Code::Tombstone,
+                    revision,
+                    format!("the deletion at {revision} contains more than its key"),
+                );
+            }
+            return;
+        }
+        if *kv == Default::default() {
+            // `restore --bump-revision` writes a record with an empty value.
+            let message = format!(
+                "revision {revision} is an empty record: the revision was bumped by a restore"
+            );
+            self.report(Finding::note(
+                Code::BumpedRevision,
+                Place::Revision { main: revision.main, sub: revision.sub },
+                message,
+            ));
+            return;
+        }
+        if kv.key.is_empty() {
+            self.damage(Code::Record, revision, format!("record at {revision} has no key"));
+        }
+        if kv.mod_revision != revision.main {
+            let message =
+                format!("record at {revision} says it was modified at {}", kv.mod_revision);
+            self.damage(Code::ModRevision, revision, message);
+        }
+        if kv.create_revision < 1 || kv.create_revision > revision.main || kv.version < 1 {
+            let message = format!(
+                "record at {revision} has version {} and was created at {}",
+                kv.version, kv.create_revision
+            );
+            self.damage(Code::Record, revision, message);
+        } else if kv.version == 1 && kv.create_revision != kv.mod_revision {
+            let message = format!(
+                "record at {revision} has version 1 but was created at {}",
+                kv.create_revision
+            );
+            self.damage(Code::Record, revision, message);
+        }
+    }
+}
+
+impl<'a> Watch<'a> for Rules {
+    type Kept = RecordSummary;
+    type Link = ();
+    const SUCCESSIONS: bool = true;
+
+    fn keep(&mut self, _: &Item<'a>, record: &Record<'a>) -> RecordSummary {
+        RecordSummary::of(record, self.compact)
+    }
+
+    fn is_valid_successor(previous: Option<RecordSummary>, next: RecordSummary) -> bool {
+        next.follows(previous)
+    }
+
+    fn record(&mut self, record: &Record<'a>) {
+        self.records += 1;
+        let revision = record.key.revision;
+        self.records_below += u64::from(revision.main <= self.compact);
+        self.follow(revision);
+        self.fields(record);
+    }
+
+    fn first(&mut self, record: &Record<'a>) {
+        if let Some(finding) = first_of_key(record, self.compact) {
+            self.report(finding);
+        }
+    }
+
+    fn pair(&mut self, previous: &Record<'a>, next: &Record<'a>) {
+        let at = next.key.revision;
+        let key = next.kv.key.escape_ascii();
+        if next.kv.key.is_empty() {
+            return;
+        }
+        // At or below the mark, the start of a generation or the end of the previous one may have been removed.
+        let regenerated =
+            at.main <= self.compact && next.kv.create_revision > previous.key.revision.main;
+        let wrong = match (previous.key.tombstone, next.key.tombstone) {
+            (true, true) if at.main > self.compact => {
+                Some(format!("key {key} is deleted at {at} and was already deleted at {}", previous.key.revision))
+            }
+            (_, true) => None,
+            (true, false) => (!regenerated && (next.kv.version != 1 || next.kv.create_revision != at.main)).then(|| {
+                format!(
+                    "key {key} at {at} has version {} created at {}, but it was deleted at {}: expected a new generation",
+                    next.kv.version, next.kv.create_revision, previous.key.revision
+                )
+            }),
+            (false, false) => {
+                let created = next.kv.create_revision == previous.kv.create_revision;
+                let counts = if at.main > self.compact {
+                    previous.kv.version.checked_add(1) == Some(next.kv.version)
+                } else {
+                    next.kv.version > previous.kv.version
+                };
+                (!(regenerated || created && counts)).then(|| {
+                    format!(
+                        "key {key} at {at} has version {} created at {}, but the record before it has version {} created at {}, at {}",
+                        next.kv.version,
+                        next.kv.create_revision,
+                        previous.kv.version,
+                        previous.kv.create_revision,
+                        previous.key.revision
+                    )
+                })
+            }
+        };
+        if let Some(message) = wrong {
+            self.damage(Code::Generation, at, message);
+        }
+    }
+
+    fn undecodable(&mut self, item: &Item<'a>, error: RecordError) -> Result<(), Error> {
+        self.undecodable += 1;
+        let leaf = self.broken_leaf.take().filter(|(page, _)| *page == item.page);
+        let follows = leaf.map(|(_, first)| first);
+        let first = follows.clone().unwrap_or_else(|| place(item));
+        self.broken_leaf = Some((item.page, first.clone()));
+        match RecordKey::parse(item.key) {
+            Ok(key) => self.follow(key.revision),
+            Err(_) => {
+                self.unplaced.get_or_insert(first);
+            }
+        }
+        let finding = Finding::damage(Code::Undecodable, place(item), error.to_string());
+        self.report(Finding { follows, ..finding });
+        Ok(())
+    }
+
+    fn join(&mut self, next: Self) {
+        let unplaced = self.unplaced.take();
+        if let Some(first) = next.opening {
+            let before = unplaced.or(next.unplaced_at_opening);
+            match self.last {
+                Some(last) => self.succession(last, first, before),
+                None => self.unplaced_at_opening = before,
+            }
+            self.unplaced = next.unplaced;
+        } else {
+            self.unplaced = unplaced.or(next.unplaced);
+        }
+        self.opening = self.opening.or(next.opening);
+        self.first = self.first.or(next.first);
+        self.last = next.last.or(self.last);
+        self.records += next.records;
+        self.records_below += next.records_below;
+        self.record_at_mark |= next.record_at_mark;
+        self.undecodable += next.undecodable;
+        self.dropped += next.dropped;
+        self.worst_dropped = self.worst_dropped.into_iter().chain(next.worst_dropped).min();
+        next.findings.into_iter().for_each(|finding| self.report(finding));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::HashMap, io::Cursor};
+
+    use prost::Message as _;
+
+    use super::*;
+    use crate::{
+        base::progress::Silent,
+        formats::bolt::{
+            Db, TxId,
+            write::{BucketOptions, Options as WriteOptions, Writer},
+        },
+        formats::pb::{mvccpb::KeyValue, wire::KeyValueRef},
+        keyspace::schema::{Store, bucket},
+    };
+
+    fn records() -> impl Iterator<Item = Record<'static>> {
+        let numbers = [i64::MIN, -1, 0, 1, 2, 3, (1 << 31) - 2, 1 << 32, i64::MAX];
+        let fields = (1..4).flat_map(move |main| {
+            numbers
+                .into_iter()
+                .flat_map(move |create| numbers.map(|version| (main, create, version)))
+        });
+        fields.flat_map(|(main, create_revision, version)| {
+            [false, true].map(|tombstone| Record {
+                key: RecordKey { revision: Revision { main, sub: 0 }, tombstone },
+                kv: KeyValueRef {
+                    key: b"k",
+                    create_revision,
+                    mod_revision: main,
+                    version,
+                    ..KeyValueRef::default()
+                },
+            })
+        })
+    }
+
+    /// A bucket with records that no server would write together.
+    fn odd_history(seed: u64) -> Vec<u8> {
+        let mut state = seed;
+        let mut random = |below: u64| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
+            (state >> 33) % below
+        };
+        let mut writer = Writer::new(Cursor::new(Vec::new()), WriteOptions::default()).unwrap();
+        let mut bucket = writer.bucket(bucket::KEY.as_bytes(), BucketOptions::default()).unwrap();
+        let mut known: HashMap<u64, (i64, i64)> = HashMap::new();
+        for main in 2..20_000_i64 {
+            let id = random(700);
+            let key = format!("k{id}").into_bytes();
+            let odd = random(400) == 0;
+            let tombstone = known.contains_key(&id) && random(6) == 0;
+            let mut kv = KeyValue { key, ..KeyValue::default() };
+            if tombstone {
+                known.remove(&id);
+            } else {
+                let (create, version) = known.get(&id).map_or((main, 1), |(c, v)| (*c, v + 1));
+                known.insert(id, (create, version));
+                kv.create_revision = create;
+                kv.mod_revision = main;
+                kv.version = version + i64::from(odd);
+                kv.lease = if random(9) == 0 { random(40) as i64 } else { 0 };
+                kv.value = vec![7; 100];
+            }
+            let record = RecordKey { revision: Revision { main, sub: 0 }, tombstone };
+            bucket.put(&record.encode(), &kv.encode_to_vec()).unwrap();
+        }
+        bucket.close().unwrap();
+        writer.finish().unwrap().seal(TxId(2)).unwrap().0.into_inner()
+    }
+
+    /// Compares the verification through a file with the one that keeps the index in memory.
+    #[test]
+    fn a_scratch_file_changes_nothing_that_is_found() {
+        let leases: HashSet<i64> = (1..20).collect();
+        for seed in 1..4 {
+            let bytes = odd_history(seed);
+            let db = Db::from_bytes(&bytes, Default::default()).unwrap();
+            let bucket = Store::new(db).bucket(bucket::KEY).unwrap().unwrap();
+            let leased = |rules: &mut Rules, record: &Record<'_>| {
+                lease_of(record, &leases).into_iter().for_each(|finding| rules.report(finding));
+            };
+            let sorted = |rules: Rules, live: u64| {
+                let mut judged = rules.finish(live);
+                finding::sort(&mut judged.findings);
+                (judged.findings, judged.records, judged.live_keys)
+            };
+            for most in [100_000, 50] {
+                let new = || Rules::new(-1, most);
+                let scan = Scan::Parallel;
+                let (index, mut rules) =
+                    KeyIndex::build_watched(Some(&bucket), i64::MAX, scan, &Silent, new).unwrap();
+                index.for_each_leased(|record| leased(&mut rules, record)).unwrap();
+                let expected = sorted(rules, index.live_keys());
+                assert!(expected.0.len() >= 50, "{} findings", expected.0.len());
+                for (threads, at_once) in [(1, 1 << 19), (2, 100), (8, 1 << 12)] {
+                    let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
+                    let spilled = pool.build().unwrap().install(|| {
+                        let scratch = (&tempfile::tempfile().unwrap(), at_once);
+                        watch_spilled(
+                            &bucket,
+                            scan,
+                            scratch,
+                            &Silent,
+                            new,
+                            RecordRef::is_leased,
+                            |rules, _, record| leased(rules, record),
+                        )
+                    });
+                    let Ok((live, rules)) = spilled else { panic!("stopped") };
+                    assert!(sorted(rules, live) == expected, "{threads} threads, {at_once}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_scratch_file_that_cannot_be_written_is_told_from_damage() {
+        let bytes = odd_history(9);
+        let db = Db::from_bytes(&bytes, Default::default()).unwrap();
+        let bucket = Store::new(db).bucket(bucket::KEY).unwrap().unwrap();
+        let scratch = File::open("/dev/null").unwrap();
+        let scratch = (&scratch, AT_ONCE);
+        let new = || Rules::new(-1, 10);
+        let spilled =
+            watch_spilled(&bucket, Scan::Parallel, scratch, &Silent, new, |_| false, |_, _, _| {});
+        assert!(matches!(spilled, Err(Stopped::Scratch)));
+    }
+
+    /// Compares the decisions from record summaries with the full rules.
+    #[test]
+    fn pairs_that_a_summary_accepts_have_no_findings_by_the_full_rules() {
+        let mut compared = [0, 0];
+        for compact in [-1, 1, 2] {
+            for next in records() {
+                if RecordSummary::of(&next, compact).follows(None) {
+                    assert_eq!(first_of_key(&next, compact), None, "{next:?} at mark {compact}");
+                    compared[0] += 1;
+                }
+                for previous in records().filter(|p| p.key.revision < next.key.revision) {
+                    let known = RecordSummary::of(&previous, compact);
+                    if !RecordSummary::of(&next, compact).follows(Some(known)) {
+                        continue;
+                    }
+                    let mut rules = Rules::new(compact, 10);
+                    rules.pair(&previous, &next);
+                    let found = &rules.findings;
+                    assert!(
+                        found.is_empty(),
+                        "{previous:?}, {next:?} at mark {compact}: {found:?}"
+                    );
+                    compared[1] += 1;
+                }
+            }
+        }
+        assert!(compared[0] > 50 && compared[1] > 1000, "too few pairs: {compared:?}");
+    }
+}

@@ -1,0 +1,326 @@
+//! An index of all versions of all keys, for many reads of the same key space at any revision.
+//!
+//! [`KeyIndex`](super::KeyIndex) answers one question and borrows the file. This index owns its memory, so it can be
+//! kept beside the opened file and shared between threads. Keys and values stay in the file. It uses 16 bytes per
+//! version, 8 bytes per key and 16 bytes per leaf page.
+
+use std::ops::Range;
+
+use rayon::prelude::*;
+
+use super::{
+    Error, KeySpace, Record, Scan,
+    by_key::{self, Keyed},
+    index::{RecordRef, cut, leaf_at},
+};
+use crate::{
+    base::progress::Progress,
+    formats::bolt::{Bucket, Leaf, PageId, bucket::Root, walk::Subtree},
+};
+
+/// An index of all versions of all keys up to a revision.
+#[derive(Debug)]
+pub struct Versions {
+    /// Ordered by key, then by revision.
+    versions: Vec<Version>,
+    /// The first version of each key, in key order.
+    starts: Vec<usize>,
+    /// The first revision of each leaf and its page, in the order of revisions.
+    leaves: Vec<(i64, PageId)>,
+    revision: i64,
+    compact_revision: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Version {
+    revision: i64,
+    place: RecordRef,
+}
+
+/// A part of the bucket, and where to write what it has.
+struct Part<'p, 'a> {
+    part: &'p Subtree<'a>,
+    /// The number of records before it.
+    first: usize,
+    keys: &'p mut [Keyed<'a>],
+    versions: &'p mut [Version],
+}
+
+impl Versions {
+    /// Indexes the records of `space` up to `revision`; `None` and 0 mean the newest revision. The page tree must be
+    /// sound.
+    ///
+    /// # Errors
+    /// If the revision is compacted or in the future, or if a page or record is damaged.
+    pub fn build(
+        space: &KeySpace<'_>,
+        revision: Option<i64>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let revision = space.readable(revision)?;
+        let parts = space.bucket().map_or_else(Vec::new, |bucket| cut(bucket, Scan::Parallel).0);
+        let counts: Vec<usize> = parts.par_iter().map(count).collect::<Result<_, _>>()?;
+        // All parts write into the same two lists, because many small ones would leave gaps in the memory.
+        let all = counts.iter().sum();
+        let (mut keys, mut found) = (vec![Keyed::default(); all], vec![Version::default(); all]);
+        let (mut keys_left, mut found_left) = (keys.as_mut_slice(), found.as_mut_slice());
+        let mut places = Vec::new();
+        let mut first = 0;
+        for (part, count) in parts.iter().zip(counts) {
+            let (own_keys, others) = keys_left.split_at_mut(count);
+            let (own, rest) = found_left.split_at_mut(count);
+            places.push(Part { part, first, keys: own_keys, versions: own });
+            (keys_left, found_left, first) = (others, rest, first.saturating_add(count));
+        }
+        // Collect the results here: if several parts failed, rayon could return the error of any of them.
+        let read: Vec<Result<_, Error>> =
+            places.into_par_iter().map(|part| part.read(revision, progress)).collect();
+        let (mut until, mut leaves) = (0_usize, Vec::new());
+        for part in read {
+            let (count, pages) = part?;
+            until = until.saturating_add(count);
+            leaves.extend(pages);
+        }
+        // Records after the revision are at the end.
+        keys.truncate(until);
+        by_key::sort(&mut keys);
+        let first = |(at, item): (usize, &Keyed<'_>)| item.is_first().then_some(at);
+        let mut starts: Vec<usize> = keys.iter().enumerate().filter_map(first).collect();
+        starts.shrink_to_fit();
+        let version = |item: &Keyed<'_>| found.get(item.at).copied().unwrap_or_default();
+        let versions = keys.par_iter().map(version).collect();
+        let compact_revision = space.compact_revision();
+        Ok(Self { versions, starts, leaves, revision, compact_revision })
+    }
+
+    /// The newest revision in the index.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// The revision to which the history is compacted, or −1 if it was never compacted.
+    pub fn compact_revision(&self) -> i64 {
+        self.compact_revision
+    }
+
+    /// Resolves a requested revision. As in a server, 0 and less mean the newest one.
+    ///
+    /// # Errors
+    /// If the revision is compacted or in the future.
+    pub fn readable(&self, revision: i64) -> Result<i64, Error> {
+        let (compact_revision, current_revision) = (self.compact_revision, self.revision);
+        if revision > current_revision {
+            return Err(Error::Future { revision, compact_revision, current_revision });
+        }
+        let revision = if revision <= 0 { current_revision } else { revision };
+        if revision < compact_revision {
+            return Err(Error::Compacted { revision, compact_revision, current_revision });
+        }
+        Ok(revision)
+    }
+
+    /// The keys as they were at `revision`. `bucket` must be the one that was indexed.
+    ///
+    /// # Errors
+    /// If the revision is compacted or in the future.
+    pub fn at<'v, 'a>(
+        &'v self,
+        bucket: Option<Bucket<'a>>,
+        revision: i64,
+    ) -> Result<Past<'v, 'a>, Error> {
+        Ok(Past { versions: self, bucket, revision: self.readable(revision)? })
+    }
+
+    /// All changes from revision `from` on, in order. They are read as you iterate. `bucket` must be the one that was
+    /// indexed.
+    pub fn changes<'v, 'a>(
+        &'v self,
+        bucket: Option<Bucket<'a>>,
+        from: i64,
+    ) -> impl Iterator<Item = Result<Record<'a>, Error>> + 'v
+    where
+        'a: 'v,
+    {
+        // The leaf before the first one that starts at `from` may contain it too.
+        let first = self.leaves.partition_point(|(revision, _)| *revision < from);
+        let leaves = self.leaves.get(first.saturating_sub(1)..).unwrap_or_default();
+        let leaves = leaves.iter().flat_map(move |(_, page)| {
+            bucket.map(|bucket| match bucket.root() {
+                Root::Inline(leaf) => Ok(leaf),
+                Root::Page(_) => leaf_at(&bucket, *page),
+            })
+        });
+        let items = leaves.flat_map(|leaf| match leaf {
+            Ok(leaf) => Items::Leaf { leaf, next: 0 },
+            Err(error) => Items::Error(Some(error.into())),
+        });
+        let until = self.revision;
+        items
+            .filter(move |record| record.as_ref().map_or(true, |one| one.key.revision.main >= from))
+            .take_while(move |record| {
+                record.as_ref().map_or(true, |one| one.key.revision.main <= until)
+            })
+    }
+
+    /// The versions of the key at `place`, in the order of keys.
+    fn of_key(&self, place: usize) -> &[Version] {
+        let start = self.starts.get(place).copied().unwrap_or(self.versions.len());
+        let end = self.starts.get(place.saturating_add(1)).copied().unwrap_or(self.versions.len());
+        self.versions.get(start..end).unwrap_or_default()
+    }
+}
+
+/// The records of a leaf, or the error of reading it.
+enum Items<'a> {
+    Leaf { leaf: Leaf<'a>, next: usize },
+    Error(Option<Error>),
+}
+
+impl<'a> Iterator for Items<'a> {
+    type Item = Result<Record<'a>, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            Self::Error(error) => error.take().map(Err),
+            Self::Leaf { leaf, next } if *next < leaf.count() => {
+                let item = leaf.item(*next);
+                *next = next.saturating_add(1);
+                Some(item.map_err(Error::from).and_then(|item| Record::decode(&item)))
+            }
+            Self::Leaf { .. } => None,
+        }
+    }
+}
+
+/// The number of records in `part`.
+fn count(part: &Subtree<'_>) -> Result<usize, Error> {
+    part.leaves().try_fold(0_usize, |sum, leaf| Ok(sum.saturating_add(leaf?.count())))
+}
+
+impl Part<'_, '_> {
+    /// Reads the records up to `revision`. Returns their number, and the first revision of each leaf.
+    fn read(
+        self,
+        revision: i64,
+        progress: &dyn Progress,
+    ) -> Result<(usize, Vec<(i64, PageId)>), Error> {
+        let Self { part, first, keys, versions } = self;
+        let mut places = keys.iter_mut().zip(versions).enumerate();
+        let (mut read, mut leaves) = (0, Vec::new());
+        for leaf in part.leaves() {
+            let leaf = leaf?;
+            progress.go_on()?;
+            leaf.prefetch();
+            for (at, item) in leaf.items().enumerate() {
+                let item = item?;
+                let record = Record::decode(&item)?;
+                let main = record.key.revision.main;
+                let place = places.next().filter(|_| main <= revision);
+                let Some((number, (key, version))) = place else { return Ok((read, leaves)) };
+                if at == 0 {
+                    leaves.push((main, leaf.page()));
+                }
+                *key = Keyed::new(record.kv.key, first.saturating_add(number));
+                *version = Version { revision: main, place: RecordRef::new(&item, &record) };
+                read = number.saturating_add(1);
+            }
+        }
+        Ok((read, leaves))
+    }
+}
+
+/// The keys as they were at a revision.
+#[derive(Clone, Copy, Debug)]
+pub struct Past<'v, 'a> {
+    versions: &'v Versions,
+    bucket: Option<Bucket<'a>>,
+    revision: i64,
+}
+
+impl<'a> Past<'_, 'a> {
+    /// The places of all keys from `from` up to the exclusive `end`, in key order. Includes keys that do not exist at
+    /// this revision. `None` means no end.
+    ///
+    /// # Errors
+    /// If a page or record is damaged.
+    pub fn places(&self, from: &[u8], end: Option<&[u8]>) -> Result<Range<usize>, Error> {
+        let start = self.place(from)?;
+        let end = match end {
+            Some(end) => self.place(end)?.max(start),
+            None => self.versions.starts.len(),
+        };
+        Ok(start..end)
+    }
+
+    /// The place of `key` alone. Empty if there is no such key at any revision.
+    ///
+    /// # Errors
+    /// If a page or record is damaged.
+    pub fn place_of(&self, key: &[u8]) -> Result<Range<usize>, Error> {
+        let place = self.place(key)?;
+        let is_there = self.key(place)? == Some(key);
+        Ok(place..place.saturating_add(usize::from(is_there)))
+    }
+
+    /// The number of keys before `wanted`.
+    fn place(&self, wanted: &[u8]) -> Result<usize, Error> {
+        let (mut low, mut high) = (0, self.versions.starts.len());
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.key(middle)? {
+                Some(key) if key < wanted => low = middle + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    fn key(&self, place: usize) -> Result<Option<&'a [u8]>, Error> {
+        let (Some(bucket), Some(version)) = (&self.bucket, self.versions.of_key(place).first())
+        else {
+            return Ok(None);
+        };
+        Ok(Some(version.place.record(bucket)?.kv.key))
+    }
+
+    /// The version that is visible at this revision.
+    fn visible(&self, place: usize) -> Option<RecordRef> {
+        let versions = self.versions.of_key(place);
+        let after = versions.partition_point(|version| version.revision <= self.revision);
+        let version = versions.get(after.checked_sub(1)?)?;
+        (!version.place.is_tombstone()).then_some(version.place)
+    }
+
+    /// The number of existing keys at `places`.
+    pub fn count(&self, places: Range<usize>) -> usize {
+        places.filter(|place| self.visible(*place).is_some()).count()
+    }
+
+    /// The records of the existing keys at `places`, in key order. They are read as you iterate.
+    pub fn records(
+        &self,
+        places: Range<usize>,
+    ) -> impl Iterator<Item = Result<Record<'a>, Error>> + '_ {
+        places.filter_map(|place| {
+            let (version, bucket) = (self.visible(place)?, self.bucket.as_ref()?);
+            Some(version.record(bucket))
+        })
+    }
+
+    /// The records of the existing keys that are attached to a lease, in key order.
+    pub fn leased(&self) -> impl Iterator<Item = Result<Record<'a>, Error>> + '_ {
+        let visible = (0..self.versions.starts.len()).filter_map(|place| self.visible(place));
+        visible.filter(|version| version.is_leased()).filter_map(|version| {
+            let bucket = self.bucket.as_ref()?;
+            Some(version.record(bucket))
+        })
+    }
+
+    /// The record of `key`, or `None` if the key does not exist.
+    ///
+    /// # Errors
+    /// If a page or record is damaged.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
+        self.records(self.place_of(key)?).next().transpose()
+    }
+}

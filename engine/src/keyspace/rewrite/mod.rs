@@ -1,0 +1,507 @@
+//! Rewrites a database: only live pages, filled completely, and only the wanted records.
+//!
+//! Everything that is not removed or replaced is copied, including buckets that etcd does not know. The new file is
+//! verified while it is being written: its page tree is checked and its content compared with the source. On request it
+//! is read back from disk for this. To change only a few records, use [`Patch`](crate::bolt::patch::Patch), which
+//! copies the existing pages.
+
+mod follow;
+
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Seek, SeekFrom, Write},
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+pub use self::follow::FollowError;
+use self::follow::Follower;
+use crate::{
+    base::large_file::{Bulk, ReadBack, Route},
+    base::progress::{Interrupted, Progress},
+    formats::bolt::{
+        self, Bucket, Db, TxId,
+        write::{
+            BucketOptions, BucketWriter, Fill, FreelistKind, Options, PageSize, Summary, Unsealed,
+            WriteError, Writer,
+        },
+    },
+    keyspace::mvcc::{self, Cut, Decision},
+    keyspace::schema::{Store, bucket, meta},
+    keyspace::status_hash::Sum,
+};
+
+/// Receives the bytes of a file.
+pub type Seen = Box<dyn FnMut(&[u8]) + Send>;
+
+/// All records of a bucket.
+pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Why a database could not be rewritten.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// A page of the database could not be read.
+    #[error(transparent)]
+    Bolt(#[from] bolt::Error),
+    /// A record could not be read.
+    #[error(transparent)]
+    KeySpace(#[from] mvcc::Error),
+    /// The new file could not be written.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// There is a plain value among the top-level buckets.
+    #[error("top-level {} is a plain value, expected a bucket", name.escape_ascii())]
+    NotBucket {
+        /// Its key.
+        name: Vec<u8>,
+    },
+    /// The new file could not be synced.
+    #[error("sync")]
+    Sync(#[source] io::Error),
+    /// The source was different when it was read a second time.
+    #[error("the source changed between two reads")]
+    Changed,
+    /// The new file is damaged when it is read back.
+    #[error("the written data reads back damaged; the disk cannot be trusted")]
+    Damaged(#[from] FollowError),
+    /// The new file has different content when it is read back.
+    #[error(
+        "the written data reads back differently: hash {found:08x}, expected {expected:08x}; the disk cannot be trusted"
+    )]
+    Differs {
+        /// Status hash of the data that was written.
+        expected: u32,
+        /// Status hash of the data that was read back.
+        found: u32,
+    },
+}
+
+bolt::from_read_error!(Error);
+
+impl Error {
+    /// Whether the input is damaged.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Error::Bolt(error) => error.is_damage(),
+            Error::KeySpace(error) => error.is_damage(),
+            Error::NotBucket { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns the I/O error, if writing failed.
+    ///
+    /// # Errors
+    /// This error, if it has another cause.
+    pub fn into_io(self) -> Result<io::Error, Error> {
+        match self {
+            Error::Write(WriteError::Io { source, .. }) | Error::Sync(source) => Ok(source),
+            other => Err(other),
+        }
+    }
+}
+
+/// A summary of the rewritten database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rewritten {
+    /// Length of the database in bytes.
+    pub size_bytes: u64,
+    /// Number of records in bucket `key` that were removed.
+    pub records_removed: u64,
+}
+
+/// A plan to rewrite a database. The pages of the source must be sound.
+#[derive(Debug)]
+pub struct Rewrite<'a> {
+    db: Db<'a>,
+    cut: Option<Cut<'a>>,
+    replaced: BTreeMap<Vec<u8>, Records>,
+    appended: Records,
+    /// Whether a server opens the new file next.
+    is_for_server: bool,
+    abridged: Option<Abridged>,
+}
+
+/// Describes a source whose records of bucket `key` stand for longer ones.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Abridged {
+    /// Returns the bytes to write for a record.
+    pub expand: fn(&[u8]) -> Vec<u8>,
+    /// The size of the database that has the long records.
+    pub size_bytes: u64,
+}
+
+impl<'a> Rewrite<'a> {
+    /// Keeps everything in `db`.
+    pub fn new(db: Db<'a>) -> Self {
+        Self {
+            db,
+            cut: None,
+            replaced: BTreeMap::new(),
+            appended: Records::new(),
+            is_for_server: false,
+            abridged: None,
+        }
+    }
+
+    /// Shortens the start of a server: the new file stores a freelist, and stays in the page cache if it fits. The
+    /// records of a cut are packed tightly, because the server waits for the disk.
+    pub(crate) fn for_server(self) -> Self {
+        Self { is_for_server: true, ..self }
+    }
+
+    /// Expands the records of an abridged source.
+    pub(crate) fn expanding(self, abridged: Option<Abridged>) -> Self {
+        Self { abridged, ..self }
+    }
+
+    /// Whether the source is abridged.
+    pub(crate) fn expands(&self) -> bool {
+        self.abridged.is_some()
+    }
+
+    /// Keeps what `cut` selects from `db`, and adjusts leases and compaction marks.
+    ///
+    /// # Errors
+    /// If a page is damaged.
+    pub fn with_cut(db: Db<'a>, cut: Cut<'a>) -> Result<Self, Error> {
+        let mut rewrite = Self::new(db);
+        if let Some(mark) = cut.compaction() {
+            let mut records = rewrite.records(bucket::META)?;
+            for key in [meta::SCHEDULED_COMPACT, meta::FINISHED_COMPACT] {
+                records.insert(key.into(), mark.encode().to_vec());
+            }
+            rewrite.replace(bucket::META, records);
+        }
+        if cut.summary().leases_dropped > 0 {
+            let mut records = rewrite.records(bucket::LEASE)?;
+            records.retain(|key, _| {
+                let id = <[u8; 8]>::try_from(key.as_slice()).map(i64::from_be_bytes);
+                id.map_or(true, |id| cut.keeps_lease(id))
+            });
+            rewrite.replace(bucket::LEASE, records);
+        }
+        rewrite.cut = Some(cut);
+        Ok(rewrite)
+    }
+
+    /// The selection of records, if there is one.
+    pub fn cut(&self) -> Option<&Cut<'a>> {
+        self.cut.as_ref()
+    }
+
+    /// All records that bucket `name` will contain. Only for small buckets, so not for `key`.
+    ///
+    /// # Errors
+    /// If a page is damaged.
+    pub fn records(&self, name: &str) -> Result<Records, bolt::Error> {
+        if let Some(records) = self.replaced.get(name.as_bytes()) {
+            return Ok(records.clone());
+        }
+        let Some(bucket) = Store::new(self.db).bucket(name)? else { return Ok(Records::new()) };
+        bucket
+            .items()
+            .map(|item| item.map(|item| (item.key.to_vec(), item.value.to_vec())))
+            .collect()
+    }
+
+    /// Replaces or creates bucket `name`.
+    pub fn replace(&mut self, name: &str, records: Records) {
+        self.replaced.insert(name.into(), records);
+    }
+
+    /// Appends a record to bucket `key`.
+    pub fn append(&mut self, key: Vec<u8>, value: Vec<u8>) {
+        self.appended.insert(key, value);
+    }
+
+    /// Computes the size of the new database without writing it.
+    ///
+    /// # Errors
+    /// If the database cannot be read.
+    pub fn measure(&self, progress: &dyn Progress) -> Result<Rewritten, Error> {
+        let (unsealed, Written { removed, .. }) = self.pass(Discard, true, progress)?;
+        Ok(Rewritten { size_bytes: unsealed.summary().size_bytes, records_removed: removed })
+    }
+
+    /// An upper limit for the size of the new database in bytes: the size of the old one plus what may be added.
+    pub fn bound(&self) -> u64 {
+        const ADDED: u64 = 1 << 20;
+        self.abridged.map_or(self.db.size_bytes(), |it| it.size_bytes).saturating_add(ADDED)
+    }
+
+    /// The two meta pages of the new database. Computing them requires a pass over the old one.
+    ///
+    /// # Errors
+    /// If the database cannot be read.
+    pub fn metas(&self, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
+        let (unsealed, _) = self.pass(Discard, true, progress)?;
+        Ok(unsealed.metas(self.txid())?.concat())
+    }
+
+    /// Writes the database to `file`, an empty file at `path`. Verifies its pages and its content, and syncs it.
+    ///
+    /// `seen` receives the whole file from the first byte to the last. This requires another pass over the source,
+    /// because the metas at the start depend on everything that follows.
+    ///
+    /// # Errors
+    /// If the database cannot be read, writing fails, or the written data reads back differently.
+    pub fn write_file(
+        &self,
+        file: &File,
+        path: &Path,
+        read_back: ReadBack,
+        seen: Option<Seen>,
+        progress: &dyn Progress,
+    ) -> Result<Rewritten, Error> {
+        let (mut seen, mut metas) = (seen, None);
+        if let Some(seen) = &mut seen {
+            seen(metas.insert(self.metas(progress)?));
+        }
+        let follower = Arc::new(Mutex::new(Follower::new(self.db.meta().page_size)));
+        let following = Arc::clone(&follower);
+        let reader = Box::new(move |offset, bytes: &[u8]| {
+            let mut follower = following.lock().map_err(|_| io::ErrorKind::Other)?;
+            if let Some(seen) = &mut seen
+                && offset > 0
+            {
+                seen(bytes);
+            }
+            let fed = follower.feed(offset, bytes);
+            fed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
+        });
+        let route = if self.is_for_server { Route::to_reader(self.bound()) } else { Route::Direct };
+        let bulk = Bulk::routed_back(route, file, path, self.bound(), read_back, Some(reader))
+            .map_err(Error::Sync)?;
+        let (unsealed, Written { removed, sum, .. }) = self.write(bulk, progress)?;
+        let written = unsealed.summary().size_bytes;
+        progress.begin("sync", written);
+        file.sync_data().map_err(Error::Sync)?;
+        if metas
+            .is_some_and(|metas| unsealed.metas(self.txid()).is_ok_and(|own| own.concat() != metas))
+        {
+            return Err(Error::Changed);
+        }
+        let (mut bulk, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
+        file.sync_all().map_err(Error::Sync)?;
+        bulk.read_back_rest().map_err(Error::Sync)?;
+        drop(bulk);
+        let found = follower.lock().unwrap_or_else(PoisonError::into_inner).finish()?;
+        let (expected, found) = (sum.crc.value(), found.crc.value());
+        if found != expected {
+            return Err(Error::Differs { expected, found });
+        }
+        progress.advance(written);
+        Ok(Rewritten { size_bytes, records_removed: removed })
+    }
+
+    /// Writes the database to an empty `file` that the caller will check, change and sync.
+    pub(crate) fn write_unsynced(
+        &self,
+        file: &File,
+        progress: &dyn Progress,
+    ) -> Result<Rewritten, Error> {
+        let (unsealed, Written { removed, .. }) = self.write(file, progress)?;
+        let (_, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
+        Ok(Rewritten { size_bytes, records_removed: removed })
+    }
+
+    /// The transaction id of the new file. It is that of the source, limited to valid values.
+    pub fn txid(&self) -> TxId {
+        TxId(self.db.meta().txid.0.clamp(1, u64::MAX - 1))
+    }
+
+    /// The names of all buckets in the new database, in order.
+    fn names(&self) -> Result<Vec<Cow<'a, [u8]>>, Error> {
+        let mut names: BTreeMap<Cow<'a, [u8]>, ()> =
+            self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect();
+        for item in self.db.root().items() {
+            let item = item?;
+            if !item.is_bucket() {
+                return Err(Error::NotBucket { name: item.key.to_vec() });
+            }
+            names.insert(Cow::Borrowed(item.key), ());
+        }
+        Ok(names.into_keys().collect())
+    }
+
+    /// Writes all pages except the metas.
+    pub(crate) fn write<W: Write + Seek>(
+        &self,
+        out: W,
+        progress: &dyn Progress,
+    ) -> Result<(Unsealed<W>, Written), Error> {
+        self.pass(out, false, progress)
+    }
+
+    fn pass<W: Write + Seek>(
+        &self,
+        out: W,
+        sizes_only: bool,
+        progress: &dyn Progress,
+    ) -> Result<(Unsealed<W>, Written), Error> {
+        let stage = if sizes_only { "measure" } else { "write" };
+        progress.begin(stage, self.db.bytes_in_file());
+        let options = Options {
+            page_size: PageSize::new(self.db.meta().page_size)?,
+            root_fill: Fill::FULL,
+            root_sequence: self.db.meta().sequence,
+            freelist: if self.is_for_server { FreelistKind::Stored } else { FreelistKind::Absent },
+            sizes_only,
+            ..Options::default()
+        };
+        let mut writer = Writer::new(out, options)?;
+        let mut written = Written { summing: !sizes_only, ..Written::default() };
+        for name in self.names()? {
+            let old = self.db.root().bucket(&name)?;
+            let mut options = options_of(old.as_ref());
+            if self.is_for_server && self.cut.is_some() && is_key(&name) {
+                options.fill = Fill::TIGHT;
+            }
+            let mut new = writer.bucket(&name, options)?;
+            written.sum.crc.update(&name);
+            match (self.replaced.get(name.as_ref()), &old, &self.cut) {
+                (Some(records), ..) => written.put_all(&mut new, records)?,
+                (None, Some(old), cut) if is_key(&name) && (cut.is_some() || self.expands()) => {
+                    written.put_kept(&mut new, old, self, progress)?;
+                }
+                (None, Some(old), _) => copy(&mut new, old, Some(&mut written), 0, progress)?,
+                (None, None, _) => {}
+            }
+            if is_key(&name) {
+                written.put_all(&mut new, &self.appended)?;
+            }
+            new.close()?;
+        }
+        Ok((writer.finish()?, written))
+    }
+}
+
+/// What was written from the source.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Written {
+    /// Number of records in bucket `key` that were removed.
+    pub(crate) removed: u64,
+    /// Whether to compute the status hash.
+    summing: bool,
+    /// The expected status hash, computed from the source and not from the written data.
+    pub(crate) sum: Sum,
+}
+
+impl Written {
+    fn add(&mut self, key: &[u8], value: &[u8]) {
+        if self.summing {
+            self.sum.add(key, value);
+        }
+    }
+
+    fn put_all<W: Write>(
+        &mut self,
+        new: &mut BucketWriter<'_, W>,
+        records: &Records,
+    ) -> Result<(), WriteError> {
+        records.iter().try_for_each(|(key, value)| {
+            self.add(key, value);
+            new.put(key, value)
+        })
+    }
+
+    fn put_kept<W: Write>(
+        &mut self,
+        new: &mut BucketWriter<'_, W>,
+        old: &Bucket<'_>,
+        rewrite: &Rewrite<'_>,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        for leaf in old.leaves() {
+            let leaf = leaf?;
+            progress.go_on()?;
+            leaf.prefetch();
+            for item in leaf.items() {
+                let item = item?;
+                let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
+                match decision.unwrap_or(Decision::Keep(item.value.into())) {
+                    Decision::Keep(mut value) => {
+                        if let Some(Abridged { expand, .. }) = rewrite.abridged {
+                            value = expand(&value).into();
+                        }
+                        self.add(item.key, &value);
+                        new.put(item.key, &value)?;
+                    }
+                    Decision::Drop => self.removed += 1,
+                }
+            }
+            progress.advance(leaf.len_bytes());
+        }
+        Ok(())
+    }
+}
+
+fn is_key(name: &[u8]) -> bool {
+    name == bucket::KEY.as_bytes()
+}
+
+fn options_of(old: Option<&Bucket<'_>>) -> BucketOptions {
+    BucketOptions { fill: Fill::FULL, sequence: old.map_or(0, Bucket::sequence) }
+}
+
+/// Copies a bucket with its nested buckets. Only buckets that etcd does not know contain nested buckets, and their
+/// content is not part of the status hash.
+fn copy<W: Write>(
+    new: &mut BucketWriter<'_, W>,
+    old: &Bucket<'_>,
+    mut written: Option<&mut Written>,
+    depth: usize,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let limit = old.db().limits().max_depth;
+    for leaf in old.leaves() {
+        let leaf = leaf?;
+        progress.go_on()?;
+        if let Some(written) = &mut written
+            && written.summing
+        {
+            written.sum.add_leaf(&leaf)?;
+        }
+        for item in leaf.items() {
+            let item = item?;
+            if !item.is_bucket() {
+                new.put(item.key, item.value)?;
+                continue;
+            }
+            if depth >= limit {
+                return Err(bolt::Error::TooDeep { page: item.page, limit }.into());
+            }
+            let nested = Bucket::from_item(*old.db(), &item)?;
+            let mut inner = new.bucket(item.key, options_of(Some(&nested)))?;
+            copy(&mut inner, &nested, None, depth + 1, progress)?;
+            inner.close()?;
+        }
+        progress.advance(leaf.len_bytes());
+    }
+    Ok(())
+}
+
+/// A writer that discards everything.
+struct Discard;
+
+impl Write for Discard {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(bytes.len())
+    }
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for Discard {
+    fn seek(&mut self, _: SeekFrom) -> io::Result<u64> {
+        Ok(0)
+    }
+}

@@ -1,0 +1,33 @@
+//! Reads, verifies and writes etcd's snapshot files.
+//!
+//! A snapshot is a database followed by its SHA-256. The format has no magic number and no version: it consists of
+//! `high water mark × page size` bytes of database and 32 bytes of digest. A db file that was copied from a data dir
+//! has no digest, so only its structure can be verified.
+
+mod causes;
+mod compact;
+mod deprecated;
+mod error;
+mod marks;
+mod save;
+mod status;
+mod trailer;
+mod verify;
+
+pub use crate::keyspace::status_hash::status_hash;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+#[expect(deprecated, reason = "released paths stay")]
+pub use deprecated::verify_with_scratch;
+pub use error::Error;
+pub use save::{Saved, write};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use save::{carried_digest, length, save_file};
+pub(crate) use save::{parts, write_file};
+pub(crate) use status::status_and_index;
+pub use status::{Status, status};
+pub use trailer::{Digest, Image, Trailer};
+pub(crate) use trailer::{Hashed, TRAILER};
+pub use verify::{Check, Depth, Verification, verify};
+pub(crate) use verify::{has_right_digest, verify_in, verify_records, verify_spilling};

@@ -1,0 +1,358 @@
+//! The trailer of a snapshot: 32 bytes of SHA-256 after the database.
+
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+use sha2::{Digest as _, Sha256};
+
+use crate::{
+    base::{limits::Limits, raw::Raw},
+    formats::bolt::{
+        self, Db,
+        meta::{self, Meta, Metas},
+        page::PageHeader,
+    },
+};
+
+/// Length of a trailer in bytes.
+pub(crate) const TRAILER: usize = 32;
+/// etcd assumes a trailer if the length of the file modulo this number is [`TRAILER`]. All page sizes are multiples of
+/// it.
+const MODULUS: usize = 512;
+
+/// A SHA-256 digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Digest(pub [u8; TRAILER]);
+
+impl Digest {
+    /// SHA-256 of `bytes`.
+    pub fn of(bytes: &[u8]) -> Digest {
+        Digest(Sha256::digest(bytes).into())
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// As text: hex digits.
+impl Serialize for Digest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// The SHA-256 of the beginning of a file, which can be continued.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hashed {
+    hasher: Sha256,
+    len_bytes: u64,
+}
+
+impl Hashed {
+    pub fn add(&mut self, bytes: &[u8]) {
+        self.hasher.update(bytes);
+        self.len_bytes += bytes.len() as u64;
+    }
+
+    pub fn len_bytes(&self) -> u64 {
+        self.len_bytes
+    }
+
+    pub fn digest(&self) -> Digest {
+        Digest(self.hasher.clone().finalize().into())
+    }
+}
+
+/// What follows the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trailer {
+    /// A digest.
+    Present(Digest),
+    /// Nothing. The file is a db file, or a snapshot that was truncated exactly before its digest.
+    Absent,
+    /// The length fits neither a db file nor a snapshot: the file was truncated or extended.
+    Odd {
+        /// The length modulo 512, in bytes.
+        extra: usize,
+    },
+}
+
+/// A db file or snapshot, split into database and trailer.
+#[derive(Clone, Copy, Debug)]
+pub struct Image<'a> {
+    database: &'a [u8],
+    trailer: Trailer,
+    behind: u64,
+    digest_part: Option<usize>,
+    /// The part of the database that is already hashed.
+    pub(super) hashed: Option<&'a Hashed>,
+}
+
+impl<'a> Image<'a> {
+    /// Splits the bytes of a db file or snapshot.
+    ///
+    /// A server writes the digest at high water mark × page size, and nothing after it. That place is checked first,
+    /// because block devices, tapes and `dd conv=sync` append bytes. If nothing indicates a digest there, this does the
+    /// same as etcd: if the length of the file modulo 512 is 32, the last 32 bytes are the digest.
+    pub fn split(bytes: &'a [u8]) -> Self {
+        Self::at_mark(bytes).unwrap_or_else(|| Self::by_length(bytes))
+    }
+
+    /// Splits a member's db by its length alone, as etcd does. In a data dir, the database is followed by space that
+    /// bbolt has allocated, which contains zeros or old pages. Other bytes at the end do not matter to a server.
+    pub fn of_member(bytes: &'a [u8]) -> Self {
+        let split = Self::by_length(bytes);
+        match split.trailer {
+            Trailer::Odd { extra } => {
+                Self { trailer: Trailer::Absent, behind: extra as u64, ..split }
+            }
+            Trailer::Present(_) | Trailer::Absent => split,
+        }
+    }
+
+    /// Treats all of `database` as a database without a digest.
+    pub fn without_trailer(database: &'a [u8]) -> Self {
+        Self { database, trailer: Trailer::Absent, behind: 0, digest_part: None, hashed: None }
+    }
+
+    /// Spares a verification the part of the file that is already `hashed`.
+    pub(crate) fn with_hashed(self, hashed: Option<&'a Hashed>) -> Self {
+        let hashed = hashed.filter(|hashed| hashed.len_bytes <= self.database.len() as u64);
+        Self { hashed, ..self }
+    }
+
+    fn by_length(bytes: &'a [u8]) -> Self {
+        let extra = bytes.len() % MODULUS;
+        let alone = Self::without_trailer(bytes);
+        match bytes.split_last_chunk::<TRAILER>() {
+            Some((database, digest)) if extra == TRAILER => {
+                Self { database, trailer: Trailer::Present(Digest(*digest)), ..alone }
+            }
+            _ if extra == 0 => alone,
+            _ => Self { trailer: Trailer::Odd { extra }, ..alone },
+        }
+    }
+
+    /// Finds the digest at the high water mark. Returns `None` if nothing proves that it is one.
+    fn at_mark(bytes: &'a [u8]) -> Option<Self> {
+        let metas = meta::choose(Raw::new(bytes)).ok()?;
+        let (database, rest) =
+            bytes.split_at_checked(usize::try_from(metas.active.size_bytes()).ok()?)?;
+        if (1..TRAILER).contains(&rest.len()) {
+            let trailer = Trailer::Odd { extra: rest.len() };
+            let digest_part = Some(rest.len());
+            return Some(Self { trailer, digest_part, ..Self::without_trailer(bytes) });
+        }
+        let (digest, behind) = rest.split_first_chunk::<TRAILER>()?;
+        let digest = Digest(*digest);
+        (behind.is_empty() || is_digest(digest, database, behind, &metas)).then_some(Self {
+            database,
+            trailer: Trailer::Present(digest),
+            behind: behind.len() as u64,
+            digest_part: None,
+            hashed: None,
+        })
+    }
+
+    /// The bytes of the database.
+    pub fn database(&self) -> &'a [u8] {
+        self.database
+    }
+
+    /// What follows the database.
+    pub fn trailer(&self) -> Trailer {
+        self.trailer
+    }
+
+    /// Number of extra bytes after the digest, or after the last page of a member's db.
+    pub fn behind(&self) -> u64 {
+        self.behind
+    }
+
+    /// How many bytes of the digest exist, if the file ends in the middle of it.
+    pub fn digest_part(&self) -> Option<usize> {
+        self.digest_part
+    }
+
+    /// Whether the file is a snapshot: it has at least part of a digest.
+    pub fn is_snapshot(&self) -> bool {
+        matches!(self.trailer, Trailer::Present(_)) || self.digest_part.is_some()
+    }
+
+    /// Opens the database.
+    ///
+    /// # Errors
+    /// If there is no valid meta page.
+    pub fn db(&self, limits: Limits) -> Result<Db<'a>, bolt::Error> {
+        Db::from_bytes(self.database, limits)
+    }
+}
+
+/// Whether `digest`, which is between `database` and `behind`, is really a digest, even a wrong one.
+///
+/// Without a digest, bbolt leaves zeros after a database, or pages of a commit that was interrupted by a crash. The
+/// first of these pages carries the id of the high water mark. Anything else needs proof. One proof is a matching
+/// SHA-256. Otherwise the metas must show that the file was not opened for writing since it was created, and one of
+/// these must hold: its length is impossible for a db, the active meta is on the wrong page for a db, or all bytes
+/// after the digest are equal.
+fn is_digest(digest: Digest, database: &[u8], behind: &[u8], metas: &Metas) -> bool {
+    let header = PageHeader::parse(Raw::new(&digest.0));
+    let is_page = header.is_some_and(|header| {
+        header.id == metas.active.high_water_mark.0 && header.flags.is_known()
+    });
+    if is_page || is_blank(&digest.0) {
+        return false;
+    }
+    if is_untouched(metas) {
+        // bbolt writes transaction T to page T modulo 2, and the length of a db is a multiple of the page size.
+        let wrong_slot = metas.active.txid.0 % 2 != u64::from(metas.active.slot);
+        let rest = (TRAILER + behind.len()) % metas.active.page_size as usize;
+        if wrong_slot || rest != 0 || behind.iter().all(|byte| behind.first() == Some(byte)) {
+            return true;
+        }
+    }
+    Digest::of(database) == digest
+}
+
+/// Whether the bytes have too few different values for a digest.
+fn is_blank(bytes: &[u8]) -> bool {
+    const FEW: usize = 12;
+    let mut known = Vec::with_capacity(FEW);
+    !bytes.iter().any(|byte| {
+        if !known.contains(byte) {
+            known.push(*byte);
+        }
+        known.len() == FEW
+    })
+}
+
+/// Whether both metas have the same content, for transactions T and T − 1. This is how a snapshot is created, and the
+/// next commit changes it. A server can leave the same state when it stops, if there was nothing to write.
+pub(super) fn is_untouched(metas: &Metas) -> bool {
+    match metas.slots {
+        [Ok(zero), Ok(one)] => {
+            let same = Meta { slot: one.slot, txid: one.txid, ..zero } == one;
+            same && zero.txid.0.abs_diff(one.txid.0) == 1
+        }
+        // The content of an invalid meta is unknown.
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+    use crate::formats::bolt::{
+        TxId,
+        write::{BucketOptions, Options, Writer, meta_page},
+    };
+
+    const PAGE: usize = 4096;
+
+    /// A database of transaction `txid`, with metas as bbolt's `Tx.WriteTo` writes them.
+    fn database(txid: u64) -> Vec<u8> {
+        let mut writer = Writer::new(io::Cursor::new(Vec::new()), Options::default()).unwrap();
+        let mut bucket = writer.bucket(b"key", BucketOptions::default()).unwrap();
+        bucket.put(b"k", &[7; 3000]).unwrap();
+        bucket.close().unwrap();
+        let mut bytes = writer.finish().unwrap().seal(TxId(txid)).unwrap().0.into_inner();
+        let meta = *Db::from_bytes(&bytes, Limits::default()).unwrap().meta();
+        for (slot, txid) in [(0, txid), (1, txid - 1)] {
+            let page = meta_page(&Meta { slot, txid: TxId(txid), ..meta });
+            let at = usize::from(slot) * PAGE;
+            bytes[at..at + PAGE].copy_from_slice(&page);
+        }
+        bytes
+    }
+
+    /// A snapshot of `database`, followed by `behind`. If `changed` is set, a value in it is changed.
+    fn snapshot(database: &[u8], changed: bool, behind: &[u8]) -> Vec<u8> {
+        let mut bytes = database.to_vec();
+        if changed {
+            let at = bytes.iter().rposition(|byte| *byte == 7).unwrap();
+            bytes[at] = 8;
+        }
+        [&bytes[..], &Digest::of(database).0, behind].concat()
+    }
+
+    fn noise(len: usize) -> Vec<u8> {
+        let mut rng = fastrand::Rng::with_seed(7);
+        std::iter::repeat_with(|| rng.u8(..)).take(len).collect()
+    }
+
+    #[test]
+    fn the_digest_of_a_snapshot_is_found_at_the_high_water_mark_whatever_stands_behind_it() {
+        for txid in [16, 17] {
+            let database = database(txid);
+            for len in [1, 31, 32, 480, 512, PAGE - 32, 2 * PAGE - 32, 100_000] {
+                for behind in [vec![0; len], vec![0xff; len], noise(len)] {
+                    let bytes = snapshot(&database, false, &behind);
+                    let image = Image::split(&bytes);
+                    assert_eq!(image.trailer(), Trailer::Present(Digest::of(&database)));
+                    assert_eq!(
+                        (image.database().len(), image.behind()),
+                        (database.len(), len as u64)
+                    );
+                    assert!(image.is_snapshot());
+                }
+                let bytes = snapshot(&database, true, &vec![0; len]);
+                let image = Image::split(&bytes);
+                assert_eq!(image.trailer(), Trailer::Present(Digest::of(&database)), "{len} zeros");
+                assert_eq!(image.behind(), len as u64);
+            }
+        }
+        // Random bytes follow a changed value, so only the meta on the wrong page proves that this is a snapshot.
+        let odd = database(17);
+        let bytes = snapshot(&odd, true, &noise(2 * PAGE - 32));
+        assert!(Image::split(&bytes).is_snapshot());
+    }
+
+    #[test]
+    fn a_digest_that_is_cut_off_is_known_by_its_place() {
+        let database = database(16);
+        let whole = snapshot(&database, false, &[]);
+        for part in 1..TRAILER {
+            let image = Image::split(&whole[..database.len() + part]);
+            assert_eq!(image.trailer(), Trailer::Odd { extra: part });
+            assert_eq!((image.digest_part(), image.is_snapshot()), (Some(part), true));
+        }
+        let image = Image::split(&whole[..database.len()]);
+        assert_eq!((image.trailer(), image.is_snapshot()), (Trailer::Absent, false));
+        assert!(Image::split(&whole).is_snapshot());
+    }
+
+    #[test]
+    fn what_bbolt_leaves_behind_a_database_is_no_digest() {
+        // A server that stopped leaves the same state in both metas.
+        let database = database(16);
+        let mark = (database.len() / PAGE) as u64;
+        let page = |id: u64, flags: u16| {
+            let mut page = noise(PAGE);
+            page[..8].copy_from_slice(&id.to_le_bytes());
+            page[8..10].copy_from_slice(&flags.to_le_bytes());
+            page
+        };
+        let mut empty_leaf = vec![0; PAGE];
+        empty_leaf[..8].copy_from_slice(&mark.to_le_bytes());
+        empty_leaf[8] = 2;
+        let tails = [
+            vec![0; 16 << 20],
+            [page(mark, 2), vec![0; 3 * PAGE]].concat(),
+            [page(mark, 1), page(mark + 1, 2)].concat(),
+            [empty_leaf, vec![0; PAGE]].concat(),
+            // The end of a value from an old page.
+            [vec![b'v'; 20], vec![0; 2 * PAGE - 20]].concat(),
+            noise(4 * PAGE),
+        ];
+        for tail in tails {
+            let bytes = [database.clone(), tail].concat();
+            assert_eq!(Image::split(&bytes).trailer(), Trailer::Absent);
+            assert_eq!(Image::of_member(&bytes).trailer(), Trailer::Absent);
+        }
+    }
+}

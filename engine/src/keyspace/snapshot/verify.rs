@@ -1,0 +1,543 @@
+//! Checks everything that can be checked without restoring a file.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    fs::File,
+};
+
+use serde::Serialize;
+
+use super::{
+    causes, marks,
+    trailer::{self, Digest, Image, Trailer},
+};
+use crate::{
+    base::finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
+    base::limits::Limits,
+    base::page_cache::{Others, Passes, Sequential},
+    base::progress::{Interrupted, Progress},
+    formats::bolt::{
+        self, Db, ReadError,
+        check::{self, Regular},
+        page_set::PageSet,
+    },
+    keyspace::mvcc::{self, KeySpace, Scan, rules},
+    keyspace::schema::{MetaRecords, RecordError, Store, auth, bucket, compacted, members, small},
+};
+
+/// One of the checks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Check {
+    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. A member also has `wal`, and a compressed file `archive`.
+    pub name: &'static str,
+    /// Whether no damage was found.
+    pub sound: bool,
+    /// What was checked, or why it could not be.
+    pub detail: String,
+}
+
+/// The result of all checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Verification {
+    /// All checks, in order.
+    pub checks: Vec<Check>,
+    /// All findings: first causes, then consequences, each sorted by severity and place.
+    pub findings: Vec<Finding>,
+    /// Number of live keys, or `None` if the key space could not be read completely.
+    pub live_keys: Option<u64>,
+    /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
+    pub file_digest: Option<Digest>,
+    /// All pages that are not free, if the scan has found them on its way.
+    pub(crate) used: Option<PageSet>,
+}
+
+impl Verification {
+    /// Whether no damage was found.
+    pub fn is_sound(&self) -> bool {
+        !self.findings.iter().any(|finding| finding.severity == Severity::Damage)
+    }
+
+    /// Whether at most the headers of meta pages are damaged. Servers and restores ignore these headers, and every copy
+    /// has correct ones.
+    pub fn is_usable(&self) -> bool {
+        !self.findings.iter().any(|finding| finding.hinders(Purpose::Serving))
+    }
+
+    /// Adds another check with its findings.
+    pub fn add(&mut self, name: &'static str, detail: String, mut findings: Vec<Finding>) {
+        let sound = !findings.iter().any(|finding| finding.severity == Severity::Damage);
+        self.checks.push(Check { name, sound, detail });
+        self.findings.append(&mut findings);
+        finding::sort(&mut self.findings);
+    }
+
+    /// The findings, grouped by cause.
+    pub fn causes(&self) -> Vec<Cause<'_>> {
+        finding::causes(&self.findings)
+    }
+}
+
+/// Verifies a db file or snapshot. Checks the digest and the structure in parallel.
+///
+/// # Errors
+/// If it is not a bbolt file, both metas are damaged, or the work was interrupted.
+pub fn verify(
+    image: &Image<'_>,
+    limits: Limits,
+    progress: &dyn Progress,
+) -> Result<Verification, ReadError> {
+    verify_spilling(image, limits, None, progress)
+}
+
+/// Like [`verify`]. If there is a `scratch` file, memory use does not grow with the number of keys. The file is
+/// overwritten with 28 bytes per record. If that fails, the check works without it.
+///
+/// # Errors
+/// Those of [`verify`].
+pub fn verify_spilling(
+    image: &Image<'_>,
+    limits: Limits,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<Verification, ReadError> {
+    verify_in(Passes::Several, image, limits, scratch, progress)
+}
+
+/// Like [`verify_spilling`]. With [`Passes::One`], the caller does not read the pages again.
+pub(crate) fn verify_in(
+    passes: Passes,
+    image: &Image<'_>,
+    limits: Limits,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<Verification, ReadError> {
+    let db = image.db(limits)?;
+    let (others, sequential) = Others::with_sequential(passes);
+    // The scan may wait for the digest. That is safe because `join` begins its first task at once.
+    let (digests, structure) = rayon::join(
+        move || match image.trailer() {
+            Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
+            Trailer::Absent | Trailer::Odd { .. } => Ok(None),
+        },
+        || structure(&db, &others, scratch, progress),
+    );
+    let ((digest, file_digest), structure) = (digests?.unzip(), structure?);
+    let mut verification = Verification::default();
+    let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
+    verification.findings = structure.findings;
+    verification.add("trailer", detail, findings);
+    verification.checks.extend(structure.checks);
+    verification.live_keys = structure.live_keys;
+    verification.used = structure.used;
+    verification.file_digest = file_digest.filter(|_| image.behind() == 0);
+    Ok(verification)
+}
+
+/// Whether the image has no digest, or the right one.
+pub(crate) fn has_right_digest(
+    image: &Image<'_>,
+    progress: &dyn Progress,
+) -> Result<bool, Interrupted> {
+    let Trailer::Present(stored) = image.trailer() else { return Ok(true) };
+    progress.begin("verify", image.database().len() as u64);
+    let (_, alone) = Others::with_sequential(Passes::Several);
+    Ok(digests(image, stored, &alone, progress)?.0 == stored)
+}
+
+/// SHA-256 of the database, without and with the `trailer` after it.
+fn digests(
+    image: &Image<'_>,
+    trailer: Digest,
+    sequential: &Sequential,
+    progress: &dyn Progress,
+) -> Result<(Digest, Digest), Interrupted> {
+    const STEP: usize = 4 << 20;
+    let mut hashed = image.hashed.cloned().unwrap_or_default();
+    progress.advance(hashed.len_bytes());
+    let rest = image.database().get(hashed.len_bytes() as usize..).unwrap_or_default();
+    for step in rest.chunks(STEP) {
+        progress.go_on()?;
+        hashed.add(step);
+        sequential.reached(hashed.len_bytes());
+        progress.advance(step.len() as u64);
+    }
+    let of_database = hashed.digest();
+    hashed.add(&trailer.0);
+    Ok((of_database, hashed.digest()))
+}
+
+fn trailer(
+    image: &Image<'_>,
+    db: &Db<'_>,
+    digest: Option<Digest>,
+    structure_sound: bool,
+) -> (String, Vec<Finding>) {
+    let place = Place::Offset(image.database().len() as u64);
+    let behind = (image.behind() > 0).then(|| {
+        let message = format!(
+            "{} the digest; a copy from a block device or a tape, or with `dd conv=sync`, adds such bytes. `etcdutl snapshot restore` expects the digest at the end of the file and refuses this file",
+            counted(image.behind(), "byte follows", "bytes follow")
+        );
+        Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
+    });
+    match (image.trailer(), digest) {
+        (Trailer::Present(stored), Some(computed)) if stored == computed => {
+            let mut findings: Vec<Finding> = behind.into_iter().collect();
+            let surplus = (image.database().len() as u64).saturating_sub(db.size_bytes());
+            if surplus > 0 {
+                let bytes = counted(surplus, "extra byte is", "extra bytes are");
+                let message = format!("{bytes} between the database and its digest");
+                findings.push(Finding::note(
+                    Code::Surplus,
+                    Place::Offset(db.size_bytes()),
+                    message,
+                ));
+            }
+            (format!("sha256 {computed} matches"), findings)
+        }
+        (Trailer::Present(stored), computed) => {
+            let mut message = format!(
+                "sha256 differs: the trailer says {stored}, the data gives {}",
+                computed.map(|digest| digest.to_string()).unwrap_or_default()
+            );
+            message.push_str(if structure_sound {
+                "; digest differs, structure sound: a value, a free page or the digest itself was changed"
+            } else {
+                "; the structure is damaged too, see the other findings"
+            });
+            if !trailer::is_untouched(db.metas()) {
+                message.push_str("; its meta pages are not those of a fresh snapshot: it was opened for writing after it was saved");
+            }
+            let differs = Finding::damage(Code::Digest, place, message);
+            ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
+        }
+        (Trailer::Absent, _) => {
+            let message = "no digest: this is a db file, or its digest was cut off. The structure is checked, but a changed value or free page would go unnoticed";
+            let mut findings = vec![Finding::note(Code::NoTrailer, place, message)];
+            if image.behind() > 0 {
+                let message = format!(
+                    "the file is {} longer than a multiple of 512: it was changed or cut off. Servers ignore an incomplete page",
+                    counted(image.behind(), "byte", "bytes")
+                );
+                findings.push(Finding::warning(Code::OddLength, Place::File, message));
+            }
+            ("no digest: a changed value would go unnoticed".to_owned(), findings)
+        }
+        (Trailer::Odd { .. }, _) if image.digest_part().is_some() => {
+            let message = format!(
+                "the file ends after {} of the 32 bytes of its digest: the snapshot was cut off, and a changed value would go unnoticed",
+                image.digest_part().unwrap_or_default()
+            );
+            let place = Place::Offset(db.size_bytes());
+            (
+                "the digest is cut off".to_owned(),
+                vec![Finding::damage(Code::DigestCut, place, message)],
+            )
+        }
+        (Trailer::Odd { extra }, _) => {
+            let message = format!(
+                "the file is {} longer than a multiple of 512. A db file has no extra bytes and a snapshot has 32, so it was truncated or changed in transit",
+                counted(extra as u64, "byte", "bytes")
+            );
+            (
+                "the file has an impossible length".to_owned(),
+                vec![Finding::damage(Code::OddLength, place, message)],
+            )
+        }
+    }
+}
+
+/// Findings of the page check which show that records overlap, or can hide it. In that case, the records are not
+/// checked, because no server wrote them in this form.
+const SHARING: [Code; 3] = [Code::MultipleReferences, Code::Unpacked, Code::MoreFindings];
+
+/// Which records are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    /// The records of all buckets except the key space.
+    Small,
+    /// All records, including the history of the key space.
+    All,
+}
+
+/// Checks the records of a database. Its pages must be sound.
+///
+/// # Errors
+/// If the work was interrupted.
+pub fn verify_records(
+    db: &Db<'_>,
+    depth: Depth,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, Interrupted> {
+    let mut verification = Verification::default();
+    of_records(&mut verification, db, depth, None, progress)?;
+    Ok(verification.findings)
+}
+
+/// All checks except the digest.
+fn structure(
+    db: &Db<'_>,
+    others: &Others,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<Verification, ReadError> {
+    let freelist =
+        if db.meta().freelist.is_some() { "stored freelist" } else { "no stored freelist" };
+    let pages = counted(db.meta().high_water_mark.0, "page", "pages");
+    let detail = format!("{pages} of {} bytes, {freelist}", db.page_size());
+    let mut verification = Verification::default();
+    let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {
+        let mut records = Verification::default();
+        of_records(&mut records, db, Depth::All, scratch, progress).map(|()| records)
+    });
+    if let Some(Regular { result, findings, used, .. }) = regular {
+        let records = result?;
+        verification.findings = records.findings;
+        verification.add("pages", detail, findings);
+        verification.checks.extend(records.checks);
+        return Ok(Verification { live_keys: records.live_keys, used: Some(used), ..verification });
+    }
+    verification.add("pages", detail, check::check(db, progress)?);
+    if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
+        let detail = "not checked: pages or elements overlap".to_owned();
+        let skipped = |name| Check { name, sound: false, detail: detail.clone() };
+        verification.checks.extend(["records", "keyspace", "members"].map(skipped));
+        return Ok(verification);
+    }
+    of_records(&mut verification, db, Depth::All, scratch, progress)?;
+    Ok(verification)
+}
+
+/// Adds the checks of the records, after those of the pages.
+fn of_records(
+    verification: &mut Verification,
+    db: &Db<'_>,
+    depth: Depth,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+) -> Result<(), Interrupted> {
+    let scan = if verification.is_sound() { Scan::Parallel } else { Scan::InOrder };
+    let in_tree = causes::in_tree(&verification.findings).cloned();
+    let store = Store::new(*db);
+    part(verification, "records", &in_tree, || records(&store))?;
+    if depth == Depth::All {
+        let leases = causes::in_leases(&verification.findings).cloned();
+        let mut live_keys = None;
+        part(verification, "keyspace", &in_tree, || {
+            let (detail, mut findings) =
+                key_space(&store, scan, scratch, progress, &mut live_keys)?;
+            causes::link_history(&mut findings, leases.as_ref());
+            Ok((detail, findings))
+        })?;
+        verification.live_keys = live_keys;
+    }
+    part(verification, "members", &in_tree, || membership(&store))
+}
+
+/// Runs a check and adds its result. If damage stops the check, that becomes a finding, and the other checks still run.
+/// If the page tree is damaged at `in_tree`, all damage is a consequence of that.
+fn part(
+    verification: &mut Verification,
+    name: &'static str,
+    in_tree: &Option<Place>,
+    look: impl FnOnce() -> Result<(String, Vec<Finding>), mvcc::Error>,
+) -> Result<(), Interrupted> {
+    let (detail, mut findings) = match look() {
+        Ok(found) => found,
+        Err(mvcc::Error::Interrupted(interrupted)) => return Err(interrupted),
+        Err(error) => {
+            let finding = match &error {
+                mvcc::Error::Bolt(bolt) => {
+                    Finding::damage(bolt.code(), bolt.place(), bolt.to_string())
+                }
+                mvcc::Error::Record { place, error } => {
+                    Finding::damage(Code::Undecodable, place.clone(), error.to_string())
+                }
+                other => Finding::unreadable(other.to_string()),
+            };
+            (format!("not finished: {error}"), vec![finding])
+        }
+    };
+    if let Some(place) = in_tree {
+        causes::link_all(&mut findings, place);
+    }
+    verification.add(name, detail, findings);
+    Ok(())
+}
+
+/// Checks which buckets exist, and that all records of the small buckets can be decoded.
+fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
+    let mut findings = buckets(store)?;
+    let (meta, of_meta) = MetaRecords::read(store)?;
+    findings.extend(of_meta);
+    findings.extend(marks::plausible(&meta));
+    let leases = small::leases(store)?;
+    let alarms = small::alarms(store)?;
+    let users = auth::users(store)?;
+    let roles = auth::roles(store)?;
+    let detail = format!(
+        "{}, {}, {}, {} decoded",
+        counted(leases.records.len() as u64, "lease", "leases"),
+        counted(alarms.records.len() as u64, "alarm", "alarms"),
+        counted(users.records.len() as u64, "user", "users"),
+        counted(roles.records.len() as u64, "role", "roles")
+    );
+    let known: BTreeSet<&[u8]> = roles.records.iter().map(|role| role.name.as_slice()).collect();
+    for user in &users.records {
+        for role in
+            user.roles.iter().filter(|role| *role != b"root" && !known.contains(role.as_slice()))
+        {
+            let place = Place::Record { bucket: bucket::AUTH_USERS, key: user.name.clone() };
+            let message = format!(
+                "user {} has role {}, which does not exist",
+                user.name.escape_ascii(),
+                role.escape_ascii()
+            );
+            findings.push(Finding::warning(Code::RoleMissing, place, message));
+        }
+    }
+    for alarm in &alarms.records {
+        let message =
+            format!("alarm {:?} of member {:x} is active", alarm.alarm(), alarm.member_id);
+        findings.push(Finding::warning(
+            Code::Alarm,
+            Place::Record { bucket: bucket::ALARM, key: Vec::new() },
+            message,
+        ));
+    }
+    findings.extend(leases.findings);
+    findings.extend(alarms.findings);
+    findings.extend(users.findings);
+    findings.extend(roles.findings);
+    findings.extend(auth::settings(store)?.findings);
+    Ok((detail, findings))
+}
+
+fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
+    let mut findings = Vec::new();
+    let mut present = BTreeSet::new();
+    for item in store.db().root().items() {
+        let item = item?;
+        let name = String::from_utf8_lossy(item.key).into_owned();
+        let place = Place::Element { page: item.page.0, index: item.index };
+        if !item.is_bucket() {
+            let message =
+                format!("{name:?} is a plain value among the buckets; {}", RecordError::Bucket);
+            findings.push(Finding::damage(Code::Bucket, place, message));
+        } else if !bucket::ALL.contains(&name.as_str()) {
+            findings.push(Finding::note(
+                Code::UnknownBucket,
+                place,
+                format!("bucket {name:?} is not one of etcd's"),
+            ));
+        }
+        present.insert(name);
+    }
+    let bare = is_bare(store)?;
+    for name in bucket::ALL.iter().filter(|name| !present.contains(**name)) {
+        let message = format!("bucket {name:?} is missing");
+        findings.push(if !bare && [bucket::KEY, bucket::META].contains(name) {
+            Finding::damage(
+                Code::BucketMissing,
+                Place::File,
+                message + ": this is not an etcd database, or parts of it are lost",
+            )
+        } else {
+            Finding::note(
+                Code::BucketMissing,
+                Place::File,
+                message + ": a server creates it when it starts",
+            )
+        });
+    }
+    Ok(findings)
+}
+
+/// Whether no bucket contains a record. A server that never joined its cluster leaves such a db.
+fn is_bare(store: &Store<'_>) -> Result<bool, bolt::Error> {
+    for name in bucket::ALL {
+        if let Some(bucket) = store.bucket(name)?
+            && bucket.items().next().transpose()?.is_some()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn key_space(
+    store: &Store<'_>,
+    scan: Scan,
+    scratch: Option<&File>,
+    progress: &dyn Progress,
+    live_keys: &mut Option<u64>,
+) -> Result<(String, Vec<Finding>), mvcc::Error> {
+    let space = KeySpace::open(store)?;
+    let leases: HashSet<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
+    progress.begin("key space", store.db().bytes_in_file());
+    let most = store.db().limits().max_findings;
+    let judged = rules::judge(&space, &leases, most, scan, scratch, progress)?;
+    *live_keys = Some(judged.live_keys);
+    let detail = format!(
+        "{}, {}, revision {}, {}",
+        counted(judged.records, "record", "records"),
+        counted(judged.live_keys, "live key", "live keys"),
+        space.last_record(),
+        compacted(space.compact_revision())
+    );
+    let at_mark = marks::record_at_mark(store, &space, &judged, progress)?;
+    let mut findings = judged.findings;
+    findings.extend(at_mark);
+    if space.last_record() > 0 && space.last_record() < space.compact_revision() {
+        // This is normal: the compaction removed the deletions at the end of the history.
+        let message = format!(
+            "the last record has revision {}, but history is compacted to {}: the changes between were deletions, and the compaction removed them",
+            space.last_record(),
+            space.compact_revision()
+        );
+        findings.push(Finding::note(
+            Code::CompactedEnd,
+            Place::Record { bucket: bucket::KEY, key: Vec::new() },
+            message,
+        ));
+    }
+    Ok((detail, findings))
+}
+
+fn membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
+    let members = members::members(store)?;
+    let removed = members::removed(store)?;
+    let mut findings = members.findings;
+    findings.extend(removed.findings);
+    let place = |key: String| Place::Record { bucket: bucket::MEMBERS, key: key.into_bytes() };
+    for member in members.records.iter().filter(|member| removed.records.contains(&member.id)) {
+        let message = format!("member {} is listed although it was removed", member.id);
+        findings.push(Finding::warning(Code::ZombieMember, place(member.id.to_string()), message));
+    }
+    let (meta, _) = MetaRecords::read(store)?;
+    if let Some(conf) = meta.conf_state {
+        let raft: BTreeSet<u64> =
+            [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next]
+                .into_iter()
+                .flatten()
+                .copied()
+                .collect();
+        let db: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect();
+        if raft != db {
+            let message = format!(
+                "the db lists members {}, but its conf state has {}; this is normal after a restore",
+                hex_list(&db),
+                hex_list(&raft)
+            );
+            findings.push(Finding::note(Code::ConfState, place(String::new()), message));
+        }
+    }
+    let listed = counted(members.records.len() as u64, "member", "members");
+    Ok((format!("{listed}, {} removed", removed.records.len()), findings))
+}
+
+fn hex_list(ids: &BTreeSet<u64>) -> String {
+    let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
+    format!("[{}]", ids.join(" "))
+}

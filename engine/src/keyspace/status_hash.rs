@@ -1,0 +1,105 @@
+//! The status hash: a hash over the content of a database that does not depend on its pages. etcdutl calls it the hash
+//! of a snapshot.
+
+use rayon::prelude::*;
+
+use crate::{
+    base::{crc32c::Crc32c, progress::Progress},
+    formats::bolt::{self, Bucket, Db, Leaf, ReadError, walk::Subtree},
+};
+
+/// Computes etcd's status hash, and the number of key-value pairs in all buckets. The hash covers every pair.
+///
+/// # Errors
+/// If a page is damaged, or the caller stopped the operation.
+pub fn status_hash(db: &Db<'_>, progress: &dyn Progress) -> Result<(u32, u64), ReadError> {
+    let mut sum = Sum::default();
+    for item in db.root().items() {
+        let item = item?;
+        if item.is_bucket() {
+            sum.join(&bucket_sum(item.key, &Bucket::from_item(*db, &item)?, progress)?);
+        }
+    }
+    Ok((sum.crc.value(), sum.entries))
+}
+
+/// The contribution of bucket `name` to the status hash.
+pub(crate) fn bucket_sum(
+    name: &[u8],
+    bucket: &Bucket<'_>,
+    progress: &dyn Progress,
+) -> Result<Sum, ReadError> {
+    let mut sum = Sum::default();
+    sum.crc.update(name);
+    let parts = bucket.subtrees(rayon::current_num_threads() * 64);
+    let pieces: Vec<_> = parts.par_iter().map(|part| sum_of(part, progress)).collect();
+    // Join the pieces here: if several failed, rayon could return the error of any of them.
+    for piece in pieces {
+        sum.join(&piece?);
+    }
+    Ok(sum)
+}
+
+/// A partial status hash.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sum {
+    /// Checksum over names, keys and values.
+    pub(crate) crc: Crc32c,
+    /// Number of key-value pairs.
+    pub(crate) entries: u64,
+}
+
+impl Sum {
+    /// Appends the data of `next`.
+    pub(crate) fn join(&mut self, next: &Sum) {
+        self.crc.join(&next.crc);
+        self.entries += next.entries;
+    }
+
+    /// Adds the key-value pairs of a leaf.
+    ///
+    /// # Errors
+    /// If an element is damaged.
+    pub(crate) fn add_leaf(&mut self, leaf: &Leaf<'_>) -> Result<(), bolt::Error> {
+        let rest = self.begin_leaf(leaf)?;
+        self.crc.update(rest);
+        Ok(())
+    }
+
+    /// Counts the entries of `leaf`. If its keys and values lie in one piece, returns that piece, and the caller must add it
+    /// to the checksum next. Otherwise adds them itself, and returns no bytes.
+    pub(crate) fn begin_leaf<'a>(&mut self, leaf: &Leaf<'a>) -> Result<&'a [u8], bolt::Error> {
+        self.entries += leaf.count() as u64;
+        if let Some(run) = leaf.packed()? {
+            return Ok(run);
+        }
+        for item in leaf.items() {
+            let item = item?;
+            self.crc.update(item.key);
+            // bbolt returns no value for a nested bucket.
+            if !item.is_bucket() {
+                self.crc.update(item.value);
+            }
+        }
+        Ok(&[])
+    }
+
+    /// Adds a key-value pair.
+    pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.crc.update(key);
+        self.crc.update(value);
+        self.entries += 1;
+    }
+}
+
+fn sum_of(part: &Subtree<'_>, progress: &dyn Progress) -> Result<Sum, ReadError> {
+    let (mut sum, mut done) = (Sum::default(), 0);
+    for leaf in part.leaves() {
+        let leaf = leaf?;
+        progress.go_on()?;
+        sum.add_leaf(&leaf)?;
+        done += leaf.len_bytes();
+    }
+    progress.advance(done);
+    Ok(sum)
+}

@@ -1,0 +1,131 @@
+//! Finds PEM and DER in arbitrary data.
+
+use std::fmt::Write as _;
+
+use base64::{
+    Engine as _,
+    alphabet::STANDARD,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
+use memchr::memmem;
+use serde_json::Value;
+
+use crate::kubernetes::kube::Object;
+
+/// Base64 with optional padding, which users often omit.
+pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+const BEGIN: &[u8] = b"-----BEGIN ";
+/// `-----BEGIN ` in base64, without its last two bits.
+const BEGIN_BASE64: &[u8] = b"LS0tLS1CRUdJTi";
+/// Maximum nesting of base64 in base64.
+const MAX_LAYERS: usize = 3;
+
+/// A PEM block, or bytes that may be DER.
+pub(super) struct Block<'a> {
+    /// The PEM label, such as `CERTIFICATE` or `PUBLIC KEY`; empty for bytes that may be DER.
+    pub(super) label: &'a str,
+    pub(super) der: &'a [u8],
+    /// The field that contains the block, such as `data["tls.crt"]`.
+    pub(super) field: &'a str,
+}
+
+/// Returns whether an object may contain certificates, judging by its stored bytes. This is for kinds other than
+/// Secret, ConfigMap and CertificateSigningRequest.
+pub fn may_hold(stored: &[u8]) -> bool {
+    memmem::find(stored, BEGIN).is_some() || memmem::find(stored, BEGIN_BASE64).is_some()
+}
+
+/// Calls `found` for each block in the text of an object.
+pub(super) fn blocks(object: &Object, found: &mut dyn FnMut(Block<'_>)) {
+    let binary = match object.kind() {
+        "Secret" => "data",
+        "ConfigMap" => "binaryData",
+        _ => "",
+    };
+    let fields = object.json().as_object().into_iter().flatten();
+    let mut path = String::new();
+    for (name, value) in fields.filter(|(name, _)| *name != "metadata") {
+        path.clone_from(name);
+        in_value(value, &mut path, name == binary, found);
+    }
+}
+
+/// Searches a value, whose depth is limited by the decoder. The text in `binary` fields is base64. `path` leads to the
+/// value. There is only one text for all paths, because hostile names can be long.
+fn in_value(value: &Value, path: &mut String, binary: bool, found: &mut dyn FnMut(Block<'_>)) {
+    let end = path.len();
+    // Writing to a string cannot fail.
+    match value {
+        Value::String(text) if binary => {
+            if let Ok(bytes) = BASE64.decode(text) {
+                in_bytes(&bytes, path, 0, found);
+            }
+        }
+        Value::String(text) => in_bytes(text.as_bytes(), path, 0, found),
+        Value::Array(list) => {
+            for (at, value) in list.iter().enumerate() {
+                let _ = write!(path, "[{at}]");
+                in_value(value, path, binary, found);
+                path.truncate(end);
+            }
+        }
+        Value::Object(map) => {
+            for (name, value) in map {
+                let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+                let _ = if is_word { write!(path, ".{name}") } else { write!(path, "[{name:?}]") };
+                in_value(value, path, binary, found);
+                path.truncate(end);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+fn in_bytes(bytes: &[u8], field: &str, layer: usize, found: &mut dyn FnMut(Block<'_>)) {
+    // Every certificate begins with an ASN.1 sequence that has a length of two bytes.
+    if bytes.starts_with(&[0x30, 0x82]) {
+        found(Block { label: "", der: bytes, field });
+        return;
+    }
+    for at in memmem::find_iter(bytes, BEGIN) {
+        if let Some((label, der)) = pem(bytes.get(at + BEGIN.len()..).unwrap_or_default()) {
+            found(Block { label, der: &der, field });
+        }
+    }
+    if layer == MAX_LAYERS {
+        return;
+    }
+    let mut end = 0;
+    for at in memmem::find_iter(bytes, BEGIN_BASE64) {
+        // This text is part of a block that was already decoded.
+        if at < end {
+            continue;
+        }
+        let rest = bytes.get(at..).unwrap_or_default();
+        let len = rest.iter().take_while(|byte| is_base64(**byte)).count();
+        end = at + len;
+        if let Ok(inner) = BASE64.decode(rest.get(..len).unwrap_or_default()) {
+            in_bytes(&inner, field, layer + 1, found);
+        }
+    }
+}
+
+fn is_base64(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=')
+}
+
+/// Decodes the block whose label is at the beginning of `text`. Skips private keys.
+fn pem(text: &[u8]) -> Option<(&str, Vec<u8>)> {
+    let line = text.get(..text.len().min(64))?;
+    let label = line.get(..memmem::find(line, b"-----")?)?;
+    let label = std::str::from_utf8(label).ok().filter(|label| !label.contains("PRIVATE"))?;
+    let body = text.get(label.len() + 5..)?;
+    // The body ends at the next dash, which base64 does not contain.
+    let body = body.get(..memchr::memchr(b'-', body)?)?;
+    let body: Vec<u8> = body.iter().copied().filter(|byte| is_base64(*byte)).collect();
+    Some((label, BASE64.decode(body).ok()?))
+}

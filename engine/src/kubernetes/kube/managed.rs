@@ -1,0 +1,61 @@
+//! Measures `managedFields`, which record the client that last set each field. They are often the largest part of an
+//! object.
+
+use serde_json::Value;
+
+use super::{Stored, json};
+use crate::formats::protobuf::{Reader, Stored as Wire};
+
+/// The field of `runtime.Unknown` with the object.
+const OBJECT: u32 = 2;
+/// The field of every object with its metadata.
+const METADATA: u32 = 1;
+/// The field of the metadata.
+const MANAGED: u32 = 17;
+
+/// Returns the size of `managedFields` in a stored value in bytes, or `None` if the value cannot be read.
+pub(crate) fn managed_bytes(value: &[u8]) -> Option<u64> {
+    match Stored::of(value) {
+        Stored::Protobuf(message) => {
+            let stored = Reader::new(value, value.len() - message.len());
+            let object = messages(stored, OBJECT).next()?;
+            let metadata = messages(object, METADATA).next()?;
+            Some(messages(metadata, MANAGED).map(|field| field.bytes().len() as u64).sum())
+        }
+        Stored::Json(text) => {
+            let object = json::parse(text).ok()?;
+            let managed = object.get("metadata")?.get("managedFields");
+            Some(managed.map_or(0, |managed: &Value| managed.to_string().len() as u64))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the embedded messages with this field number. Stops at the first damaged field.
+fn messages(mut message: Reader<'_>, number: u32) -> impl Iterator<Item = Reader<'_>> {
+    let fields = std::iter::from_fn(move || message.next().ok().flatten());
+    fields.filter_map(move |field| match field.stored {
+        Wire::Bytes(inner) if field.number == number => Some(inner),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn managed_fields_are_measured_in_both_forms() {
+        // metadata: name "a", and two entries of managedFields with three bytes and one.
+        let metadata = [&b"\x0a\x01a"[..], b"\x8a\x01\x03\x0a\x01k", b"\x8a\x01\x01\x00"].concat();
+        let wrapped = |number: u8, message: &[u8]| {
+            let length = u8::try_from(message.len()).unwrap();
+            [&[number << 3 | 2, length], message].concat()
+        };
+        let value = [&b"k8s\0"[..], &wrapped(2, &wrapped(1, &metadata))].concat();
+        assert_eq!(managed_bytes(&value), Some(4));
+        assert_eq!(managed_bytes(br#"{"metadata":{"managedFields":[{}]}}"#), Some(4));
+        assert_eq!(managed_bytes(br#"{"metadata":{}}"#), Some(0));
+        assert_eq!(managed_bytes(b"k8s:enc:aescbc:v1:k:x"), None);
+    }
+}

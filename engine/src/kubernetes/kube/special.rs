@@ -1,0 +1,86 @@
+//! Decodes values for which Kubernetes has a special JSON format.
+
+use std::{borrow::Cow, time::Duration};
+
+use super::{Error, json, node::Node, types::Kind};
+use crate::{
+    base::time::Time,
+    formats::protobuf::{Reader, Stored},
+};
+
+/// Go's zero time, 1 January of the year 1, which means "not set".
+pub(super) const ZERO_TIME: i64 = -62_135_596_800;
+
+/// Decodes a message of a special type. Returns `None` if its bytes do not match the type.
+///
+/// # Errors
+/// If the bytes are not a valid message.
+pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
+    match kind {
+        Kind::Time | Kind::MicroTime => time(kind, message),
+        Kind::IntOrString => int_or_string(message),
+        Kind::Quantity => Ok(only(message)?.and_then(|amount| match amount {
+            Some(amount) => std::str::from_utf8(amount).ok().map(Node::from),
+            None => Some("0".into()),
+        })),
+        Kind::Json => {
+            let embedded = |text| json::embedded(text).map(Node::from);
+            Ok(only(message)?.and_then(|text| text.map_or(Some(Node::Null), embedded)))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Decodes a time: seconds in field 1, nanoseconds in field 2. A message without fields is the zero time.
+fn time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Error> {
+    let (mut seconds, mut nanos) = (ZERO_TIME, 0);
+    while let Some(field) = message.next()? {
+        match (field.number, field.stored) {
+            (1, Stored::Integer(value)) => seconds = value.cast_signed(),
+            (2, Stored::Integer(value)) => nanos = value,
+            _ => return Ok(None),
+        }
+    }
+    let time = Time::from_seconds(seconds);
+    Ok(match kind {
+        _ if seconds == ZERO_TIME && nanos == 0 => Some(Node::Null),
+        // Older API servers stored nanoseconds. All of them cut these off when they show the time.
+        Kind::MicroTime if nanos < 1_000_000_000 => {
+            Some(format!("{:.6}", time.plus(Duration::from_micros(nanos / 1000))).into())
+        }
+        // Kubernetes stores whole seconds.
+        Kind::Time if nanos == 0 => Some(time.to_string().into()),
+        _ => None,
+    })
+}
+
+/// Field 1 says which other field is used: 0 for the number in field 2, 1 for the text in field 3.
+fn int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
+    let (mut kind, mut number, mut text) = (0, 0, Cow::Borrowed(""));
+    while let Some(field) = message.next()? {
+        match (field.number, field.stored) {
+            (1, Stored::Integer(value)) => kind = value,
+            (2, Stored::Integer(value)) => number = value.cast_signed(),
+            (3, Stored::Bytes(value)) => text = String::from_utf8_lossy(value.bytes()),
+            _ => return Ok(None),
+        }
+    }
+    Ok(match kind {
+        0 if text.is_empty() => Some(number.into()),
+        1 if number == 0 => Some(text.into()),
+        _ => None,
+    })
+}
+
+/// Returns the bytes of field 1. The inner `None` means that the field is absent, the outer one that there are other
+/// fields.
+fn only(mut message: Reader<'_>) -> Result<Option<Option<&[u8]>>, Error> {
+    let mut only = None;
+    while let Some(field) = message.next()? {
+        match (field.number, field.stored, only) {
+            (1, Stored::Bytes(value), None) => only = Some(value.bytes()),
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(only))
+}

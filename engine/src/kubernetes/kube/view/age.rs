@@ -1,0 +1,124 @@
+//! Formats ages like kubectl.
+
+use serde_json::Value;
+
+use super::lookup::Lookup as _;
+use crate::base::time::Time;
+
+/// The longest duration that Go has, in seconds: 292 years.
+const LONGEST: u64 = i64::MAX as u64 / 1_000_000_000;
+
+/// The time relative to which ages are computed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Now(pub(super) Time);
+
+/// A timestamp. Comparisons put the latest one last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stamp {
+    /// It is absent, or Go's zero time.
+    #[default]
+    Unset,
+    /// It is not a time.
+    Invalid,
+    At(Time),
+}
+
+impl Stamp {
+    pub(super) fn parse(stamp: &str) -> Self {
+        if is_zero(stamp) {
+            return Self::Unset;
+        }
+        Time::parse(stamp).map_or(Self::Invalid, Self::At)
+    }
+}
+
+impl Now {
+    /// Formats the age of a timestamp.
+    pub(super) fn of(self, stamp: Stamp) -> String {
+        match stamp {
+            Stamp::Unset => "<unknown>".to_owned(),
+            Stamp::Invalid => "<invalid>".to_owned(),
+            Stamp::At(time) => between(time, self.0),
+        }
+    }
+
+    /// Formats the age of a timestamp, or returns `<unknown>` if there is none.
+    pub(super) fn since(self, stamp: &str) -> String {
+        self.of(Stamp::parse(stamp))
+    }
+
+    /// Formats the age of an object.
+    pub(super) fn age(self, object: &Value) -> String {
+        self.since(object.text("metadata.creationTimestamp"))
+    }
+}
+
+/// Returns whether a timestamp is not set: it is absent, or Go's zero time.
+pub(super) fn is_zero(stamp: &str) -> bool {
+    stamp.is_empty() || stamp.starts_with("0001-01-01T00:00:00Z")
+}
+
+/// Formats the time between two moments.
+pub(super) fn between(from: Time, to: Time) -> String {
+    let seconds = |later: Time, earlier: Time| {
+        i64::try_from(later.since(earlier).as_secs().min(LONGEST)).unwrap_or(i64::MAX)
+    };
+    human(seconds(to, from) - seconds(from, to))
+}
+
+/// Formats a duration with two or three significant digits, like `HumanDuration` of k8s.io/apimachinery.
+pub(super) fn human(seconds: i64) -> String {
+    let (minutes, hours) = (seconds / 60, seconds / 3600);
+    let (days, years) = (hours / 24, hours / 24 / 365);
+    let two = |whole, unit, rest, small| match rest {
+        0 => format!("{whole}{unit}"),
+        _ => format!("{whole}{unit}{rest}{small}"),
+    };
+    match seconds {
+        // The clocks of two machines may differ slightly.
+        ..=-2 => "<invalid>".to_owned(),
+        -1 => "0s".to_owned(),
+        0..120 => format!("{seconds}s"),
+        _ if minutes < 10 => two(minutes, 'm', seconds % 60, 's'),
+        _ if minutes < 180 => format!("{minutes}m"),
+        _ if hours < 8 => two(hours, 'h', minutes % 60, 'm'),
+        _ if hours < 48 => format!("{hours}h"),
+        _ if days < 8 => two(days, 'd', hours % 24, 'h'),
+        _ if years < 2 => format!("{days}d"),
+        _ if years < 8 => two(years, 'y', days % 365, 'd'),
+        _ => format!("{years}y"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_two_or_three_digits() {
+        const DAY: i64 = 86_400;
+        for (seconds, text) in [
+            (-2, "<invalid>"),
+            (-1, "0s"),
+            (0, "0s"),
+            (119, "119s"),
+            (120, "2m"),
+            (599, "9m59s"),
+            (600, "10m"),
+            (3 * 3600 - 1, "179m"),
+            (3 * 3600, "3h"),
+            (8 * 3600 - 1, "7h59m"),
+            (8 * 3600, "8h"),
+            (2 * DAY - 1, "47h"),
+            (2 * DAY, "2d"),
+            (8 * DAY - 1, "7d23h"),
+            (8 * DAY, "8d"),
+            (730 * DAY - 1, "729d"),
+            (730 * DAY, "2y"),
+            (8 * 365 * DAY - 1, "7y364d"),
+            (8 * 365 * DAY, "8y"),
+        ] {
+            assert_eq!(human(seconds), text);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Finds the container that runs etcd in the pod of a manifest.
+
+use serde_json::Value;
+
+use super::{Error, settings::Settings};
+use crate::{base::staging::Owner, kubernetes::yaml};
+
+/// The manifest of a static pod that runs etcd.
+#[derive(Clone, Debug)]
+pub struct Manifest {
+    pub(super) text: String,
+    pub(super) pod: Value,
+    /// Index of the container that runs etcd.
+    pub(super) container: usize,
+    pub(super) settings: Settings,
+}
+
+impl Manifest {
+    /// Parses a manifest in YAML or JSON. Like the kubelet, it reads only the first document.
+    ///
+    /// # Errors
+    /// If the text is not an etcd manifest, or contains `--config-file` or `--force-new-cluster`.
+    pub fn parse(text: String) -> Result<Self, Error> {
+        let pod = yaml::read(&text)?;
+        let kind = pod["kind"].as_str().unwrap_or_default();
+        if kind != "Pod" {
+            return Err(Error::Kind { found: kind.to_owned() });
+        }
+        let containers = pod["spec"]["containers"].as_array().map_or(&[][..], Vec::as_slice);
+        let (container, settings) = etcd(containers)?;
+        if let Some(path) = settings.written("--config-file").filter(|path| !path.is_empty()) {
+            return Err(Error::ConfigFile { path: path.to_owned() });
+        }
+        if settings.written("--force-new-cluster").is_some_and(is_true) {
+            return Err(Error::ForceNewCluster);
+        }
+        Ok(Self { text, pod, container, settings })
+    }
+
+    /// Returns the value of a flag, or of its environment variable; `None` if neither is set.
+    ///
+    /// # Errors
+    /// If only the kubelet knows the value.
+    pub fn setting(&self, flag: &'static str) -> Result<Option<&str>, Error> {
+        self.settings.get(flag)
+    }
+
+    /// Returns the user that etcd runs as, if the manifest names one. This user must own the data dir.
+    pub fn owner(&self) -> Option<Owner> {
+        let spec = &self.pod["spec"];
+        let contexts =
+            [&spec["containers"][self.container]["securityContext"], &spec["securityContext"]];
+        let number = |field: &str| {
+            let numbers = contexts.iter().filter_map(|context| context[field].as_u64());
+            numbers.filter_map(|number| u32::try_from(number).ok()).next()
+        };
+        // Without a group, container runtimes use that of root.
+        number("runAsUser").map(|uid| Owner { uid, gid: number("runAsGroup").unwrap_or_default() })
+    }
+}
+
+/// Returns the index of the container that runs etcd, and its settings.
+fn etcd(containers: &[Value]) -> Result<(usize, Settings), Error> {
+    let mut found = Vec::new();
+    let mut other = None;
+    for (number, container) in containers.iter().enumerate() {
+        let settings = Settings::of(number, container);
+        let is_named = container["name"] == "etcd";
+        match &settings.program {
+            Some(program) if program.rsplit('/').next() == Some("etcd") => {
+                found.push((number, settings));
+            }
+            // Without a command, the image starts etcd.
+            None if is_named => found.push((number, settings)),
+            Some(program) if is_named => other = Some(program.clone()),
+            _ => {}
+        }
+    }
+    match (found.len(), found.pop(), other) {
+        (1, Some(only), _) => Ok(only),
+        (_, None, Some(found)) => Err(Error::Program { found }),
+        (_, None, None) => Err(Error::NoEtcd),
+        (found, ..) => Err(Error::Several { found }),
+    }
+}
+
+/// Returns whether Go's `flag` package parses the value as true.
+pub(super) fn is_true(value: &str) -> bool {
+    matches!(value, "" | "1" | "t" | "T" | "true" | "TRUE" | "True")
+}

@@ -1,0 +1,225 @@
+//! Reads the settings of an etcd that runs as a service, and writes a changed copy of their files.
+//!
+//! The settings can be in a systemd unit, in an env file, and in etcd's YAML configuration, and each can name the next. Two
+//! rules of etcd decide where a change goes: it exits if a flag and its variable are both set, and with a configuration file
+//! it ignores both.
+
+mod change;
+mod syntax;
+mod unit;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+};
+
+use serde_json::Value;
+
+pub(crate) use self::change::Copied;
+use self::unit::Unit;
+use super::Error;
+use crate::kubernetes::yaml;
+
+/// Reads a file that another one names.
+pub(crate) type ReadFile<'r> = &'r dyn Fn(&Path) -> io::Result<String>;
+
+/// The kind of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Unit,
+    Env,
+    Config,
+}
+
+impl Kind {
+    /// The kind of `text`, or `None` if it is none of these, such as the manifest of a pod.
+    pub(crate) fn of(text: &str) -> Option<Self> {
+        let mut lines = text.lines().map(|line| line.trim().trim_start_matches(['#', ' ']));
+        let document = yaml::read(text).ok().filter(Value::is_object);
+        let has = |keys: &[&str]| {
+            document.as_ref().is_some_and(|it| keys.iter().any(|key| it.get(key).is_some()))
+        };
+        if text.lines().any(|line| line.trim() == "[Service]") {
+            Some(Self::Unit)
+        } else if has(&["kind", "apiVersion"]) {
+            None
+        } else if has(&[
+            "name",
+            "data-dir",
+            "initial-cluster",
+            "listen-client-urls",
+            "listen-peer-urls",
+        ]) {
+            Some(Self::Config)
+        } else {
+            lines
+                .any(|line| line.trim_start_matches("export ").starts_with("ETCD_"))
+                .then_some(Self::Env)
+        }
+    }
+
+    /// The end of the name of a copy.
+    pub(crate) fn suffix(self) -> &'static str {
+        match self {
+            Self::Unit => ".service",
+            Self::Env => ".env",
+            Self::Config => ".yaml",
+        }
+    }
+}
+
+/// A file with settings.
+#[derive(Clone, Debug)]
+struct File {
+    kind: Kind,
+    path: PathBuf,
+    text: String,
+    /// For an env file that a unit names: the place of its path in the unit.
+    named_at: Option<Range<usize>>,
+}
+
+/// A variable of etcd's environment.
+#[derive(Clone, Debug)]
+struct Variable {
+    value: String,
+    /// The index of the file that sets it, and the place of `NAME=value` there.
+    file: usize,
+    place: Range<usize>,
+}
+
+/// The settings of a service.
+#[derive(Clone, Debug)]
+pub(crate) struct Service {
+    /// The file that the caller gave, and then those that it names.
+    files: Vec<File>,
+    unit: Option<Unit>,
+    variables: BTreeMap<String, Variable>,
+    /// The configuration, and the index of its file.
+    config: Option<(usize, Value)>,
+}
+
+impl Service {
+    /// Reads `text`, the file at `path`. `host` is the name of this machine.
+    pub(crate) fn parse(
+        kind: Kind,
+        path: &Path,
+        text: String,
+        host: &str,
+        read: ReadFile<'_>,
+    ) -> Result<Self, Error> {
+        let first = File { kind, path: path.to_owned(), text, named_at: None };
+        let mut service = Self {
+            files: vec![first.clone()],
+            unit: None,
+            variables: BTreeMap::new(),
+            config: None,
+        };
+        match kind {
+            Kind::Unit => service.read_unit(&first, host, read)?,
+            Kind::Env => service.read_variables(0, &first.text),
+            Kind::Config => service.config = Some((0, yaml::read(&first.text)?)),
+        }
+        if let Some(named) = service.passed("--config-file").filter(|path| !path.is_empty()) {
+            let (path, text) = named_file(path, Path::new(named), read)?;
+            service.config = Some((service.files.len(), yaml::read(&text)?));
+            service.files.push(File { kind: Kind::Config, path, text, named_at: None });
+        }
+        let flags = service.unit.iter().flat_map(|unit| &unit.flags);
+        let is_set = |flag: &str| {
+            service.variables.get(&variable(flag)).is_some_and(|it| !it.value.is_empty())
+        };
+        if let Some(both) =
+            flags.filter(|_| service.config.is_none()).find(|flag| is_set(&flag.name))
+        {
+            let problem = format!(
+                "{} and {} are both set, so etcd exits: remove one",
+                both.name,
+                variable(&both.name)
+            );
+            return Err(Error::Service { problem });
+        }
+        if service.setting("--force-new-cluster").is_some_and(|value| super::pod::is_true(&value)) {
+            return Err(Error::ForceNewCluster);
+        }
+        Ok(service)
+    }
+
+    /// The value that etcd uses for `flag`, or `None` for its default.
+    pub(crate) fn setting(&self, flag: &str) -> Option<String> {
+        let Some((_, config)) = &self.config else { return self.passed(flag).map(str::to_owned) };
+        match config.get(flag.trim_start_matches('-'))? {
+            Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
+            Value::Null => None,
+            other => Some(other.to_string()),
+        }
+    }
+
+    /// The directory that `flag` names.
+    pub(crate) fn directory(&self, flag: &'static str) -> Result<Option<PathBuf>, Error> {
+        let Some(path) = self.setting(flag).filter(|path| !path.is_empty()) else {
+            return Ok(None);
+        };
+        // A service without a working directory runs in the root.
+        let working =
+            self.unit.as_ref().map(|unit| unit.working_directory.as_deref().unwrap_or("/"));
+        let whole = Path::new(working.unwrap_or_default()).join(&path);
+        if !whole.is_absolute() {
+            let reason =
+                "only the unit shows where this relative path leads: give the unit".to_owned();
+            return Err(Error::Directory { flag, path, reason });
+        }
+        Ok(Some(whole.components().collect()))
+    }
+
+    /// The user that etcd runs as, as `USER:GROUP`, or as `USER:` with the login group.
+    pub(crate) fn user(&self) -> Option<String> {
+        let unit = self.unit.as_ref()?;
+        Some(format!("{}:{}", unit.user.as_ref()?, unit.group.as_deref().unwrap_or_default()))
+    }
+
+    /// The value of a flag, or of its variable. etcd ignores an empty variable.
+    fn passed(&self, flag: &str) -> Option<&str> {
+        let by_flag =
+            self.unit.as_ref().and_then(|unit| unit.flag(flag)).map(|flag| flag.value.as_str());
+        by_flag.or_else(|| {
+            Some(self.variables.get(&variable(flag))?.value.as_str())
+                .filter(|value| !value.is_empty())
+        })
+    }
+
+    fn read_variables(&mut self, file: usize, text: &str) {
+        for (name, value, place) in syntax::assignments(text) {
+            self.variables.insert(name, Variable { value, file, place });
+        }
+    }
+}
+
+/// The variable that stands for `flag`.
+fn variable(flag: &str) -> String {
+    format!("ETCD_{}", flag.trim_start_matches('-').replace('-', "_").to_uppercase())
+}
+
+/// Reads the file that the one at `by` names. The files of another node are collected side by side, so a file of that name
+/// beside `by` comes first, unless `by` is installed.
+fn named_file(by: &Path, named: &Path, read: ReadFile<'_>) -> Result<(PathBuf, String), Error> {
+    let beside =
+        named.file_name().map(|name| by.with_file_name(name)).filter(|beside| beside != by);
+    let is_installed = ["/etc", "/lib", "/usr", "/run"].iter().any(|root| by.starts_with(root));
+    let mut paths: Vec<PathBuf> = [named.to_owned()].into_iter().chain(beside).collect();
+    if !is_installed && by.parent() != named.parent() {
+        paths.reverse();
+    }
+    let mut problem = String::new();
+    for path in paths {
+        match read(&path) {
+            Ok(text) => return Ok((path, text)),
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound
+                    || error.kind() == io::ErrorKind::IsADirectory => {}
+            Err(error) => problem = error.to_string(),
+        }
+    }
+    Err(Error::Named { path: named.to_owned(), problem })
+}

@@ -1,0 +1,287 @@
+//! Compares a db with its log.
+
+use std::cmp::Ordering;
+
+use super::{Way, compare, compare::is_same_but_value, records};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, counted, first_of},
+    base::progress::Progress,
+    formats::bolt::{self, Bucket, Item},
+    formats::pb::wire::KeyValueRef,
+    input::member::{self, DbState, Opened},
+    input::replay::{Base, Divergent, Report, matching::differences},
+    keyspace::mvcc::{self, KeySpace, View},
+    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
+};
+
+/// Why a db could not be compared with its log.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AgainstError {
+    /// The log could not be opened or applied.
+    #[error(transparent)]
+    Open(#[from] member::Error),
+    /// A page or record is damaged.
+    #[error(transparent)]
+    KeySpace(#[from] mvcc::Error),
+}
+
+/// What the comparison of a db with its log shows.
+#[derive(Debug)]
+pub struct Against {
+    /// Whether everything was compared. If the log lacks its beginning, only the newest records are.
+    pub is_whole: bool,
+    /// The differences.
+    pub findings: Vec<Finding>,
+    /// The ways to read the files that give a right state, if the comparison shows that.
+    pub ways: Option<Vec<Way>>,
+}
+
+/// Compares the state in `opened` with its log. Returns `None` if the log cannot be applied to the db, or the db is damaged.
+///
+/// A check of the pages does not detect a changed value, but the log shows what was written. If the db has other revisions
+/// than a log with all entries since the first gives it, the files do not show which is right. It is a note if a
+/// transaction explains it that members apply differently.
+///
+/// # Errors
+/// If the log cannot be opened again, or a page is damaged.
+pub fn against_log(
+    opened: &Opened,
+    options: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<Against>, AgainstError> {
+    let own = |report: &&Report| {
+        report.base == Base::Db && report.broken.is_none() && report.consistent_index > 0
+    };
+    let report = opened.report().filter(own);
+    let is_sound = opened.db_state() == Some(DbState::Sound);
+    let (Some(report), Some(wal), true) = (report, opened.wal(), is_sound) else { return Ok(None) };
+    if wal.is_complete() {
+        return whole(opened, report, options, progress);
+    }
+    let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
+    let findings = differences::against_rest(&Store::new(db), &files.log(), report.applied_to())?;
+    Ok(Some(Against { is_whole: false, findings, ways: None }))
+}
+
+/// Compares the state in `opened` with the one that its log produces alone.
+fn whole(
+    opened: &Opened,
+    report: &Report,
+    options: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<Against>, AgainstError> {
+    let mut from_log = options.clone();
+    from_log.from_wal = true;
+    from_log.to = Some(report.applied_to());
+    let made = member::open(&opened.located().path, &from_log, progress)?;
+    let compared = both(opened, &made, progress);
+    made.check()?;
+    compared
+}
+
+fn both(
+    opened: &Opened,
+    made: &Opened,
+    progress: &dyn Progress,
+) -> Result<Option<Against>, AgainstError> {
+    let (Some(replayed), Ok(ours), Ok(theirs)) =
+        (made.report(), opened.database(), made.database())
+    else {
+        return Ok(None);
+    };
+    let (ours, theirs) = (Store::new(ours), Store::new(theirs));
+    let found = keys(&ours, &theirs, progress)?;
+    let found = found.map(|found| found.explained(&replayed.divergent).unwrap_or(found.finding));
+    let mut findings: Vec<Finding> = found.into_iter().collect();
+    let is_end = opened
+        .report()
+        .is_some_and(|it| it.left_out() == 0 && it.broken.is_none() && it.unsynced == 0);
+    if is_end && findings.is_empty() && replayed.divergent.is_empty() {
+        findings.extend(raised_mark(&ours, &theirs).map_err(mvcc::Error::from)?);
+    }
+    let records = records::against_log(&ours, &theirs, &replayed.resalted);
+    findings.extend(records.map_err(mvcc::Error::from)?);
+    let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage);
+    let codes: Vec<Code> = damage.map(|finding| finding.code).collect();
+    let ways = match codes.as_slice() {
+        [] => None,
+        // The files do not show which of the two is right.
+        codes if codes.iter().all(|code| *code == Code::LogDiffers) => {
+            Some(vec![Way::Plain, Way::FromWal])
+        }
+        _ => Some(vec![Way::FromWal]),
+    };
+    Ok(Some(Against { is_whole: true, findings, ways }))
+}
+
+/// Finds a pending compaction that no entry of the whole log asked for. A server would delete that history when it starts. A
+/// finished one may come from a program that compacted the db.
+fn raised_mark(ours: &Store<'_>, theirs: &Store<'_>) -> Result<Option<Finding>, bolt::Error> {
+    let ((ours, _), (theirs, _)) = (MetaRecords::read(ours)?, MetaRecords::read(theirs)?);
+    let mark = ours.compact_revision();
+    Ok((ours.compaction_pending() && mark > theirs.compact_revision()).then(|| {
+        let message = format!(
+            "the db is marked as compacted to revision {mark}, which no entry of its log asked for"
+        );
+        let place = Place::Record { bucket: bucket::META, key: meta::SCHEDULED_COMPACT.into() };
+        Finding::damage(Code::ValueChanged, place, message)
+    }))
+}
+
+/// A difference between the key spaces.
+struct Found {
+    /// The first revision that differs, or `None` if that is compacted.
+    from: Option<i64>,
+    finding: Finding,
+}
+
+impl Found {
+    /// The finding to use instead if one of these transactions explains the difference.
+    fn explained(&self, divergent: &[Divergent]) -> Option<Finding> {
+        let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
+        let first = divergent.iter().find(before)?;
+        let message = format!(
+            "the db differs from the state that its log produces, because entry {} is a transaction that members of etcd up to \
+             3.6 apply differently; servers use the db",
+            first.index
+        );
+        Some(Finding::note(Code::LogDiffers, Place::File, message))
+    }
+}
+
+/// Compares the key space in `ours` with the key space that the log produces.
+fn keys(
+    ours: &Store<'_>,
+    theirs: &Store<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<Found>, mvcc::Error> {
+    let (ours, theirs) = (KeySpace::open(ours)?, KeySpace::open(theirs)?);
+    let (newest_ours, newest_theirs) = (ours.current_revision(), theirs.current_revision());
+    let marks = [ours.compact_revision().max(0), theirs.compact_revision().max(0)];
+    let mark = marks[0].max(marks[1]);
+    // Nothing that both had at the same revision is left.
+    let is_apart = mark > newest_ours.min(newest_theirs);
+    let difference = if is_apart { None } else { compare(&ours, &theirs, progress)? };
+    let Some(difference) = difference else { return Ok(newest(newest_ours, newest_theirs)) };
+    let from = difference.first_revision;
+    let found = |finding: Finding| Ok(Some(Found { from, finding }));
+    let to = difference.compared_to;
+    // After the same compaction, both also have the same records from before it, unless one was interrupted.
+    let all = if marks[0] == marks[1] { changed(&ours, &theirs, 0, to)? } else { None };
+    if let Some(changed) = all.filter(|changed| changed.count > 0) {
+        return found(changed.finding());
+    }
+    let since = changed(&ours, &theirs, mark.saturating_add(1), to)?;
+    let at = Some(difference.keys_at);
+    let (ours, theirs) = (View::at(&ours, at, progress)?, View::at(&theirs, at, progress)?);
+    let (mut values_only, mut named) = (since.is_some(), Vec::new());
+    for key in &difference.keys {
+        let (one, other) = (ours.get(key)?, theirs.get(key)?);
+        let found = [&one, &other].into_iter().flatten();
+        // The comparison of the records since the compaction covers this key.
+        let is_covered = found.clone().any(|record| record.kv.mod_revision > mark);
+        let revision = found.map(|record| record.kv.mod_revision).max().unwrap_or_default();
+        named.push(name(key, revision));
+        values_only &= is_covered
+            || one.zip(other).is_some_and(|(one, other)| is_same_but_value(&one.kv, &other.kv));
+    }
+    found(match since.filter(|_| values_only) {
+        Some(since) if since.count >= difference.count => since.finding(),
+        Some(_) => Changed { count: difference.count, first: named }.finding(),
+        None => {
+            let message = format!(
+                "the db differs from the state that its log produces, from revision {} on, in {}: {}",
+                difference.first_revision.unwrap_or(to),
+                counted(difference.count, "key", "keys"),
+                first_of(difference.count, &named)
+            );
+            Finding::damage(Code::LogDiffers, Place::File, message)
+        }
+    })
+}
+
+/// Compares the newest revision in the db with the newest one that the log wrote.
+fn newest(db: i64, log: i64) -> Option<Found> {
+    let (first, last) = (db.min(log).saturating_add(1), db.max(log));
+    let revisions = counted(db.abs_diff(log), "revision", "revisions");
+    let finding = match db.cmp(&log) {
+        Ordering::Equal => return None,
+        Ordering::Less => {
+            let message = format!(
+                "the db lacks the last {revisions} that its log wrote, {first} to {last}; the log has every entry since the first"
+            );
+            Finding::damage(Code::RevisionsLost, Place::File, message)
+        }
+        Ordering::Greater => {
+            let message =
+                format!("the db has {revisions} that its log did not write, {first} to {last}");
+            Finding::damage(Code::LogDiffers, Place::File, message)
+        }
+    };
+    Some(Found { from: Some(first), finding })
+}
+
+/// Maximum number of records to list.
+const NAMED: usize = 20;
+
+/// Records that have the revision that the log gave them, but not the contents.
+#[derive(Default)]
+struct Changed {
+    count: u64,
+    /// The first ones.
+    first: Vec<String>,
+}
+
+impl Changed {
+    fn finding(self) -> Finding {
+        let message = format!(
+            "{} from what the log wrote: {}; the log has every entry since the first",
+            counted(self.count, "record in the db differs", "records in the db differ"),
+            first_of(self.count, &self.first)
+        );
+        Finding::damage(Code::ValueChanged, Place::File, message)
+    }
+}
+
+fn name(key: &[u8], revision: i64) -> String {
+    format!("{} at revision {revision}", key.escape_ascii())
+}
+
+/// The records with revisions `from` to `to` that differ. Returns `None` if these are not the same revisions in both. Then
+/// the server did not do what the replay did.
+fn changed(
+    ours: &KeySpace<'_>,
+    theirs: &KeySpace<'_>,
+    from: i64,
+    to: i64,
+) -> Result<Option<Changed>, mvcc::Error> {
+    let start = Revision { main: from, sub: 0 }.encode();
+    let is_in = |item: &Item<'_>| {
+        item.key >= start.as_slice()
+            && RecordKey::parse(item.key).is_ok_and(|key| key.revision.main <= to)
+    };
+    let within = |space| {
+        let items = KeySpace::bucket(space).map(Bucket::items).into_iter().flatten();
+        items.filter(move |item| item.as_ref().map_or(true, is_in))
+    };
+    let (mut ours, mut theirs) = (within(ours), within(theirs));
+    let mut changed = Changed::default();
+    loop {
+        let (one, other) = match (ours.next().transpose()?, theirs.next().transpose()?) {
+            (None, None) => return Ok(Some(changed)),
+            (Some(one), Some(other)) if one.key == other.key => (one, other),
+            _ => return Ok(None),
+        };
+        if one.value == other.value {
+            continue;
+        }
+        changed.count += 1;
+        if changed.first.len() < NAMED {
+            let revision = RecordKey::parse(other.key).map_or(0, |key| key.revision.main);
+            // Name the key that the log wrote.
+            let key = KeyValueRef::decode(other.value).map_or(&[][..], |record| record.key);
+            changed.first.push(name(key, revision));
+        }
+    }
+}

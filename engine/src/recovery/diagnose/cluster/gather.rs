@@ -1,0 +1,89 @@
+//! Builds the best state of all paths, checks it, and creates the answer.
+
+use super::{
+    answer::Answer,
+    check::check,
+    distribution::Distribution,
+    examined::Examined,
+    gathered::Gathered,
+    inputs::{Given, Inputs},
+    judge::judge_checked,
+    pair::Again,
+    roster::Roster,
+    rules::best,
+    task::Task,
+};
+use crate::{
+    base::{ids::ClusterId, progress::Progress},
+    input::member::Opened,
+    keyspace::schema::members::Member,
+    recovery::diagnose::AgainstError,
+};
+
+/// The answer, and the state that it is about.
+pub(crate) struct Recovered {
+    pub answer: Answer,
+    /// The index of the input that is the state, unless it was built.
+    pub base: usize,
+    pub built: Option<Opened>,
+    /// The cluster that the state comes from, if an input names it.
+    pub cluster: Option<ClusterId>,
+    /// The members, with their names in a new cluster.
+    pub members: Vec<Member>,
+    /// The name in a new cluster of the member whose log is the newest.
+    pub name: Option<String>,
+    pub distribution: Option<Distribution>,
+}
+
+/// Creates the answer for several paths. `_reopen` is never called: the engine opens members again itself.
+///
+/// # Errors
+/// If a page of a db that the verification found sound is damaged, or the files of a member changed.
+pub fn answer<E: From<AgainstError>>(
+    examined: &[Examined],
+    _reopen: impl FnMut(&Again) -> Result<Opened, E>,
+    command: &dyn Fn(&Task) -> String,
+    progress: &dyn Progress,
+) -> Result<Answer, E> {
+    Ok(recovered(examined, &Given::default(), command, progress)?.answer)
+}
+
+/// Like [`answer`], with what the caller knows, and with the state.
+pub(crate) fn recovered(
+    examined: &[Examined],
+    given: &Given,
+    command: &dyn Fn(&Task) -> String,
+    progress: &dyn Progress,
+) -> Result<Recovered, AgainstError> {
+    let inputs = Inputs::new(examined, given, progress);
+    let best = best(&inputs)?;
+    let checked = check(&inputs, &best)?;
+    let built = best.lead.as_ref().and_then(|lead| lead.built.as_ref());
+    built.iter().try_for_each(|(opened, _)| opened.check())?;
+    let gathered = Gathered {
+        facts: &inputs.facts,
+        survey: &best.survey,
+        contents: &best.contents,
+        alone: &checked.alone,
+        paired: built.map(|(_, facts)| facts),
+        files: &best.files,
+        command,
+    };
+    let mut answer = judge_checked(&gathered, &checked, given);
+    for (member, examined) in answer.members.iter_mut().zip(examined) {
+        member.version = examined.version();
+    }
+    let roster = Roster::new(&gathered);
+    let chosen = gathered.chosen();
+    Ok(Recovered {
+        answer,
+        cluster: chosen
+            .and_then(|one| one.cluster)
+            .or(inputs.facts.iter().find_map(|one| one.cluster)),
+        members: roster.known().collect(),
+        name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),
+        distribution: Distribution::of(&inputs.facts),
+        base: best.lead.as_ref().map_or(0, |lead| lead.base),
+        built: best.lead.and_then(|lead| lead.built).map(|(opened, _)| opened),
+    })
+}

@@ -1,0 +1,111 @@
+//! The examined inputs together, and what the caller knows besides.
+
+use super::{
+    examined::Examined,
+    facts::{Conf, Facts},
+};
+use crate::{
+    base::ids::{ClusterId, MemberId},
+    base::progress::Progress,
+    input::member::{Opened, Options},
+    keyspace::mvcc::{Error, KeySpace},
+    keyspace::schema::Store,
+};
+
+/// What no file shows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Given {
+    /// How to read files.
+    pub reading: Options,
+    /// The bump of the restore that created the members' logs.
+    pub restored_with_bump: Option<u64>,
+    /// The quota of the new cluster's servers.
+    pub quota_bytes: Option<u64>,
+    /// The inputs that could not be read, and may hold more than the others.
+    pub unread: Vec<usize>,
+}
+
+/// The inputs. Everything else refers to one by its index, its place.
+pub(super) struct Inputs<'i> {
+    pub examined: &'i [Examined],
+    pub facts: Vec<Facts>,
+    pub given: &'i Given,
+    pub progress: &'i dyn Progress,
+}
+
+impl<'i> Inputs<'i> {
+    pub fn new(examined: &'i [Examined], given: &'i Given, progress: &'i dyn Progress) -> Self {
+        let mut facts: Vec<Facts> = examined.iter().map(|one| one.facts.clone()).collect();
+        assign(&mut facts);
+        Self { examined, facts, given, progress }
+    }
+
+    pub fn opened(&self, place: usize) -> Option<&'i Opened> {
+        self.examined.get(place)?.opened.as_ref()
+    }
+
+    /// Each input that could be opened.
+    pub fn all(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
+        let facts = self.facts.iter().enumerate();
+        facts.filter_map(|(place, one)| Some((place, one, self.opened(place)?)))
+    }
+
+    /// The sound snapshots and db files.
+    pub fn backups(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
+        self.all().filter(|(_, one, _)| one.is_file && one.usable().is_some())
+    }
+
+    /// The options with which the member at `place` was opened.
+    pub fn options(&self, place: usize) -> Options {
+        let wal_dir = self.facts.get(place).and_then(|one| one.given_wal_dir.clone());
+        Options { wal_dir, ..self.given.reading.for_file() }
+    }
+}
+
+/// The key space of `opened`, or `None` if it has no database.
+pub(super) fn space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
+    let Ok(db) = opened.database() else { return Ok(None) };
+    KeySpace::open(&Store::new(db)).map(Some)
+}
+
+/// Determines the cluster of each dir whose log does not name it from its members, because member ids are unique to a cluster.
+fn assign(facts: &mut [Facts]) {
+    let known = |facts: &[Facts]| {
+        let logged = facts.iter().filter(|one| one.cluster.is_some());
+        let conf = logged.filter_map(|one| Some((one.cluster?, &one.log.as_ref()?.conf)));
+        let of = |(cluster, conf): (ClusterId, &Conf)| {
+            let ids = conf.voters.iter().chain(&conf.learners).copied().collect::<Vec<u64>>();
+            (cluster, ids)
+        };
+        conf.map(of).collect::<Vec<(ClusterId, Vec<u64>)>>()
+    };
+    let logged = known(facts);
+    if logged.is_empty() {
+        return;
+    }
+    let named: Vec<u64> = facts.iter().filter_map(|one| Some(one.member?.0)).collect();
+    let mut alone = Vec::new();
+    for (place, one) in facts.iter_mut().enumerate() {
+        let Some(log) = one.log.as_ref().filter(|_| one.cluster.is_none()) else { continue };
+        let voters = &log.conf.voters;
+        let shared = logged.iter().find(|(_, ids)| ids.iter().any(|id| voters.contains(id)));
+        match shared {
+            Some((cluster, _)) => {
+                one.cluster = Some(*cluster);
+                let left = voters.iter().copied().filter(|id| !named.contains(id));
+                alone.push((place, left.collect::<Vec<u64>>()));
+            }
+            None => {
+                one.stranger = true;
+                (one.log, one.state) = (None, None);
+            }
+        }
+    }
+    // If there are several, they may belong to the same member.
+    if let [(place, left)] = alone.as_slice()
+        && let [left] = left.as_slice()
+        && let Some(one) = facts.get_mut(*place)
+    {
+        one.member = Some(MemberId(*left));
+    }
+}

@@ -1,0 +1,106 @@
+//! The best state as data: what it is made of, and what the check against every input found.
+
+use serde::Serialize;
+
+use super::words::{key_list, range};
+use crate::{
+    base::finding::{self, Finding, counted},
+    keyspace::mvcc::KeyName,
+    recovery::start_command,
+};
+
+/// The best state that the inputs give.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The name of the rule that chose it.
+    pub rule: &'static str,
+    /// The input whose db it begins with.
+    pub base: String,
+    /// The other inputs whose logs continue it, in order.
+    pub logs: Vec<String>,
+    /// Number of log entries that were applied to that db.
+    pub entries_applied: u64,
+    /// Its revision, before any bump.
+    pub revision: i64,
+    /// Number of its live keys.
+    pub keys: Option<u64>,
+    /// If it is a backup with the log of a cluster that was restored from it: the bump of that restore, if that is known.
+    pub restored_with_bump: Option<u64>,
+    /// The damage that it does not have, because a log gives the right data.
+    #[serde(serialize_with = "finding::alone")]
+    pub repairs: Vec<Finding>,
+    /// The differences that no input settles.
+    #[serde(serialize_with = "finding::alone")]
+    pub unsettled: Vec<Finding>,
+    /// The writes that an input holds and the state lacks.
+    pub left_out: Vec<LeftOut>,
+    /// The voters with their names and peer URLs, as `name=url,…`.
+    pub initial_cluster: String,
+    /// The highest revision that any input shows.
+    pub highest_revision: i64,
+    /// A bump that leaves every revision behind that a client may have seen.
+    pub bump_revision: u64,
+    /// The most bytes that its db needs without the history.
+    pub db_bytes: u64,
+    /// The quota that it was compared with.
+    pub quota_bytes: u64,
+    /// Whether that is etcd's default, because the caller gave none.
+    pub quota_assumed: bool,
+}
+
+impl Recovery {
+    /// Whether it has every write that an input holds, and no value that is in doubt.
+    pub fn is_whole(&self) -> bool {
+        self.left_out.is_empty() && self.unsettled.is_empty()
+    }
+
+    /// Whether a server with the quota has room for writes.
+    pub fn fits_quota(&self) -> bool {
+        start_command::fits_quota(self.db_bytes, self.quota_bytes)
+    }
+}
+
+/// Writes that an input holds and the best state lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LeftOut {
+    /// The path that holds them.
+    pub held_by: String,
+    /// First and last raft index, if they are in a log.
+    pub entries: Option<(u64, u64)>,
+    /// First and last revision, if they are in a db.
+    pub revisions: Option<(i64, i64)>,
+    /// Their number, or `None` if they cannot be read. A log also holds writes that the server refused.
+    pub writes: Option<u64>,
+    /// Number of keys that would have another value with them.
+    pub keys_written: u64,
+    /// The first of these keys.
+    pub keys: Vec<KeyName>,
+}
+
+impl LeftOut {
+    /// Counts and names the writes.
+    pub fn in_words(&self) -> String {
+        let place = match (self.entries, self.revisions) {
+            (Some((from, to)), _) => range("entry", "entries", from, to),
+            (_, Some((from, to))) => {
+                range("revision", "revisions", from.unsigned_abs(), to.unsigned_abs())
+            }
+            (None, None) => "data".to_owned(),
+        };
+        let Some(writes) = self.writes else {
+            return format!("{place} of {}, which cannot be used", self.held_by);
+        };
+        let keys: Vec<Vec<u8>> = self.keys.iter().map(|key| key.0.clone()).collect();
+        format!(
+            "{} in {place} of {}, to {}{}",
+            counted(writes, "write", "writes"),
+            self.held_by,
+            counted(self.keys_written, "key", "keys"),
+            key_list(self.keys_written, &keys)
+        )
+    }
+}

@@ -1,0 +1,425 @@
+//! The steps if a majority is available: start its members on their own data dirs, and replace the lost ones.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    check::Checked,
+    distribution::Distribution,
+    etcdctl::{Etcdctl, again},
+    facts::Facts,
+    gathered::Gathered,
+    roster::Roster,
+    step::Step,
+    survey::{Discount, Quorum, Standing},
+    words::{NEWEST, limit, listed, step},
+};
+use crate::{
+    base::finding::{Code, Severity},
+    base::ids::MemberId,
+    base::shell,
+    keyspace::schema::members::Member,
+    recovery::start_command::{Node, Start},
+};
+
+/// Members whose contents differ from those of the majority.
+fn wrong(gathered: &Gathered<'_>) -> Vec<MemberId> {
+    let Some(right) = gathered.contents.right() else { return Vec::new() };
+    let places = gathered.contents.groups.iter().flatten();
+    let places = places.filter(|place| !right.contains(place));
+    places.filter_map(|place| gathered.facts.get(*place)?.member).collect()
+}
+
+/// The voters and learners whose dirs can be started and have the right contents.
+pub(super) struct Good {
+    voters: Vec<MemberId>,
+    learners: Vec<MemberId>,
+}
+
+impl Good {
+    pub(super) fn new(gathered: &Gathered<'_>, quorum: &Quorum) -> Self {
+        let roster = Roster::new(gathered);
+        let wrong = wrong(gathered);
+        let right = |id: &MemberId| !wrong.contains(id);
+        let learners = quorum.conf.learners.iter().map(|id| MemberId(*id));
+        let learners = learners.filter(|id| startable(gathered, *id).is_some());
+        Self {
+            voters: roster.sorted(quorum.intact.iter().copied().filter(right)),
+            learners: roster.sorted(learners.filter(right)),
+        }
+    }
+
+    /// Whether these voters can elect a leader.
+    pub(super) fn is_majority(&self, quorum: &Quorum) -> bool {
+        self.voters.len() >= quorum.conf.majority()
+    }
+
+    /// The client URLs of each voter. A learner refuses most requests.
+    pub(super) fn client_urls(&self, gathered: &Gathered<'_>) -> Vec<Vec<String>> {
+        let roster = Roster::new(gathered);
+        let members = self.voters.iter().filter_map(|id| roster.member(*id));
+        members.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty()).collect()
+    }
+}
+
+/// The dir on which a member can be started.
+fn startable<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+    let counting = |(one, standing): &(&Facts, &Standing)| {
+        one.member == Some(id) && one.starts.is_some() && standing.discount.is_none()
+    };
+    gathered.facts.iter().zip(&gathered.survey.standings).find(counting).map(|(one, _)| one)
+}
+
+/// What is lost if the intact members are started.
+fn lost(gathered: &Gathered<'_>, checked: &Checked) -> String {
+    let standings = || gathered.facts.iter().zip(&gathered.survey.standings);
+    let is_old = |standing: &Standing| {
+        matches!(standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
+    };
+    let old = standings().filter(|(_, standing)| is_old(standing));
+    let old: Vec<String> = old.map(|(one, _)| one.path.display().to_string()).collect();
+    let has = |code: Code, severity: Severity| {
+        let judged = gathered.facts.iter().filter_map(|one| one.judged.as_ref().ok());
+        let mut findings = judged.flat_map(|judged| &judged.findings);
+        findings.any(|finding| finding.code == code && finding.severity == severity)
+    };
+    let forced =
+        gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
+    if !checked.is_whole() {
+        "they lack the writes that are left out".to_owned()
+    } else if !old.is_empty() {
+        // Dirs are usually copied together.
+        format!("nothing is lost, but only if no other dir is an older copy like {}", listed(&old))
+    } else if has(Code::UnsyncedWal, Severity::Warning) {
+        "nothing is lost if a power cut left the zeros in the log".to_owned()
+    } else if has(Code::TornWal, Severity::Warning) {
+        "nothing is lost if the log was copied completely: its last file is shorter than a server makes it".to_owned()
+    } else if has(Code::RefusedTxn, Severity::Warning) {
+        "nothing is lost, but see the warning about a refused transaction".to_owned()
+    } else if forced {
+        "nothing is lost since --force-new-cluster".to_owned()
+    } else {
+        NOTHING.to_owned()
+    }
+}
+
+const NOTHING: &str = "nothing is lost";
+
+/// How many entries a follower can be behind without a reason to suspect an older copy.
+const LAG: u64 = 100;
+
+/// Adds the steps that start the intact members, and returns what the first of them does.
+pub(super) fn start(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    (quorum, good): (&Quorum, &Good),
+    steps: &mut Vec<Step>,
+) -> Option<String> {
+    let voters = quorum.conf.voters.len();
+    let roster = Roster::new(gathered);
+    let runs = |id: MemberId| startable(gathered, id).is_some_and(|one| one.running);
+    let ids = || good.voters.iter().chain(&good.learners).copied().filter(|id| !runs(*id));
+    ids().next()?;
+    let names: Vec<String> = ids().map(|id| roster.display_name(id)).collect();
+    let all = match voters {
+        1 => "the only voter is intact".to_owned(),
+        _ => format!("{} of {voters} voters are intact, which is a majority", good.voters.len()),
+    };
+    let lost = lost(gathered, checked);
+    let standings = gathered.facts.iter().zip(&gathered.survey.standings);
+    let far_behind: Vec<String> = standings
+        .filter(|(one, standing)| {
+            let behind = standing.behind.is_some_and(|behind| behind > LAG);
+            behind
+                && standing.discount.is_none()
+                && one.member.is_some_and(|id| good.voters.contains(&id))
+        })
+        .map(|(one, _)| one.path.display().to_string())
+        .collect();
+    let unless = match far_behind.as_slice() {
+        // The files alone cannot rule this out.
+        [] if voters > 1 && lost == NOTHING => format!(", if {NEWEST}"),
+        [] => String::new(),
+        [one] => format!(", unless {one}, which is far behind, is an older copy of its data dir"),
+        many => format!(", unless one of {}, which are far behind, is an older copy", listed(many)),
+    };
+    let mut first = format!(
+        "{all}: {lost}{unless}. Start {} on {}, with {}, not these copies. ",
+        listed(&names),
+        if names.len() == 1 { "its node" } else { "their nodes" },
+        if names.len() == 1 { "its own unit or manifest" } else { "their own units or manifests" },
+    );
+    let unit = Distribution::of(gathered.facts).map_or("etcd", |one| one.unit);
+    let is_full =
+        |id: &MemberId| startable(gathered, *id).is_some_and(|one| one.has(Code::DiskFull));
+    let has_aside =
+        |id: MemberId| startable(gathered, id).is_some_and(|one| one.starts != Some(Vec::new()));
+    let before = match (
+        ids().find(is_full).and_then(|id| startable(gathered, id)),
+        ids().any(has_aside),
+    ) {
+        (Some(full), _) => {
+            let wal_dir = full.wal_dir.as_ref().unwrap_or(&full.path);
+            let why = format!(
+                "{first}First free 64 MB or more on the disk of each member. Remove no file of a data dir"
+            );
+            steps.push(step(
+                why,
+                shell::line(["df".as_ref(), "-h".as_ref(), &*shell::operand(wal_dir)]),
+            ));
+            first.clear();
+            "free 64 MB or more, then "
+        }
+        (None, true) => "move the damaged files away, then ",
+        (None, false) => "",
+    };
+    let mut waits = if voters > 1 {
+        ". This waits until a majority runs: add --no-block, or go on meanwhile"
+    } else {
+        ""
+    };
+    for id in ids() {
+        let shown = roster.display_name(id);
+        let dir = startable(gathered, id);
+        let aside = dir.and_then(|one| one.starts.as_deref()).unwrap_or_default();
+        if !aside.is_empty() {
+            let (them, makes) = match aside {
+                [_] => ("this file", "it"),
+                _ => ("these files", "them"),
+            };
+            steps.push(step(
+                format!("{first}On the node of {shown}, {ORIGINAL}: move {them} away; the server creates {makes} again from its log"),
+                moved_aside(aside),
+            ));
+            first.clear();
+        }
+        steps.push(step(
+            format!(
+                "{first}On the node of {shown}; for a static pod, put its manifest back instead{waits}"), format!("systemctl start {unit}")));
+        first.clear();
+        waits = "";
+    }
+    Some(format!(
+        "{before}start {} on {}",
+        listed(&names),
+        if names.len() == 1 { "its node" } else { "their nodes" }
+    ))
+}
+
+/// People usually name copies of the data dirs, but these commands must run on the originals.
+const ORIGINAL: &str = "with the path of its real data dir and not of a copy";
+
+/// Adds the steps that replace lost members after a majority is running.
+pub(super) fn replace(
+    gathered: &Gathered<'_>,
+    quorum: &Quorum,
+    good: &Good,
+    steps: &mut Vec<Step>,
+) {
+    let roster = Roster::new(gathered);
+    let here = |id: MemberId| {
+        gathered.facts.iter().find(move |one| one.member == Some(id) && !one.is_file)
+    };
+    let voters = quorum.conf.voters.iter().map(|id| MemberId(*id));
+    let lost = roster.sorted(voters.filter(|id| !good.voters.contains(id)));
+    if let Some(distribution) = Distribution::of(gathered.facts) {
+        for id in lost {
+            let shown = roster.display_name(id);
+            let remove = format!(
+                "once the others run, delete the node of {shown}, which removes its member"
+            );
+            let rejoin = step(
+                format!("on the node of {shown}: move its db away, and let it join"),
+                distribution.rejoin(),
+            );
+            When::new(gathered, &roster, id, here(id))
+                .add(vec![step(remove, "kubectl delete node NAME"), rejoin], steps);
+        }
+        return;
+    }
+    let (kept, damaged): (Vec<_>, Vec<_>) = quorum
+        .conf
+        .learners
+        .iter()
+        .map(|id| MemberId(*id))
+        .partition(|id| good.learners.contains(id) || here(*id).is_none());
+    let etcdctl = Etcdctl::new(gathered, &good.client_urls(gathered).concat());
+    // etcd adds a member only if it reaches all voters, so all lost ones must be removed before.
+    for id in lost.iter().chain(&damaged) {
+        let when = When::new(gathered, &roster, *id, here(*id));
+        let fault = match &when {
+            When::OnlyIf(_) => String::new(),
+            When::Always(fault) => format!("{fault}: "),
+        };
+        let why = format!(
+            "{fault}once the others run, remove it from the cluster{}",
+            etcdctl.to_fill_in()
+        );
+        let remove = step(why, again(&etcdctl.line(&["member", "remove", &id.to_string()])));
+        when.add(vec![remove], steps);
+    }
+    // etcd allows only one learner by default.
+    let role = if kept.is_empty() { Role::Promoted } else { Role::Voter };
+    let missing = lost.len() > 1;
+    let returning = lost.into_iter().map(|id| (id, role));
+    let returning = returning.chain(damaged.into_iter().map(|id| (id, Role::Learner)));
+    let mut members: Vec<MemberId> = good.voters.iter().copied().chain(kept).collect();
+    for (id, role) in returning {
+        let Some(member) = roster.member(id) else { continue };
+        members.push(id);
+        let returning = Returning { roster: &roster, etcdctl: &etcdctl, member, role, missing };
+        let returns = returning.steps(here(id), &roster.sorted(members.iter().copied()));
+        When::new(gathered, &roster, id, here(id)).add(returns, steps);
+    }
+}
+
+/// How a lost member joins its cluster again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// As the learner that it was.
+    Learner,
+    /// As a learner that becomes a voter.
+    Promoted,
+    /// As a voter.
+    Voter,
+}
+
+/// When a member must be replaced.
+enum When {
+    /// Only in this situation.
+    OnlyIf(String),
+    /// Always, because of this fault.
+    Always(String),
+}
+
+impl When {
+    /// `here` is the member's dir.
+    fn new(gathered: &Gathered<'_>, roster: &Roster, id: MemberId, here: Option<&Facts>) -> Self {
+        let shown = roster.display_name(id);
+        match here {
+            None => Self::OnlyIf(format!(
+                "only if the data dir of {shown} is lost for good; if it is not, check it together with these before you start it"
+            )),
+            Some(_) if wrong(gathered).contains(&id) => {
+                Self::Always(format!("the contents of {shown} are wrong"))
+            }
+            Some(one) if one.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
+                "only if the log of {shown} is lost for good; if its server keeps it outside {} with --wal-dir, just start it",
+                one.path.display()
+            )),
+            Some(_) => Self::Always(format!("the data dir of {shown} is damaged")),
+        }
+    }
+
+    /// Adds the steps `new`, which replace the member.
+    fn add(&self, mut new: Vec<Step>, steps: &mut Vec<Step>) {
+        if let Self::OnlyIf(situation) = self {
+            limit(&mut new, situation);
+        }
+        steps.append(&mut new);
+    }
+}
+
+/// A lost member that joins its cluster again.
+struct Returning<'r> {
+    roster: &'r Roster,
+    etcdctl: &'r Etcdctl,
+    member: &'r Member,
+    role: Role,
+    /// Whether other voters are missing, which may still be in the cluster.
+    missing: bool,
+}
+
+impl Returning<'_> {
+    /// Returns the steps. `here` is its old dir, and `members` are all members of the cluster by then, including this
+    /// one.
+    fn steps(&self, here: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let Self { roster, etcdctl, member, role, missing } = self;
+        let shown = roster.display_name(member.id);
+        let name = roster.name(member.id);
+        let data_dir =
+            here.map_or_else(|| PathBuf::from(format!("{name}.etcd")), |one| one.path.clone());
+        if let Some(one) = here {
+            let dirs = [Some(&one.path), one.given_wal_dir.as_ref()];
+            let moves: Vec<String> =
+                dirs.into_iter().flatten().map(|dir| renamed(dir, ".damaged")).collect();
+            steps.push(step(
+                format!("on the node of {shown}, {ORIGINAL}: move its old data dir away"),
+                moves.join(" && "),
+            ));
+        }
+        let peer = format!("--peer-urls={}", member.peer_urls.join(","));
+        let mut add = vec!["member", "add", &name];
+        let joins = match role {
+            Role::Learner | Role::Promoted => {
+                add.push("--learner");
+                "as a learner"
+            }
+            Role::Voter => "as a voter, because the cluster already has a learner",
+        };
+        add.push(&peer);
+        steps.push(step(
+            format!(
+                "add {shown} again, {joins}. etcd refuses this for about five seconds after it starts, so the command retries"
+            ),
+            again(&etcdctl.line(&add)),
+        ));
+        let nodes = members.iter().filter_map(|id| roster.member(*id)).map(|one| roster.node(one));
+        let nodes: Vec<Node> = nodes.collect();
+        let known: Vec<Member> = roster.known().collect();
+        let initial = roster.initial_cluster(members);
+        let start = Start::new(&nodes, &known, &initial);
+        let words = start.words(&roster.node(member), &data_dir, None);
+        let cluster =
+            if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
+        steps.push(step(
+            format!(
+                "on the node of {shown}: start it with an empty data dir and --initial-cluster-state existing, with its unit or \
+                 manifest, or like this{cluster}"
+            ),
+            shell::line(words),
+        ));
+        if *role == Role::Promoted {
+            steps.push(self.promotion(&shown));
+        }
+        steps
+    }
+
+    fn promotion(&self, shown: &str) -> Step {
+        let url = self.member.peer_urls.first().cloned().unwrap_or_default();
+        // The fourth column lists all peer URLs of a member.
+        let find = shell::line([
+            "awk",
+            "-F, ",
+            "-v",
+            &format!("url={url}"),
+            r#"index("," $4 ",", "," url ",") { print $1 }"#,
+        ]);
+        let (promote, list) =
+            (self.etcdctl.line(&["member", "promote"]), self.etcdctl.line(&["member", "list"]));
+        step(
+            format!(
+                "make {shown} a voter. etcd refuses this until it has caught up, so the command retries"
+            ),
+            again(&format!("{promote} $({list} | {find})")),
+        )
+    }
+}
+
+/// A command that renames `files`, so that a server ignores them and nothing is lost.
+fn moved_aside(files: &[PathBuf]) -> String {
+    match files {
+        [file] => renamed(file, ".aside"),
+        _ => {
+            let files = shell::line(files.iter().map(shell::operand));
+            format!("for file in {files}; do mv \"$file\" \"$file.aside\"; done")
+        }
+    }
+}
+
+/// A command that adds `end` to the name of `path`.
+fn renamed(path: &Path, end: &str) -> String {
+    let mut new = path.to_path_buf().into_os_string();
+    new.push(end);
+    shell::line(["mv".as_ref(), &*shell::operand(path), &shell::operand(&new)])
+}

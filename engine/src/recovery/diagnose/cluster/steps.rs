@@ -1,0 +1,357 @@
+//! The commands to run next, with explanations.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    check::{BUMP, Checked, Obstacle},
+    elsewhere::find_logs,
+    etcdctl::Etcdctl,
+    examined::holder,
+    facts::{Facts, LogFacts},
+    gathered::Gathered,
+    inputs::Given,
+    recover::{base, command, recover},
+    replace::{Good, replace, start},
+    space::free_space,
+    step::Step,
+    survey::{Kinship, Standing},
+    task::Task,
+    words::{limit, step},
+};
+use crate::{
+    base::{finding::Code, shell},
+    input::member::StrayKind,
+    recovery::diagnose::{Difference, Verdict, Way},
+};
+
+/// The steps, the least expensive first.
+#[derive(Default)]
+pub(super) struct Next {
+    pub steps: Vec<Step>,
+    /// What the first step does, in a few words.
+    pub first: Option<String>,
+}
+
+impl Next {
+    /// Runs `add`, which adds steps and returns what they do.
+    fn add<S: Into<String>>(&mut self, add: impl FnOnce(&mut Vec<Step>) -> Option<S>) {
+        let what = add(&mut self.steps).filter(|_| !self.steps.is_empty());
+        self.first = self.first.take().or(what.map(Into::into));
+    }
+
+    fn extend(&mut self, what: &str, steps: impl IntoIterator<Item = Step>) {
+        self.add(|all| {
+            all.extend(steps);
+            Some(what)
+        });
+    }
+}
+
+/// Lists the steps.
+pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Next {
+    let mut next = Next::default();
+    let all: Vec<usize> = (0..gathered.facts.len()).collect();
+    next.extend("check the data dir inside that path", inside(gathered));
+    if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
+        let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may hold writes that \
+                   the others lack, so there is no plan for a new cluster";
+        next.extend("correct the paths, and check again", [step(why, doctor(gathered, &all))]);
+    }
+    next.add(|steps| Some(running(gathered, steps)));
+    next.add(|steps| {
+        gathered.facts.iter().for_each(|one| put_back(gathered, one, steps));
+        Some("check the files that no server reads")
+    });
+    let files = gathered.facts.iter().filter(|one| one.is_file);
+    let holders: Vec<PathBuf> = files.filter_map(|one| holder(&one.path)).collect();
+    if !holders.is_empty() {
+        let why = "check the whole data dir instead: its log may have later writes than its db";
+        let doctor = Task::Doctor { paths: holders, wal_dirs: Vec::new() };
+        next.extend("check the whole data dir", [step(why, (gathered.command)(&doctor))]);
+    }
+    match &gathered.survey.kinship {
+        Kinship::Clusters(clusters) => {
+            let why = |id: String| format!("check the members of cluster {id} separately");
+            let each = clusters
+                .iter()
+                .map(|(id, places)| step(why(id.to_string()), doctor(gathered, places)));
+            next.extend("check each cluster alone", each);
+        }
+        Kinship::Histories { groups, .. } => {
+            let why = "keep copies of all dirs, decide which history to continue, and check its members separately";
+            next.extend(
+                "choose a history, and check it alone",
+                groups.iter().map(|places| step(why, doctor(gathered, places))),
+            );
+        }
+        Kinship::One => of_one_history(gathered, (checked, given), &mut next),
+    }
+    next
+}
+
+fn of_one_history(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), next: &mut Next) {
+    let chosen = gathered.chosen();
+    let quorum = gathered.survey.quorum.as_ref().filter(|quorum| quorum.majority);
+    let quorum = quorum.filter(|_| chosen.is_some_and(|chosen| !chosen.is_file));
+    let majority = quorum.map(|quorum| (quorum, Good::new(gathered, quorum)));
+    let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
+    if let Some((quorum, good)) = &majority {
+        next.add(|steps| start(gathered, checked, (quorum, good), steps));
+        free_space(gathered, &good.client_urls(gathered), &mut next.steps);
+        replace(gathered, quorum, good, &mut next.steps);
+    } else {
+        next.extend("find the missing logs", find_logs(gathered));
+    }
+    if let Some(Obstacle::Unsure(..)) = checked.obstacle {
+        let why = "pass only the backup that the cluster was restored from, and replace N with the bump of that restore, or with 0 \
+                   if it had none. The shell history of the node may have the command";
+        let recover = command(gathered, given, Some(None), "recovered", BUMP);
+        next.extend("name the backup and the bump of the restore", [step(why, recover)]);
+    }
+    match chosen {
+        None => next.add(|steps| Some(nothing_chosen(gathered, steps))),
+        Some(_) if gathered.runs() => {
+            let all: Vec<usize> = (0..gathered.facts.len()).collect();
+            let mut again =
+                [step("stop the servers, then check their files again", doctor(gathered, &all))];
+            limit(&mut again, "only if the running members have no leader");
+            next.steps.extend(again);
+        }
+        Some(chosen) => {
+            next.add(|steps| recover(gathered, (checked, given), chosen, majority.is_some(), steps))
+        }
+    }
+}
+
+fn doctor(gathered: &Gathered<'_>, places: &[usize]) -> String {
+    let facts: Vec<&Facts> = places.iter().filter_map(|place| gathered.facts.get(*place)).collect();
+    let paths = facts.iter().map(|one| one.path.clone()).collect();
+    let wal_dirs = facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
+    (gathered.command)(&Task::Doctor { paths, wal_dirs })
+}
+
+/// The command that checks all paths together with `file`.
+fn doctor_with(gathered: &Gathered<'_>, file: &Path) -> String {
+    let given = gathered.facts.iter().map(|one| one.path.as_path());
+    let paths = given.chain([file]).map(Path::to_path_buf).collect();
+    let wal_dirs = gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
+    (gathered.command)(&Task::Doctor { paths, wal_dirs })
+}
+
+/// If a path is no data dir but contains one, the step that names that instead.
+fn inside(gathered: &Gathered<'_>) -> Option<Step> {
+    gathered.facts.iter().find(|one| one.inside.is_some())?;
+    let path = |one: &Facts| one.inside.clone().unwrap_or_else(|| one.path.clone());
+    let wal_dirs = gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
+    let doctor = Task::Doctor { paths: gathered.facts.iter().map(path).collect(), wal_dirs };
+    let why = "a path is not a data dir but contains one: check that";
+    Some(step(why, (gathered.command)(&doctor)))
+}
+
+/// Adds the steps that examine data which no server reads. They come first, because they cost nothing and can save
+/// acknowledged writes.
+fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
+    let doctor = |path: PathBuf, wal_dir: Option<PathBuf>| {
+        let wal_dirs = wal_dir.into_iter().collect();
+        (gathered.command)(&Task::Doctor { paths: vec![path], wal_dirs })
+    };
+    for stray in &one.strays {
+        let shown = stray.path.display();
+        let has_more = |(other, standing): (&Facts, &Standing)| {
+            let state = other.usable().filter(|_| standing.discount.is_none());
+            matches!((stray.kind, state), (StrayKind::Db(has), Some(state)) if state.revision >= has)
+        };
+        let is_given = gathered.facts.iter().any(|other| other.path == stray.path);
+        if is_given || gathered.facts.iter().zip(&gathered.survey.standings).any(has_more) {
+            continue;
+        }
+        let StrayKind::Log { name, lacking } = stray.kind else {
+            let why = format!("{shown} has data that {} lacks: check it too", one.path.display());
+            let command = match stray.kind {
+                // It may continue the history of the dirs.
+                StrayKind::Db(_) => doctor_with(gathered, &stray.path),
+                _ => doctor(stray.path.clone(), None),
+            };
+            steps.push(step(why, command));
+            continue;
+        };
+        let last = lacking.map_or(0, |(_, last)| last);
+        let has_them = |(other, standing): (&Facts, &Standing)| {
+            let log = other.log.as_ref().filter(|_| standing.discount.is_none());
+            other.member != one.member && log.is_some_and(|log| log.last().index >= last)
+        };
+        if gathered.facts.iter().zip(&gathered.survey.standings).any(has_them) {
+            continue;
+        }
+        // The log is in the data dir, or in a directory of its own.
+        let mut dirs = [one.given_wal_dir.as_ref(), Some(&one.path)].into_iter().flatten();
+        let within = dirs.find_map(|dir| Some((dir, stray.path.strip_prefix(dir).ok()?)));
+        let (Some(name), Some((dir, inside))) = (name, within) else { continue };
+        let mut copy = dir.clone().into_os_string();
+        copy.push(".whole");
+        let copy = PathBuf::from(copy);
+        let found = copy.join(inside);
+        let words =
+            |words: [&Path; 2]| shell::line(words.map(|word| shell::operand(word).into_owned()));
+        steps.push(step(
+            format!(
+                "{shown} has writes that the member lacks: make a copy of {}, and put the file back there",
+                dir.display()
+            ),
+            format!(
+                "cp -r {} && mv {}",
+                words([dir, &copy]),
+                words([&found, &found.with_file_name(name.to_string())]),
+            ),
+        ));
+        let with_log = dir != &one.path;
+        let path = if with_log { one.path.clone() } else { copy.clone() };
+        let why = "check the copy, and recover from it if it has more";
+        steps.push(step(why, doctor(path, with_log.then_some(copy))));
+    }
+}
+
+/// Adds the steps for running members, and returns what the first of them does. A running server writes to its files,
+/// so the state that was read may be out of date.
+fn running(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static str {
+    let running: Vec<&Facts> = gathered.facts.iter().filter(|one| one.running).collect();
+    let urls = |one: &Facts| -> Vec<String> {
+        let members = one.state.as_ref().map(|state| state.members.as_slice()).unwrap_or_default();
+        let own = members.iter().filter(|member| Some(member.id) == one.member);
+        own.flat_map(|member| member.client_urls.clone()).collect()
+    };
+    let conf = gathered.survey.quorum.as_ref().map(|quorum| &quorum.conf);
+    let votes = |one: &&&Facts| {
+        conf.zip(one.member).is_some_and(|(conf, member)| conf.voters.contains(&member.0))
+    };
+    let can_lead = conf.is_some_and(|conf| running.iter().filter(votes).count() >= conf.majority());
+    if can_lead && running.len() > 1 {
+        let all: Vec<String> = running.iter().flat_map(|one| urls(one)).collect();
+        let etcdctl = Etcdctl::new(gathered, &all);
+        let why = format!(
+            "a majority of the members is running: see whether they are healthy. If so, the cluster needs no recovery{}",
+            etcdctl.to_fill_in()
+        );
+        steps.push(step(why, etcdctl.line(&["endpoint", "health"])));
+    }
+    // The snapshot of one member is enough if all of them have the same data.
+    for one in running.iter().take(if can_lead { 1 } else { running.len() }) {
+        let path = one.path.display();
+        let own = one.name().map(|name| format!("-{name}")).unwrap_or_default();
+        let name = format!("{}{own}.db", base(gathered, one));
+        let etcdctl = Etcdctl::new(gathered, &urls(one));
+        steps.push(step(
+            format!("{path}: {}{}", crate::recovery::diagnose::RUNNING, etcdctl.to_fill_in()),
+            etcdctl.line(&["snapshot", "save", &name]),
+        ));
+    }
+    match can_lead && running.len() > 1 {
+        true => "see whether the members are healthy",
+        false => "if clients can write, just take a snapshot",
+    }
+}
+
+/// The steps if no path was chosen: compare what can be compared, and check what can still be read. Returns what they do.
+fn nothing_chosen(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static str {
+    if let [one, other, ..] = gathered.contents.groups.as_slice() {
+        let path = |group: &Vec<usize>| Some(&gathered.facts.get(*group.first()?)?.path);
+        if let (Some(one), Some(other)) = (path(one), path(other)) {
+            let why = "keep copies of all dirs, and see where the members differ";
+            let diff = Task::Diff(one.clone(), other.clone());
+            steps.push(step(why, (gathered.command)(&diff)));
+        }
+        return "see where the members differ";
+    }
+    if gathered.files.iter().any(|file| !file.has_same_history()) {
+        histories_of_files(gathered, steps);
+        return "see where the inputs differ";
+    }
+    for (number, one) in (1..).zip(gathered.facts) {
+        let ways = one.judged.as_ref().map(|judged| judged.ways.as_slice()).unwrap_or_default();
+        let received = ways.iter().find_map(|way| match way {
+            Way::Received(path) => Some(path),
+            _ => None,
+        });
+        if let Some(path) = received {
+            let output = PathBuf::from(format!("received-{number}.db"));
+            let doctor = Task::Doctor { paths: vec![output.clone()], wal_dirs: Vec::new() };
+            let (input, way) = (path.clone(), Way::Plain);
+            let save = Task::Save { input, is_file: true, wal_dir: None, way, output };
+            let why = "if its cluster still runs, just start the member. If no other member has the data, save the db that a \
+                       leader sent";
+            steps.push(step(why, (gathered.command)(&save)));
+            steps.push(step("see how to restore it", (gathered.command)(&doctor)));
+        }
+        since_restore(gathered, number, one, &mut *steps);
+        let foreign_host = one.has(Code::BigEndian);
+        // An intact path needs no salvage, and salvage cannot read big-endian files.
+        let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss) && steps.is_empty();
+        if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way || foreign_host {
+            continue;
+        }
+        let out = one.path.file_name().map(PathBuf::from).unwrap_or_else(|| "member".into());
+        let output = format!("salvaged-{}", out.display()).into();
+        let survey = Task::SurveySalvage {
+            input: one.path.clone(),
+            wal_dir: one.given_wal_dir.clone(),
+            output,
+        };
+        steps.push(step(
+            "restore the newest backup that is sound; if there is none, see what can still be read from these files",
+            (gathered.command)(&survey), ));
+    }
+    "find a sound backup, or save what is left"
+}
+
+/// Adds the steps if a snapshot file has another history than the other paths.
+fn histories_of_files(gathered: &Gathered<'_>, steps: &mut Vec<Step>) {
+    let parted: Vec<_> = gathered.files.iter().filter(|file| !file.has_same_history()).collect();
+    let Some(first) = parted.first() else { return };
+    let one = |place: usize| gathered.facts.get(place);
+    let revision = |place: usize| Some(one(place)?.state.as_ref()?.revision);
+    let is_file = |place: usize| one(place).is_some_and(|one| one.is_file);
+    let is_same_revision = is_file(first.beside) && revision(first.place) == revision(first.beside);
+    let differing = first.differing.as_ref().map(|differing| &differing.difference);
+    if let (Some(one), Some(other)) = (one(first.beside), one(first.place)) {
+        let why = if is_same_revision {
+            "no majority of these files agrees: see where they differ"
+        } else if differing.is_some_and(Difference::may_be_damage) {
+            "one of these is damaged: see which value is right"
+        } else {
+            "these have different histories: see what each of them has"
+        };
+        let diff = Task::Diff(one.path.clone(), other.path.clone());
+        steps.push(step(why, (gathered.command)(&diff)));
+    }
+    if is_same_revision {
+        return;
+    }
+    let dirs: Vec<usize> = (0..gathered.facts.len()).filter(|place| !is_file(*place)).collect();
+    let beside = if is_file(first.beside) { vec![first.beside] } else { dirs };
+    for places in std::iter::once(beside).chain(parted.iter().map(|file| vec![file.place])) {
+        let why = "keep all of them, decide which to continue with, and check that alone";
+        steps.push(step(why, doctor(gathered, &places)));
+    }
+}
+
+/// If only the log of a restored member is left, adds the step that saves what was written since the restore.
+fn since_restore(gathered: &Gathered<'_>, number: usize, one: &Facts, steps: &mut Vec<Step>) {
+    let judged = one.judged.as_ref();
+    if !one.has(Code::RestoredLog) || !judged.is_ok_and(|is| is.ways.contains(&Way::FromWal)) {
+        return;
+    }
+    let save = Task::Save {
+        input: one.path.clone(),
+        is_file: false,
+        wal_dir: one.given_wal_dir.clone(),
+        way: Way::FromWal,
+        output: PathBuf::from(format!("written-since-restore-{number}.db")),
+    };
+
+    let lacking = one.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
+    let why = format!(
+        "the log of {} continues the backup that it was restored from: pass that backup too, if you have not. Without it, save what was written since the restore{lacking}",
+        one.path.display()
+    );
+    steps.push(step(why, (gathered.command)(&save)));
+}

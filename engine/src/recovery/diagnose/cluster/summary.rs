@@ -1,0 +1,88 @@
+//! The verdict on all inputs, and the one sentence that explains it.
+
+use super::{
+    check::{Checked, Obstacle},
+    facts::Facts,
+    gathered::Gathered,
+    survey::Kinship,
+};
+use crate::{base::finding::counted, recovery::diagnose::Verdict};
+
+/// The verdict on the chosen state. If there is none, at best `recoverable-with-loss`.
+pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
+    let Some(verdict) = gathered.chosen().and_then(Facts::verdict) else {
+        let best = gathered.facts.iter().filter_map(Facts::verdict).min();
+        // If there are intact paths, choosing one of them would lose the data of the others.
+        return best.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
+    };
+    let outvoted = gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
+    let is_unread = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
+    // The verdict on a single path is that on its files.
+
+    let cannot_start = outvoted
+        || is_unread
+        || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.runs());
+    verdict.max(match (checked.is_whole(), cannot_start) {
+        (false, _) => Verdict::RecoverableWithLoss,
+        (true, true) => Verdict::Recoverable,
+        (true, false) => Verdict::Healthy,
+    })
+}
+
+fn lacks_majority(gathered: &Gathered<'_>) -> bool {
+    gathered.survey.quorum.as_ref().is_some_and(|it| !it.majority && it.conf.voters.len() > 1)
+}
+
+/// Explains the verdict in a few words.
+pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
+    let quorum = gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty());
+    let votes = quorum.map(|quorum| {
+        match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
+            (1, _, true) => "the only voter can start".to_owned(),
+            (1, _, false) => "the only voter cannot start".to_owned(),
+            (voters, intact, true) => format!("{intact} of {voters} voters are intact"),
+            (voters, intact, false) => format!("no majority is here, {intact} of {voters} voters"),
+        }
+    });
+    let running = gathered.facts.iter().filter(|one| one.running).count() as u64;
+    let state = match (&checked.obstacle, &checked.recovery) {
+        (Some(Obstacle::Unread(places)), _) => {
+            Some(format!("{} cannot be read", gathered.paths(places)))
+        }
+        _ if running > 0 => Some(counted(running, "member is running", "members are running")),
+        (Some(Obstacle::Unsure(..)), _) => {
+            Some("a restored log does not show what it continues".to_owned())
+        }
+        (Some(Obstacle::TwoStates), _) => Some("db and log give different states".to_owned()),
+        (Some(Obstacle::Empty), _) => Some("the store has no keys".to_owned()),
+        (None, Some(recovery)) if !recovery.left_out.is_empty() => {
+            Some("some writes cannot be recovered".to_owned())
+        }
+        (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
+            Some("some values are in doubt".to_owned())
+        }
+        (None, Some(recovery)) if !recovery.repairs.is_empty() => {
+            Some("the db can be repaired".to_owned())
+        }
+        (None, Some(recovery)) if votes.is_none() => {
+            Some(format!("{} can be restored", recovery.base))
+        }
+        (None, Some(_)) => None,
+        (None, None) => return nothing_chosen(gathered).to_owned(),
+    };
+    let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
+    [state, votes].into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
+    let has_state = gathered.facts.iter().any(|one| one.usable().is_some());
+    match gathered.survey.kinship {
+        Kinship::Clusters(_) => "these are members of several clusters",
+        Kinship::Histories { .. } => "these members have different histories",
+        Kinship::One if has_state => "the inputs differ, and none is proven right",
+        Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
+            "nothing was ever stored here"
+        }
+        Kinship::One => "no input gives a sound state",
+    }
+}

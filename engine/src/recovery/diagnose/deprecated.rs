@@ -1,0 +1,15 @@
+//! Released items that [`Evidence`](super::Evidence) no longer needs.
+
+use crate::input::replay::{Error, Report};
+
+/// What became of the log.
+#[deprecated(note = "`Evidence::opened` knows what became of the log")]
+#[derive(Clone, Copy, Debug)]
+pub enum Outcome<'e> {
+    /// It was applied.
+    Replayed(&'e Report),
+    /// It could not be applied.
+    Failed(&'e Error),
+    /// It was not applied, because the db is damaged.
+    DbDamaged,
+}

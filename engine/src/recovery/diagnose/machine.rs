@@ -1,0 +1,92 @@
+//! Findings about what a server needs of its machine: free space, and the right to open its files.
+
+use std::{
+    ffi::OsString,
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use super::{Verdict, member::Found};
+use crate::{
+    base::finding::Code,
+    base::os::{self, MetadataExt as _},
+    base::shell,
+    formats::wal::SEGMENT_BYTES,
+    input::datadir::{Kind, MemberFiles, size_bytes},
+    input::member::Opened,
+};
+
+/// The file that a server prepared as its next segment, if it did not get its space.
+pub(super) fn unallocated(files: &MemberFiles) -> Option<PathBuf> {
+    let prepared = ["0.tmp", "1.tmp"].map(|name| files.wal_dir.join(name));
+    let prepared: Vec<PathBuf> = prepared.into_iter().filter(|path| path.is_file()).collect();
+    let is_short = |path: &PathBuf| size_bytes(path) < SEGMENT_BYTES;
+    prepared.iter().all(is_short).then(|| prepared.into_iter().next()).flatten()
+}
+
+/// Adds findings about a full file system and about owners.
+pub(super) fn machine(opened: &Opened, found: &mut Found) {
+    let Some(files) = opened.files() else { return };
+    let dirs = [files.wal_dir.clone(), files.member.join("snap")];
+    let free =
+        |dir: &PathBuf| Some((os::free_bytes_to_write(&File::open(dir).ok()?)?, dir.clone()));
+    if let Some((free, dir)) = dirs.iter().filter_map(free).find(|(free, _)| *free < SEGMENT_BYTES)
+    {
+        let message = format!(
+            "the file system of {} has {free} bytes free, and a server needs {SEGMENT_BYTES} for each segment of its log",
+            dir.display()
+        );
+        found.warn(Verdict::Recoverable, Code::DiskFull, message);
+    }
+    let data_dir = opened.located().member.as_ref().filter(|(kind, _)| *kind == Kind::DataDir);
+    let message = data_dir.and_then(|_| closed_to_owner(&opened.located().path, files));
+    if let Some(message) = message.or_else(|| mixed_owners(files)) {
+        found.warn(Verdict::Recoverable, Code::FileOwner, message);
+    }
+}
+
+/// The db and the segments.
+fn contents(files: &MemberFiles) -> impl Iterator<Item = &Path> {
+    [&files.db].into_iter().chain(files.segments.iter().map(|(_, path)| path)).map(PathBuf::as_path)
+}
+
+/// Describes the first file that the owner of `data_dir` may not read. A server usually runs as that user.
+fn closed_to_owner(data_dir: &Path, files: &MemberFiles) -> Option<String> {
+    let own = data_dir.metadata().ok().filter(|own| own.uid() != 0)?;
+    let is_closed = |path: &&Path| {
+        let Ok(file) = path.metadata() else { return false };
+        let wanted = if file.is_dir() { 0o5 } else { 0o4 };
+        let shift = match () {
+            () if file.uid() == own.uid() => 6,
+            () if file.gid() == own.gid() => 3,
+            () => 0,
+        };
+        (file.mode() >> shift) & wanted != wanted
+    };
+    let snap = files.member.join("snap");
+    let dirs = [files.member.as_path(), &snap, &files.wal_dir];
+    let closed = dirs.into_iter().chain(contents(files)).find(is_closed)?;
+    let top = if closed.starts_with(&files.member) { &files.member } else { &files.wal_dir };
+    let (owner, top) = (format!("{}:{}", own.uid(), own.gid()), shell::quote(shell::operand(top)));
+    Some(format!(
+        "user {}, who owns the data dir, cannot read {}, so a server that runs as this user does not start; to mend this: \
+         chown -R {owner} {top} && chmod -R u+rwX {top}",
+        own.uid(),
+        closed.display(),
+    ))
+}
+
+/// Describes files that belong to another user than the member dir.
+fn mixed_owners(files: &MemberFiles) -> Option<String> {
+    let owner = |path: &Path| Some(path.metadata().ok()?.uid());
+    let own = owner(&files.member)?;
+    let others: Vec<&Path> =
+        contents(files).filter(|path| owner(path).is_some_and(|uid| uid != own)).collect();
+    let chown = [OsString::from("chown"), own.to_string().into()].into_iter();
+    let command = chown.chain(others.iter().map(|path| shell::operand(path).into_owned()));
+    Some(format!(
+        "{} and the member dir belong to different users, so a server may not be allowed to open it; to mend this: {}",
+        others.first()?.display(),
+        shell::line(command)
+    ))
+}

@@ -1,0 +1,592 @@
+//! Diagnoses one member.
+
+use std::error::Error as _;
+
+use super::{
+    Against, Diagnosis, Verdict, Way, contents, in_the_way::in_the_way, leftovers, machine,
+    membership,
+};
+use crate::{
+    base::finding::{self, Code, Finding, Place, Purpose, Severity, counted},
+    formats::bolt,
+    formats::wal::{At, LogEnd, SEGMENT_BYTES},
+    input::datadir::size_bytes,
+    input::member::{DbState, Lacking, NotReplayed, Opened, ReceivedDb, Stray, WalFacts},
+    input::replay::{Base, BootError, Error, Line, RaftFiles, Report},
+    input::v2store,
+    keyspace::schema::{Store, bucket},
+    keyspace::snapshot::Verification,
+};
+
+/// The collected facts about a member.
+#[derive(Clone, Copy, Debug)]
+pub struct Evidence<'e> {
+    /// The opened member.
+    pub opened: &'e Opened,
+    /// The result of verifying its state, or `None` if it cannot be opened.
+    pub verification: Option<&'e Verification>,
+    /// The records of its state.
+    pub store: Option<&'e Store<'e>>,
+    /// Whether a server is using the files, or `None` if that is unknown.
+    pub running: Option<bool>,
+    /// The comparison of the db with its log, if that is possible.
+    pub against: Option<&'e Against>,
+    /// The databases that a leader sent.
+    pub received: &'e [ReceivedDb],
+    /// The data that no server reads.
+    pub strays: &'e [Stray],
+}
+
+/// Diagnoses a member.
+///
+/// # Errors
+/// If a page of a db that the verification found sound is damaged.
+pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
+    let mut found =
+        Found { findings: Vec::new(), verdict: Verdict::Healthy, ways: vec![Way::Plain] };
+    if is_empty(evidence) {
+        found.nothing_stored(evidence);
+        return Ok(found.finish());
+    }
+    database(evidence, &mut found);
+    log(evidence.opened, &mut found);
+    for finding in evidence.against.iter().flat_map(|against| &against.findings) {
+        let verdict = match finding.severity {
+            Severity::Note => Verdict::Healthy,
+            Severity::Warning | Severity::Damage => Verdict::Recoverable,
+        };
+        found.add(verdict, finding.clone());
+    }
+    if let Some(ways) = evidence.against.and_then(|against| against.ways.as_ref()) {
+        found.ways.clone_from(ways);
+    }
+    leftovers::files(evidence, &mut found);
+    machine::machine(evidence.opened, &mut found);
+    if let Some(store) = evidence.store
+        && found.verdict < Verdict::SalvageOnly
+    {
+        contents::contents(evidence, store, &mut found)?;
+        membership::membership(evidence, store, &mut found)?;
+    }
+    found.use_received(evidence);
+    Ok(found.finish())
+}
+
+/// Findings about a member's log, and about a db that the log replaces.
+pub fn log_findings(opened: &Opened) -> Vec<Finding> {
+    let mut found =
+        Found { findings: Vec::new(), verdict: Verdict::Healthy, ways: vec![Way::Plain] };
+    if opened.report().is_some_and(|report| report.base != Base::Db) {
+        replaced(opened, &mut found);
+    } else {
+        found.findings.extend_from_slice(opened.file_findings());
+    }
+    log(opened, &mut found);
+    found.finish().findings
+}
+
+/// The findings so far.
+pub(super) struct Found {
+    findings: Vec<Finding>,
+    verdict: Verdict,
+    ways: Vec<Way>,
+}
+
+impl Found {
+    pub(super) fn add(&mut self, verdict: Verdict, finding: Finding) {
+        self.verdict = self.verdict.max(verdict);
+        self.findings.push(finding);
+    }
+
+    pub(super) fn note(&mut self, code: Code, message: impl Into<String>) {
+        self.add(Verdict::Healthy, Finding::note(code, Place::File, message));
+    }
+
+    pub(super) fn warn(&mut self, verdict: Verdict, code: Code, message: impl Into<String>) {
+        self.add(verdict, Finding::warning(code, Place::File, message));
+    }
+
+    fn damage(&mut self, verdict: Verdict, code: Code, message: impl Into<String>) {
+        self.add(verdict, Finding::damage(code, Place::File, message));
+    }
+
+    /// Removes findings with this code, because they will be replaced.
+    pub(super) fn drop(&mut self, code: Code) {
+        self.findings.retain(|finding| finding.code != code);
+    }
+
+    fn finish(mut self) -> Diagnosis {
+        finding::sort(&mut self.findings);
+        Diagnosis { verdict: self.verdict, findings: self.findings, ways: self.ways }
+    }
+}
+
+/// Whether nothing was ever stored: there are no entries, and either no db or one without records. Nothing shows that
+/// there was more.
+///
+/// A server leaves such files if it cannot join its cluster, or if it is killed while the leader sends it the first
+/// snapshot.
+fn is_empty(evidence: &Evidence<'_>) -> bool {
+    let opened = evidence.opened;
+    let no_entries = opened.wal().is_some_and(|wal| wal.last_index.is_none());
+    let clean = opened.wal().is_some_and(|wal| !matches!(wal.end, Some(LogEnd::Damaged(..))));
+    let received = opened.report().is_some_and(|report| matches!(report.base, Base::Received(_)));
+    let without_records = match opened.db_state() {
+        // The db that the leader sent is the member's state.
+        Some(DbState::Missing | DbState::Blank | DbState::Unreadable) if received => false,
+        Some(DbState::Missing | DbState::Blank) => true,
+        Some(DbState::Unreadable) | None => false,
+        Some(DbState::Sound | DbState::Damaged) => {
+            opened.database().is_ok_and(|db| is_bare(&Store::new(db)).unwrap_or(false))
+        }
+    };
+    // A server writes the snapfile first, then the log.
+    let sent = evidence.received.iter().filter(|one| one.contents.is_some());
+    let sent = sent.map(|one| one.index).max().unwrap_or_default();
+    let shows_more =
+        evidence.strays.iter().any(|stray| stray.is_needed) || last_snapfile(opened) > sent;
+    no_entries && clean && without_records && !shows_more
+}
+
+/// Raft index of the newest snapfile, or 0 if there is none.
+fn last_snapfile(opened: &Opened) -> u64 {
+    let snapfiles = opened.files().map_or(&[][..], |files| &files.snapfiles);
+    snapfiles.iter().map(|(name, _)| name.index).max().unwrap_or_default()
+}
+
+/// Whether a db has no records that come from log entries.
+fn is_bare(store: &Store<'_>) -> Result<bool, bolt::Error> {
+    // A server writes the members when it starts.
+    for name in [bucket::KEY, bucket::LEASE, bucket::AUTH_USERS] {
+        if let Some(bucket) = store.bucket(name)?
+            && bucket.items().next().transpose()?.is_some()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+impl Found {
+    fn nothing_stored(&mut self, evidence: &Evidence<'_>) {
+        self.verdict = Verdict::Empty;
+        self.ways.clear();
+        self.note(
+            Code::Empty,
+            "nothing was ever stored here: the db has no records, and the log has no entries",
+        );
+        if evidence.opened.files().is_some_and(|files| files.segments.is_empty()) {
+            let message = "there is no WAL here. A server that never joined a cluster leaves none, but a server can also \
+                           keep its WAL in another directory, which may have entries";
+            self.note(Code::WalMissing, message);
+        }
+        leftovers::files(evidence, self);
+        self.use_received(evidence);
+    }
+
+    /// If nothing else can be read, uses the newest db that a leader sent.
+    fn use_received(&mut self, evidence: &Evidence<'_>) {
+        let readable = evidence.received.iter().rev().find(|one| one.contents.is_some());
+        if self.ways.is_empty() && self.verdict >= Verdict::SalvageOnly {
+            self.ways.extend(readable.map(|one| Way::Received(one.path.clone())));
+        }
+    }
+}
+
+/// Adds findings about the db.
+fn database(evidence: &Evidence<'_>, found: &mut Found) {
+    let opened = evidence.opened;
+    let rebuilt = opened.report().is_some_and(|report| report.base != Base::Db);
+    if rebuilt {
+        replaced(opened, found);
+    }
+    let Some(verification) = evidence.verification else {
+        found.ways.clear();
+        // If a restore created the log, the entries written since can still be read.
+        let restored = opened.wal().is_some_and(|wal| wal.restored.is_some());
+        let lost = if restored { Verdict::RecoverableWithLoss } else { Verdict::SalvageOnly };
+        let last = last_snapfile(opened);
+        if last > 0 && opened.wal().is_some_and(|wal| wal.last_index.is_none()) {
+            let message = format!(
+                "a raft snapshot shows that this member had the entries up to {last}, and neither a db nor a log has them"
+            );
+            found.damage(lost, Code::WalBehind, message);
+        }
+        match opened.db_state() {
+            Some(DbState::Missing) => found.damage(lost, Code::DbMissing, missing(opened)),
+            Some(DbState::Blank) => {
+                found.damage(lost, Code::DbBlank, blank(opened));
+            }
+            _ => {
+                let (code, message) = unreadable(opened);
+                found.damage(Verdict::SalvageOnly, code, message);
+            }
+        }
+        return;
+    };
+    for finding in &verification.findings {
+        let verdict = match finding.severity {
+            Severity::Damage if !finding.hinders(Purpose::Serving) => Verdict::Recoverable,
+            Severity::Damage => Verdict::SalvageOnly,
+            Severity::Warning | Severity::Note => Verdict::Healthy,
+        };
+        // It is normal that a db has no digest.
+        if finding.code != Code::NoTrailer {
+            found.add(verdict, advised(finding));
+        }
+    }
+    if found.verdict == Verdict::SalvageOnly {
+        found.ways.clear();
+        // A plain copy of a db in use has a valid meta but pages of several transactions.
+        let message = "this may be a copy that was made while the server was running: if so, take a snapshot from the server instead, or copy the files again after the server has stopped";
+        found.warn(Verdict::SalvageOnly, Code::HotCopy, message);
+    }
+    if !rebuilt {
+        for finding in opened.file_findings().iter().map(advised) {
+            if !found.findings.contains(&finding) {
+                let refused =
+                    finding.code == Code::MetaHeader && finding.severity == Severity::Damage;
+                let verdict = if refused { Verdict::Recoverable } else { Verdict::Healthy };
+                found.add(verdict, finding);
+            }
+        }
+    }
+}
+
+/// Adds advice to a finding if the file can be used as it is.
+pub(super) fn advised(finding: &Finding) -> Finding {
+    let mut finding = finding.clone();
+    if finding.code == Code::MetaHeader && finding.severity == Severity::Damage {
+        finding.message += ": a server starts on this file and rewrites the header with its next commits, and `save` and \
+                            `restore` write correct headers; until then `bbolt check` and `etcdutl snapshot status` refuse the file";
+    }
+    finding
+}
+
+/// Adds a finding about a db that is replaced by the log or by a db that the leader sent.
+fn replaced(opened: &Opened, found: &mut Found) {
+    let from = match opened.report().map(|report| report.base) {
+        Some(Base::Received(_)) => "the db that the leader sent is used instead",
+        Some(Base::Empty) if opened.report().is_some_and(|is| is.broken.is_some()) => {
+            "the log begins with the first entry, so the state is rebuilt from it as far as it is intact"
+        }
+        _ => "the log has every entry since the first, so the state is rebuilt from it",
+    };
+    let causes = finding::causes(opened.file_findings()).into_iter();
+    let damage = causes.map(|cause| cause.finding).filter(|f| f.severity == Severity::Damage);
+    let damage: Vec<&Finding> = damage.collect();
+    let (code, what) = match opened.db_state() {
+        Some(DbState::Missing) => (Code::DbMissing, missing(opened)),
+        Some(DbState::Blank) => (Code::DbBlank, blank(opened).to_owned()),
+        Some(DbState::Unreadable) => unreadable(opened),
+        Some(DbState::Damaged) => {
+            let places = counted(damage.len() as u64, "place", "places");
+            let first = damage.first();
+            let first = first.map(|f| format!(", the first at {}: {}", f.place, f.message));
+            (Code::DbDamaged, format!("the db is damaged in {places}{}", first.unwrap_or_default()))
+        }
+        // If the leader sent a newer db, every server uses it instead of its own sound one.
+        Some(DbState::Sound) | None => return,
+    };
+    found.damage(Verdict::Recoverable, code, format!("{what}; {from}"));
+}
+
+/// Describes a db without content.
+fn blank(opened: &Opened) -> &'static str {
+    let is_empty = opened.files().is_some_and(|files| size_bytes(&files.db) == 0);
+    if is_empty { "the db is empty (0 bytes)" } else { "the db is all zeros" }
+}
+
+/// The finding for a db that cannot be opened. A big-endian db is intact, and salvage cannot read it.
+fn unreadable(opened: &Opened) -> (Code, String) {
+    match opened.db_error() {
+        Some(error @ bolt::Error::BigEndian { .. }) => {
+            (error.code(), format!("the db cannot be opened here: {error}"))
+        }
+        Some(error) => (Code::DbUnreadable, format!("the db cannot be opened: {error}")),
+        None => (Code::DbUnreadable, "the db cannot be opened: no valid meta page".to_owned()),
+    }
+}
+
+/// Adds a finding about refused transactions that a server still applies when it starts.
+fn refused_transactions(opened: &Opened, found: &mut Found) {
+    let Some(report) = opened.report().filter(|report| report.line < Line::V3_7) else { return };
+    let Some(first) = report.divergent.first() else { return };
+    let count = report.divergent.len() as u64;
+    let keys: Vec<String> = first.keys.iter().map(|key| key.escape_ascii().to_string()).collect();
+    let which = match count {
+        1 => format!("etcd refused the transaction in entry {}", first.index),
+        _ => format!("etcd refused {count} transactions, the first in entry {}", first.index),
+    };
+    let message = format!(
+        "{which}. Servers up to 3.6 still apply such a transaction when they start, and so does every command here: \
+         check these keys: {}",
+        keys.join(" ")
+    );
+    // The other members applied it at once.
+    let verdict = if report.target.alone { Verdict::Recoverable } else { Verdict::Healthy };
+    found.warn(verdict, Code::RefusedTxn, message);
+}
+
+/// Adds findings about the log: whether it is complete, and whether it belongs to the db.
+fn log(opened: &Opened, found: &mut Found) {
+    let broken = opened.report().and_then(|report| report.broken.clone());
+    match (broken, opened.wal().and_then(|wal| wal.end.as_ref())) {
+        (Some(broken), _) => {
+            found.ways = vec![Way::To(broken.good_to)];
+            let bridged = broken.bridged;
+            let lost = if bridged { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
+            let servers = broken.damage.servers();
+            found.damage(lost, Code::WalDamaged, format!("{}; {servers}", Lacking(broken)));
+        }
+        (None, Some(LogEnd::Damaged(at, damage))) => {
+            let servers = damage.servers();
+            let message = format!("the WAL is damaged at {at}: {damage}; {servers}");
+            found.damage(Verdict::RecoverableWithLoss, Code::WalDamaged, message);
+        }
+        (None, Some(LogEnd::Torn(at))) => torn(opened, at, found),
+        (None, Some(LogEnd::Clean(at))) if at.offset >= SEGMENT_BYTES => full(opened, at, found),
+        (None, Some(LogEnd::Clean(at))) => ended(opened, at, found),
+        (None, None) => {}
+    }
+    snapfiles(opened, found);
+    refused_transactions(opened, found);
+    if let Some(oversized) = opened.wal().and_then(|wal| wal.oversized) {
+        let message = format!(
+            "the WAL record at {} is {} bytes long: etcd 3.4 does not start on a log with a record of 10 MiB or more, and \
+             later releases do; everything in the log can be read here",
+            oversized.at, oversized.bytes
+        );
+        let verdict = if opened.report().is_some_and(|report| report.line == Line::V3_4) {
+            Verdict::Recoverable
+        } else {
+            Verdict::Healthy
+        };
+        found.warn(verdict, Code::OversizedRecord, message);
+    }
+    if let Some(summary) = opened.wal().and_then(|wal| wal.summary.as_ref()) {
+        let message = if summary.is_v2() {
+            format!(
+                "log only, {summary}: these are files of etcd 2.x, or of a later release that was used through its v2 API; \
+                 their keys are not part of the v3 key space"
+            )
+        } else {
+            format!("log only, {summary}")
+        };
+        found.note(Code::LogOnly, message);
+    }
+    let foreign_files = opened.foreign_files();
+    if !foreign_files.is_empty() {
+        let paths: Vec<String> =
+            foreign_files.iter().map(|path| path.display().to_string()).collect();
+        let message = format!(
+            "this directory holds files that do not belong together: one data dir was copied over another, or the files were \
+             copied while a server was writing to them. Move away these files, which do not match the beginning of the log: {}",
+            paths.join(" ")
+        );
+        found.damage(Verdict::Recoverable, Code::MixedHistories, message);
+    }
+    match (opened.report(), opened.not_replayed()) {
+        (Some(report), _) => replayed(opened, report, found),
+        (None, Some(why)) => not_replayed(opened, why, found),
+        (None, None) => {
+            // The log is not applied to a damaged db, but it still has what was written since the restore.
+            if let Some(index) = opened.wal().and_then(|wal| wal.restored) {
+                found.ways = vec![Way::FromWal];
+                let why = BootError::RestoredLog { index }.to_string();
+                found.damage(Verdict::RecoverableWithLoss, Code::RestoredLog, why);
+            }
+        }
+    }
+    match opened.v2_summary() {
+        Some(Ok(summary)) => found.findings.extend(summary.finding()),
+        Some(Err(error @ v2store::Error::Json { .. })) => {
+            let source = error.source().map(|source| format!(" {source}")).unwrap_or_default();
+            let message =
+                format!("{error},{source}; etcd up to 3.6 does not start from such a snapfile");
+            found.warn(Verdict::Healthy, Code::V2Unreadable, message);
+        }
+        // Another finding already reports missing entries.
+        Some(Err(_)) | None => {}
+    }
+}
+
+/// Adds a finding about a log whose last segment is full.
+fn full(opened: &Opened, at: &At, found: &mut Found) {
+    if let Some(prepared) = opened.files().and_then(machine::unallocated) {
+        let message = format!(
+            "the last WAL segment is full, and {} shows that the server got no space for the next one. It stopped there, so no \
+             write is missing. It starts again with {SEGMENT_BYTES} bytes free",
+            prepared.display()
+        );
+        return found.warn(Verdict::Recoverable, Code::DiskFull, message);
+    }
+    let message = format!(
+        "the last WAL segment is full, it ends at {at}: a server then continues in a new one. That segment is missing, with all \
+         later writes"
+    );
+    found.warn(Verdict::RecoverableWithLoss, Code::NextSegmentMissing, message);
+}
+
+/// Adds a finding about snapfiles that cannot be read.
+fn snapfiles(opened: &Opened, found: &mut Found) {
+    let snapfiles = opened.raft_files().map(RaftFiles::snapfiles).unwrap_or_default();
+    let mut damaged =
+        snapfiles.iter().filter_map(|file| Some((file.name, file.content.as_ref().err()?)));
+    let Some((name, error)) = damaged.next() else { return };
+    let more = match damaged.count() as u64 {
+        0 => String::new(),
+        more => format!(", and {} more", counted(more, "snapfile", "snapfiles")),
+    };
+    let message = format!(
+        "the raft snapshot {name} cannot be read{more}: {error}. A server uses an older one, or the log from its first entry"
+    );
+    found.warn(Verdict::Healthy, Code::SnapfileDamaged, message);
+}
+
+/// The length of the segment that `at` names, if it has less than the space that a server allocates. A server that has
+/// repaired its log leaves such a segment, and the original as `*.broken`.
+fn cut_to(opened: &Opened, at: &At) -> Option<u64> {
+    let files = opened.files()?;
+    let (_, path) = files.segments.iter().find(|(name, _)| *name == at.segment)?;
+    let mut repaired = path.clone().into_os_string();
+    repaired.push(".broken");
+    let bytes = size_bytes(path);
+    (bytes < SEGMENT_BYTES && !files.leftovers.iter().any(|path| *path == repaired))
+        .then_some(bytes)
+}
+
+/// Adds a finding about a log whose last file ends with its last record.
+fn ended(opened: &Opened, at: &At, found: &mut Found) {
+    // Etcd 2.x allocates no space.
+    let may_be_v2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
+    if !may_be_v2 && cut_to(opened, at) == Some(at.offset) {
+        let message = format!(
+            "the last WAL segment ends with a whole record, at {at}. But a server allocates {SEGMENT_BYTES} bytes for each segment: in an incomplete copy, later writes are missing. Compare the size with the original"
+        );
+        found.warn(Verdict::Healthy, Code::TornWal, message);
+    }
+}
+
+/// Adds a finding about a last write that only partly reached the disk.
+fn torn(opened: &Opened, at: &At, found: &mut Found) {
+    let unsynced = opened.report().map_or(0, |report| report.unsynced);
+    if unsynced == 0 {
+        let Some(bytes) = cut_to(opened, at) else {
+            let message = format!(
+                "the last WAL record, at {at}, was torn by the crash; it was never acknowledged"
+            );
+            return found.note(Code::TornWal, message);
+        };
+        let message = format!(
+            "the last WAL segment ends within a record, at {at}. If the server crashed there, this write was never acknowledged. But a server allocates {SEGMENT_BYTES} bytes for each segment, and this file has {bytes}: in an incomplete copy, later writes are missing. Compare the size with the original"
+        );
+        return found.warn(Verdict::Healthy, Code::TornWal, message);
+    }
+    let (follow, them) = if unsynced == 1 { ("follows", "it") } else { ("follow", "them") };
+    let message = format!(
+        "{} {follow} a sector of zeros at {at}. After a power cut this is a write that was never synced, and the member \
+         never acknowledged {them}; nothing in the log proves that it was synced. Without a power cut, writes are lost. \
+         A server silently cuts {them} off",
+        counted(unsynced, "entry", "entries")
+    );
+    found.warn(Verdict::Healthy, Code::UnsyncedWal, message);
+}
+
+/// Adds a finding about a log that was not applied.
+fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
+    let usable = matches!(opened.db_state(), Some(DbState::Sound));
+    found.ways = if usable { vec![Way::NoWal] } else { Vec::new() };
+    let code = not_replayed_code(why);
+    match code {
+        Code::ForeignWal if opened.wal().is_some_and(WalFacts::is_complete) => {
+            found.ways.push(Way::FromWal);
+        }
+        Code::RestoredDb if opened.wal().is_some_and(|wal| wal.begins_at_first) => {
+            found.ways.push(Way::FromWal);
+        }
+        // The log has what was written since its own restore.
+        Code::ForeignWal if opened.wal().is_some_and(|wal| wal.restored.is_some()) => {
+            found.ways.push(Way::FromWal);
+        }
+        Code::RestoredLog => found.ways = vec![Way::FromWal],
+        _ => {}
+    }
+    found.damage(Verdict::RecoverableWithLoss, code, why.to_string());
+}
+
+/// Describes a missing db.
+fn missing(opened: &Opened) -> String {
+    let link = opened.files().and_then(|files| std::fs::read_link(&files.db).ok());
+    match link {
+        Some(target) => format!(
+            "the db is a symlink to {}, which does not exist: if that is on another disk, mount it first",
+            target.display()
+        ),
+        None => "the db is missing".to_owned(),
+    }
+}
+
+/// The finding code for a log that was not applied.
+pub(super) fn not_replayed_code(why: &NotReplayed) -> Code {
+    match &*why.error {
+        Error::Boot(BootError::NoLog { .. }) => Code::WalMissing,
+        Error::Boot(BootError::Gap(_) | BootError::NoBase { .. }) => Code::WalPurged,
+        Error::Boot(BootError::DbBehind { .. }) => Code::SnapDbMissing,
+        Error::Boot(BootError::LogBehind { .. }) => Code::WalBehind,
+        Error::Boot(BootError::Foreign { .. }) => Code::ForeignWal,
+        Error::Boot(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => {
+            Code::RestoredDb
+        }
+        Error::Boot(BootError::RestoredLog { .. }) => Code::RestoredLog,
+        _ => Code::Replay,
+    }
+}
+
+fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
+    if report.applied > 0 && report.base == Base::Db {
+        let entries = counted(report.applied, "entry", "entries");
+        let them = if report.applied == 1 { "it" } else { "them" };
+        let message = format!(
+            "the db is {entries} behind its WAL; a server applies {them} when it starts, and so does every command here"
+        );
+        found.note(Code::DbBehind, message);
+    }
+    let loses = report.broken.as_ref().is_some_and(|broken| !broken.bridged);
+    if let Some(index) = report.refused_at.filter(|_| !loses) {
+        let aside = in_the_way(opened, false).unwrap_or_default();
+        let aside: Vec<String> = aside.iter().map(|path| path.display().to_string()).collect();
+        let next = if aside.is_empty() {
+            "recover a new cluster from it".to_owned()
+        } else {
+            format!("a server starts once these files are moved away: {}", aside.join(" "))
+        };
+        let message = format!(
+            "no server starts on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry. \
+             The log has every entry that is needed: {next}"
+        );
+        found.warn(Verdict::Recoverable, Code::SnapshotAhead, message);
+    }
+    if let Some(index) = report.without_snapfile {
+        let message = format!(
+            "no server starts on these files: the beginning of the log is missing, or the snapfile that replaces it. The db contains \
+             the entries up to {index}, and the log has the rest: recover a new cluster from them"
+        );
+        found.damage(Verdict::Recoverable, Code::WalPurged, message);
+    }
+    if let Some(sentence) = report.uncommitted() {
+        found.note(Code::Uncommitted, sentence);
+    }
+    for notable in &report.notable {
+        found.note(Code::UncommittedChange, notable.to_string());
+    }
+    if !report.resalted.is_empty() {
+        found.note(
+            Code::ClearPasswords,
+            format!(
+                "the WAL has the passwords of {} in clear text, as etcd 3.4 writes them",
+                counted(report.resalted.len() as u64, "user", "users")
+            ),
+        );
+    }
+}

@@ -1,0 +1,103 @@
+//! Tells what a member's files can be used for and what to do next. Considers the db, the log, the snapfiles and the
+//! membership.
+//!
+//! [`diagnose`] gives a verdict on one member from the collected [`Evidence`]. `compare` finds the differences between
+//! two members of a cluster. [`cluster`] compares several members. The caller opens the members. Only
+//! [`against_log`] opens one again itself, to get the state that the log alone produces.
+
+mod against;
+pub mod cluster;
+mod compare;
+mod contents;
+mod deprecated;
+mod in_the_way;
+mod leftovers;
+mod machine;
+mod member;
+mod membership;
+mod proven;
+mod records;
+mod shown;
+mod spoiled;
+mod versions;
+
+pub use against::{Against, AgainstError, against_log};
+pub use compare::{Difference, compare};
+#[expect(deprecated, reason = "released paths stay")]
+pub use deprecated::Outcome;
+pub use member::{Evidence, diagnose, log_findings};
+pub(crate) use records::fingerprint;
+pub use shown::shown_findings;
+pub(crate) use spoiled::spoiled;
+pub use versions::downgrade;
+
+use std::path::PathBuf;
+
+use crate::base::finding::Finding;
+
+/// Advice for files that a running server is writing to.
+pub const RUNNING: &str = "a server is running on these files: stop it first, or take a snapshot from it with `etcdctl snapshot save`. \
+     If its cluster has no leader, only stop it: a snapshot would lack acknowledged writes";
+
+/// What a member's files can be used for. A higher verdict is worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Verdict {
+    /// A server starts on them, and nothing is missing.
+    Healthy,
+    /// Nothing is missing, but something must be done before or after the start.
+    Recoverable,
+    /// A snapshot can be made, but it may lack acknowledged writes.
+    RecoverableWithLoss,
+    /// The db is damaged, and only parts of it can be read.
+    SalvageOnly,
+    /// Nothing was ever stored.
+    Empty,
+}
+
+/// A way to read a member's files that gives a sound state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// The default.
+    Plain,
+    /// Only the db.
+    NoWal,
+    /// Only the log.
+    FromWal,
+    /// The log up to this raft index.
+    To(u64),
+    /// The db with the log of another member, which continues where the db ends.
+    LogOf {
+        /// The directory of the log.
+        wal_dir: PathBuf,
+        /// Whether the db's own log is applied first, and the other log continues from there.
+        after_own: bool,
+        /// Raft index of the last intact entry, if the log is damaged.
+        to: Option<u64>,
+    },
+    /// A db that the leader sent, instead of the member's own files.
+    Received(PathBuf),
+}
+
+impl Verdict {
+    /// A stable name for scripts.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Verdict::Healthy => "healthy",
+            Verdict::Recoverable => "recoverable",
+            Verdict::RecoverableWithLoss => "recoverable-with-loss",
+            Verdict::SalvageOnly => "salvage-only",
+            Verdict::Empty => "empty",
+        }
+    }
+}
+
+/// A verdict with its findings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The findings, the worst first.
+    pub findings: Vec<Finding>,
+    /// The ways to read the files, the best first. Empty if only salvage can read them.
+    pub ways: Vec<Way>,
+}

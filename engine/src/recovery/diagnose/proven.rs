@@ -1,0 +1,61 @@
+//! Takes the right values from the log for a db that differs from it.
+
+use std::path::Path;
+
+use super::{AgainstError, against_log};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity},
+    base::progress::Progress,
+    input::member::{self, Opened, Options},
+    input::replay::matching::differences,
+    keyspace::schema::Store,
+};
+
+/// The state of a member with every value that its log proves.
+#[derive(Debug)]
+pub(super) struct Proven {
+    pub opened: Opened,
+    /// The options that give this state.
+    pub options: Options,
+    /// One finding for each record that got its value from a log without its beginning.
+    pub repairs: Vec<Finding>,
+    /// The differences that remain.
+    pub unsettled: Vec<Finding>,
+}
+
+impl Proven {
+    /// Reads the member at `path` again. `opened` is its state with the db as it is.
+    pub fn new(
+        path: &Path,
+        opened: &Opened,
+        mut options: Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, AgainstError> {
+        let mut repairs = Vec::new();
+        if opened.wal().is_some_and(|wal| wal.is_complete()) {
+            options.from_wal = true;
+        } else if let (Some(raft), Some(report), Ok(db)) =
+            (opened.raft_files(), opened.report(), opened.database())
+        {
+            for right in
+                differences::right_values(&Store::new(db), &raft.log(), report.applied_to())?
+            {
+                let place =
+                    Place::Revision { main: right.at.revision.main, sub: right.at.revision.sub };
+                let message = format!(
+                    "{} at revision {} gets the value that entry {} of the log wrote",
+                    right.key.escape_ascii(),
+                    right.at.revision.main,
+                    right.entry
+                );
+                repairs.push(Finding::damage(Code::WriteNotInDb, place, message));
+                options.values.push((right.at.encode().to_vec(), right.record));
+            }
+        }
+        let opened = member::open(path, &options, progress)?;
+        let mut unsettled =
+            against_log(&opened, &options, progress)?.map(|it| it.findings).unwrap_or_default();
+        unsettled.retain(|finding| finding.severity == Severity::Damage);
+        Ok(Self { opened, options, repairs, unsettled })
+    }
+}

@@ -1,0 +1,189 @@
+//! Compares the buckets besides the key space with the state that the log produces.
+
+use std::{
+    borrow::Cow,
+    cmp::Ordering,
+    collections::BTreeSet,
+    hash::{Hash as _, Hasher as _},
+};
+
+use prost::Message as _;
+use siphasher::sip::SipHasher13;
+
+use crate::{
+    base::crc32c::crc32c,
+    base::finding::{Code, Finding, Place, counted, first_of},
+    base::progress::Progress,
+    formats::bolt::{self, Bucket, Item},
+    formats::pb::{authpb::User, leasepb::Lease},
+    keyspace::mvcc::{self, KeyIndex, KeySpace},
+    keyspace::schema::{Store, bucket},
+};
+
+/// The buckets that only log entries change. A server also writes `cluster`, `members` and `meta` when it starts.
+const BUCKETS: [&str; 6] = [
+    bucket::ALARM,
+    bucket::AUTH,
+    bucket::AUTH_ROLES,
+    bucket::AUTH_USERS,
+    bucket::LEASE,
+    bucket::MEMBERS_REMOVED,
+];
+
+/// Maximum number of records to name in a finding.
+const NAMED: usize = 20;
+
+/// Finds records in `ours` that the log did not write. `theirs` is the state that the log produces; it has other password
+/// hashes than `ours` for the users in `resalted`.
+pub(super) fn against_log(
+    ours: &Store<'_>,
+    theirs: &Store<'_>,
+    resalted: &BTreeSet<Vec<u8>>,
+) -> Result<Vec<Finding>, bolt::Error> {
+    let mut findings = Vec::new();
+    for name in BUCKETS {
+        let (mut changed, mut unmatched) = (Differing::default(), Differing::default());
+        let (ours, theirs) = (ours.bucket(name)?, theirs.bucket(name)?);
+        each_pair(ours.as_ref(), theirs.as_ref(), |one, other| match (one, other) {
+            (Some(one), Some(other)) => {
+                let is_equal = one.value == other.value
+                    || comparable(name, &one, resalted.contains(one.key))
+                        == comparable(name, &other, resalted.contains(other.key));
+                if !is_equal {
+                    changed.add(name, &one);
+                }
+            }
+            (one, other) => one.or(other).iter().for_each(|item| unmatched.add(name, item)),
+        })?;
+        let place = Place::Record { bucket: name, key: Vec::new() };
+        if changed.count > 0 {
+            let message = format!(
+                "{} in the db that the log did not write: {}; the log has every entry since the first",
+                counted(changed.count, "record has a value", "records have values"),
+                first_of(changed.count, &changed.keys)
+            );
+            findings.push(Finding::damage(Code::ValueChanged, place.clone(), message));
+        }
+        if unmatched.count > 0 && ours.is_none() {
+            let message = format!(
+                "the bucket is missing, but the log writes {} to it: {}",
+                counted(unmatched.count, "record", "records"),
+                first_of(unmatched.count, &unmatched.keys)
+            );
+            findings.push(Finding::damage(Code::ValueChanged, place, message));
+        } else if unmatched.count > 0 {
+            let message = format!(
+                "{} only in the db or only in the state that its log produces: {}",
+                counted(unmatched.count, "record is", "records are"),
+                first_of(unmatched.count, &unmatched.keys)
+            );
+            findings.push(Finding::damage(Code::LogDiffers, place, message));
+        }
+    }
+    Ok(findings)
+}
+
+/// Names the records besides the key space that differ between two members after the same entry, as `BUCKET/KEY`. Members can
+/// have different hashes of the same password.
+pub(super) fn differing<'a>(
+    one: &Store<'a>,
+    other: &Store<'a>,
+) -> Result<Vec<Vec<u8>>, bolt::Error> {
+    let mut names = Vec::new();
+    for name in BUCKETS {
+        let (ours, theirs) = (one.bucket(name)?, other.bucket(name)?);
+        each_pair(ours.as_ref(), theirs.as_ref(), |one, other| {
+            let part = |item: Item<'a>| comparable(name, &item, true);
+            if one.map(part) != other.map(part)
+                && let Some(item) = one.or(other)
+            {
+                names.push([name.as_bytes(), b"/", item.key].concat());
+            }
+        })?;
+    }
+    Ok(names)
+}
+
+/// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members that have applied the same
+/// entries have the same hash, however far each has come with a compaction.
+pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<u64, mvcc::Error> {
+    let space = KeySpace::open(store)?;
+    let mut keys = 0_u64;
+    KeyIndex::build(space.bucket(), i64::MAX, progress)?.for_each_live(|record| {
+        let (kv, mut hasher) = (record.kv, SipHasher13::new());
+        let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
+        (kv.key, numbers, kv.value.len(), crc32c(kv.value)).hash(&mut hasher);
+        // The keys come in any order.
+        keys = keys.wrapping_add(hasher.finish());
+    })?;
+    let mut hasher = SipHasher13::new();
+    (space.current_revision(), keys).hash(&mut hasher);
+    for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
+        for item in store.bucket(name)?.iter().flat_map(Bucket::items) {
+            let item = item?;
+            (name, item.key, comparable(name, &item, true)).hash(&mut hasher);
+        }
+    }
+    Ok(hasher.finish())
+}
+
+/// The records that differ in one bucket.
+#[derive(Default)]
+struct Differing {
+    count: u64,
+    /// The first keys.
+    keys: Vec<String>,
+}
+
+impl Differing {
+    fn add(&mut self, name: &str, item: &Item<'_>) {
+        if self.keys.len() < NAMED {
+            self.keys.push(match (name, <[u8; 8]>::try_from(item.key)) {
+                (bucket::LEASE, Ok(id)) => format!("{:x}", u64::from_be_bytes(id)),
+                _ => item.key.escape_ascii().to_string(),
+            });
+        }
+        self.count += 1;
+    }
+}
+
+/// Calls `visit` for each key in either bucket, in key order.
+fn each_pair<'a>(
+    ours: Option<&Bucket<'a>>,
+    theirs: Option<&Bucket<'a>>,
+    mut visit: impl FnMut(Option<Item<'a>>, Option<Item<'a>>),
+) -> Result<(), bolt::Error> {
+    let mut ours = ours.map(Bucket::items).into_iter().flatten();
+    let mut theirs = theirs.map(Bucket::items).into_iter().flatten();
+    let (mut one, mut other) = (ours.next().transpose()?, theirs.next().transpose()?);
+    loop {
+        let order = match (&one, &other) {
+            (None, None) => return Ok(()),
+            (Some(_), None) => Ordering::Less,
+            (None, Some(_)) => Ordering::Greater,
+            (Some(one), Some(other)) => one.key.cmp(other.key),
+        };
+        visit(one.filter(|_| order.is_le()), other.filter(|_| order.is_ge()));
+        if order.is_le() {
+            one = ours.next().transpose()?;
+        }
+        if order.is_ge() {
+            other = theirs.next().transpose()?;
+        }
+    }
+}
+
+/// The part of a value that the log determines. It has the password hash of a user unless that is `resalted`. A value that
+/// cannot be decoded is compared as a whole.
+fn comparable<'a>(name: &str, item: &Item<'a>, resalted: bool) -> Cow<'a, [u8]> {
+    let part = match name {
+        // Each member salts a password itself if it is in clear text in the log.
+        bucket::AUTH_USERS if resalted => User::decode(item.value)
+            .map(|user| User { password: Vec::new(), ..user }.encode_to_vec()),
+        // Whether a member stores the remaining time depends on a flag of its server.
+        bucket::LEASE => Lease::decode(item.value)
+            .map(|lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec()),
+        _ => return item.value.into(),
+    };
+    part.map_or(item.value.into(), Cow::from)
+}

@@ -1,0 +1,138 @@
+//! The errors of a restore.
+
+use std::path::PathBuf;
+
+use super::{IdentityError, UrlError};
+use crate::{
+    base::finding::{Finding, counted},
+    base::progress::Interrupted,
+    base::staging::{IoError, SpaceError, TargetError},
+    formats::bolt::{self, patch::PatchError},
+    keyspace::mvcc::{self, Orphan},
+    keyspace::rewrite,
+};
+
+/// Why a restore could not be planned or executed. In both cases, nothing was created at the target.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller stopped the operation.
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    /// The names and URLs do not describe a valid cluster.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// An advertised URL is invalid.
+    #[error("advertised peer URLs")]
+    Advertised(#[source] UrlError),
+    /// etcd allows neither without the other: without the compaction, watches could miss events.
+    #[error(
+        "raising the revision and marking it as compacted are only allowed together: otherwise watches would silently miss events"
+    )]
+    BumpWithoutMark,
+    /// The raised revision would exceed the range of revisions, or leave too few for the new cluster.
+    #[error(
+        "revision {latest} cannot be raised by {bump}: at least 10^12 revisions must remain below 2^63"
+    )]
+    Bump {
+        /// The requested raise.
+        bump: u64,
+        /// The latest revision.
+        latest: i64,
+    },
+    /// The data dir already exists and is not empty.
+    #[error("data-dir {path:?} not empty or could not be read", path = path.display().to_string())]
+    DataDir {
+        /// The data dir.
+        path: PathBuf,
+    },
+    /// The WAL dir already exists and is not empty.
+    #[error("wal-dir {path:?} exists and is not empty", path = path.display().to_string())]
+    WalDir {
+        /// The WAL dir.
+        path: PathBuf,
+    },
+    /// No key has this prefix, which was given to select keys.
+    #[error("no key has the prefix {} at revision {revision}", prefix.escape_ascii())]
+    KeepsNothing {
+        /// The prefix.
+        prefix: Vec<u8>,
+        /// The revision to restore.
+        revision: i64,
+    },
+    /// A filesystem has too little free space.
+    #[error(transparent)]
+    Space(#[from] SpaceError),
+    /// The input cannot be read.
+    #[error(transparent)]
+    Bolt(#[from] bolt::Error),
+    /// The key space cannot be read.
+    #[error(transparent)]
+    KeySpace(#[from] mvcc::Error),
+    /// The database cannot be patched.
+    #[error(transparent)]
+    Patch(#[from] PatchError),
+    /// The database cannot be rewritten.
+    #[error(transparent)]
+    Rewrite(#[from] rewrite::Error),
+    /// Some keys are attached to leases that do not exist, and the options do not say what to do with them.
+    #[error("{}", counted(orphans.len() as u64, "key is attached to a lease that no longer exists", "keys are attached to leases that no longer exist"))]
+    Orphans {
+        /// The keys, in order.
+        orphans: Vec<Orphan>,
+    },
+    /// The name of a member is not a valid directory name.
+    #[error("member {name:?}: the name cannot be a directory of {}", root.display())]
+    DirectoryName {
+        /// The name.
+        name: String,
+        /// The parent directory.
+        root: PathBuf,
+    },
+    /// The directory for all members already exists and is not empty.
+    #[error("{} is not empty or cannot be read", path.display())]
+    Root {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// One of the directories to create would be inside another one.
+    #[error("{} must not be inside {}", inner.display(), outer.display())]
+    Nested {
+        /// The outer directory.
+        outer: PathBuf,
+        /// The inner directory.
+        inner: PathBuf,
+    },
+    /// The target cannot be written.
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    /// A system call failed.
+    #[error(transparent)]
+    Io(#[from] IoError),
+    /// The input is damaged. For callers that verify the input themselves.
+    #[deprecated(note = "`jobs::restore` verifies the input, and reports `ErrorKind::Damage`")]
+    #[error("the input is damaged: {}, nothing was written", counted(findings.len() as u64, "finding", "findings"))]
+    Damaged {
+        /// All findings.
+        findings: Vec<Finding>,
+    },
+    /// The caller of `Prepared::execute` does not trust what was read.
+    #[deprecated(note = "call `Source::check` between `Prepared::write` and `Written::publish`")]
+    #[error("the input changed while it was read")]
+    Unsettled(#[source] std::io::Error),
+}
+
+impl Error {
+    /// Returns whether damage in the input caused the error.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Error::Bolt(error) | Error::Patch(PatchError::Read(error)) => error.is_damage(),
+            Error::Patch(PatchError::MissingTail { .. }) => true,
+            Error::KeySpace(error) => error.is_damage(),
+            Error::Rewrite(error) => error.is_damage(),
+            #[expect(deprecated, reason = "programs still create it")]
+            Error::Damaged { .. } => true,
+            _ => false,
+        }
+    }
+}

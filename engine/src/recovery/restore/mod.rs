@@ -1,0 +1,55 @@
+//! Restores a snapshot into new data dirs that etcd starts on.
+//!
+//! Most callers need [`jobs::restore`](mod@crate::jobs::restore), which also verifies the input. [`Options`] describes the new
+//! cluster. Clients see the same store as after etcdutl with the same options.
+//!
+//! The work has three steps, so that a failure leaves nothing behind. `Plan` checks the options. `Prepared` reads the input and
+//! computes the content of every file. `Prepared::write` writes the data dirs under temporary names, and `Written::publish` renames
+//! them at the end.
+
+mod copy;
+mod db;
+mod deprecated;
+mod error;
+mod execute;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod identity;
+mod json;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+#[deprecated(note = "use the module `url`")]
+pub mod peer_url {
+    //! The URLs of members.
+
+    pub use crate::base::url::{PeerUrl, UrlError, UrlReason};
+}
+mod owner;
+mod place;
+mod plan;
+mod prepare;
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub mod raft;
+mod start;
+mod v2store;
+mod warnings;
+
+pub(crate) use self::{
+    db::raised, execute::Draft, place::obstacle, start::start_with_quota, warnings::dropped_members,
+};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use self::{
+    execute::Written,
+    identity::{Cluster, InitialCluster},
+    json::member_json,
+    plan::{Plan, Restoring},
+    prepare::{Outcome, Prepared},
+    start::start,
+    warnings::warnings,
+};
+#[cfg_attr(not(feature = "low-level"), doc(hidden))]
+pub use crate::base::url::PeerUrl;
+pub use crate::base::url::{UrlError, UrlReason};
+pub use error::Error;
+pub use identity::{IdentityError, Member};
+#[cfg(feature = "kube")]
+pub(crate) use owner::inherited;
+pub use plan::{Contents, Options, Target};

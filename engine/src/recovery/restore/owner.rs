@@ -1,0 +1,43 @@
+//! Decides who owns the restored files, and warns if a server may run as another user.
+
+use std::path::Path;
+
+use super::Plan;
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::os::{self, MetadataExt as _},
+    base::staging::Owner,
+};
+
+/// The owner of `path`, unless that is root.
+fn other_than_root(path: &Path) -> Option<Owner> {
+    let file = path.metadata().ok()?;
+    (file.uid() != 0).then(|| Owner { uid: file.uid(), gid: file.gid() })
+}
+
+/// If root restores into a directory of another user, that user. Somebody has prepared it for the server.
+pub(crate) fn inherited(directory: &Path) -> Option<Owner> {
+    other_than_root(directory).filter(|_| os::own_ids().0 == 0)
+}
+
+impl Plan {
+    /// The owner that the files get.
+    pub(crate) fn effective_owner(&self) -> Owner {
+        let (uid, gid) = os::own_ids();
+        self.owner.unwrap_or(Owner { uid, gid })
+    }
+
+    /// Warns if nobody chose an owner, and one of `neighbours` has another one than the files.
+    pub(crate) fn other_owner(&self, neighbours: &[&Path]) -> Option<Finding> {
+        let own = self.effective_owner().uid;
+        let mut others = neighbours.iter().filter_map(|path| Some((path, other_than_root(path)?)));
+        let (path, Owner { uid, gid }) =
+            others.find(|(_, other)| self.owner.is_none() && other.uid != own)?;
+        let message = format!(
+            "the files belong to user {own}, but {} belongs to user {uid}: if the server runs as that user, it does not start. \
+             Give the files the owner {uid}:{gid}",
+            path.display()
+        );
+        Some(Finding::warning(Code::FileOwner, Place::File, message))
+    }
+}

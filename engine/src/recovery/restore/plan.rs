@@ -1,0 +1,235 @@
+//! Makes all decisions about a restore that do not depend on the input.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl,
+    owner::inherited,
+    place::{Layout, Seats},
+};
+use crate::{
+    base::staging::{Owner, check_parent, followed},
+    keyspace::mvcc::{LeaseOrphans, Prefixes},
+};
+
+/// The new cluster and its data dirs. Options that etcdutl has too have etcdutl's names.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// All members of the new cluster, such as `m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380`. The default is
+    /// `default=http://localhost:2380`.
+    pub initial_cluster: String,
+    /// The cluster's token. All ids depend on it, so members of the old cluster cannot join a cluster with a new token.
+    pub initial_cluster_token: String,
+    /// Which members get a data dir, and where.
+    pub target: Target,
+    /// Which parts of the input are restored.
+    pub contents: Contents,
+    /// How much to raise the revision; 0 keeps it.
+    pub bump_revision: u64,
+    /// Whether to mark the raised revision as compacted. The restore then writes only the newest record of each live key.
+    pub mark_compacted: bool,
+    /// Owner of all created files and directories, and of an empty target that exists. `None` for the user of this process; if
+    /// that is root, for the owner of such a target.
+    pub owner: Option<Owner>,
+}
+
+impl Options {
+    /// Restores a cluster with a single member, which listens for peers on `peer_url`.
+    pub fn one_member(name: &str, peer_url: &str, data_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            initial_cluster: format!("{name}={peer_url}"),
+            target: Target::One {
+                name: name.to_owned(),
+                initial_advertise_peer_urls: peer_url.to_owned(),
+                data_dir: data_dir.into(),
+                wal_dir: None,
+            },
+            ..Self::default()
+        }
+    }
+}
+
+impl Default for Options {
+    /// Returns etcdutl's defaults: one member named `default`, in `default.etcd`.
+    fn default() -> Self {
+        Self {
+            initial_cluster: "default=http://localhost:2380".to_owned(),
+            initial_cluster_token: "etcd-cluster".to_owned(),
+            target: Target::One {
+                name: "default".to_owned(),
+                initial_advertise_peer_urls: "http://localhost:2380".to_owned(),
+                data_dir: "default.etcd".into(),
+                wal_dir: None,
+            },
+            contents: Contents::default(),
+            bump_revision: 0,
+            mark_compacted: false,
+            owner: None,
+        }
+    }
+}
+
+/// Which members get a data dir, and where.
+#[derive(Clone, Debug)]
+pub enum Target {
+    /// One member.
+    One {
+        /// The member's name, which must be one of the names in [`Options::initial_cluster`].
+        name: String,
+        /// The member's peer URLs, separated by commas. They must be those in [`Options::initial_cluster`].
+        initial_advertise_peer_urls: String,
+        /// The data dir to create. It must not exist.
+        data_dir: PathBuf,
+        /// The directory for the WAL; `None` for `member/wal` in the data dir.
+        wal_dir: Option<PathBuf>,
+    },
+    /// All members, each with a data dir that has the member's name.
+    All {
+        /// The directory in which the data dirs are created.
+        root: PathBuf,
+        /// The directory in which the WAL dirs are created; `None` for `member/wal` in each data dir.
+        wal_root: Option<PathBuf>,
+    },
+}
+
+/// Which parts of the input are restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contents {
+    /// Restore the key space as of this revision; `None` for the latest.
+    pub revision: Option<i64>,
+    /// How to treat keys attached to leases that no longer exist. With `None` such keys are an error if `revision` is
+    /// given, and are restored unchanged otherwise.
+    pub orphans: Option<LeaseOrphans>,
+    /// Which keys to restore.
+    pub keys: Prefixes,
+    /// Whether to write the live pages only.
+    pub compact: bool,
+    /// Whether to leave the compaction of [`Options::mark_compacted`] to the server, as etcdutl does.
+    pub keep_history: bool,
+    /// Whether to leave out alarms.
+    pub clear_alarms: bool,
+    /// Whether to end a downgrade that is under way.
+    pub cancel_downgrade: bool,
+}
+
+/// A checked restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The new cluster.
+    pub cluster: Cluster,
+    /// The members that get a data dir, by name. There is at least one.
+    pub members: Vec<Restoring>,
+    /// The part of the input to restore.
+    pub contents: Contents,
+    /// By how much to raise the revision; 0 keeps it.
+    pub bump_revision: u64,
+    /// The owner of all created files; `None` for the current user.
+    pub owner: Option<Owner>,
+    pub(super) layout: Layout,
+}
+
+/// A member that gets a data dir.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restoring {
+    /// The member's name, id and URLs.
+    pub member: Member,
+    /// The data dir.
+    pub data_dir: PathBuf,
+    /// The WAL dir, if it is not in the usual place.
+    pub wal_dir: Option<PathBuf>,
+    pub(super) seats: Seats,
+}
+
+impl Plan {
+    /// Makes all checks that do not need the input, in etcdutl's order.
+    ///
+    /// # Errors
+    /// If the options contradict each other or do not describe a valid cluster, or if a target already exists.
+    pub fn new(options: &Options) -> Result<Self, Error> {
+        if (options.bump_revision > 0) != options.mark_compacted {
+            return Err(Error::BumpWithoutMark);
+        }
+        let token = &options.initial_cluster_token;
+        let (cluster, members, layout) = match &options.target {
+            Target::One { name, initial_advertise_peer_urls, data_dir, wal_dir } => {
+                let advertised =
+                    PeerUrl::parse_list(initial_advertise_peer_urls).map_err(Error::Advertised)?;
+                let initial = InitialCluster::parse(&options.initial_cluster)?;
+                initial.check_member(name, &advertised)?;
+                let cluster = initial.cluster(token)?;
+                let usual = data_dir.join("member").join("wal");
+                let wal_dir = wal_dir.clone().filter(|wal_dir| *wal_dir != usual);
+                let wal_at = wal_dir.as_deref().map(followed).transpose()?;
+                let (layout, seats) = Layout::one(&followed(data_dir)?, wal_at.as_deref())?;
+                let member = named(&cluster, &initial, name)?;
+                let one = Restoring { member, data_dir: data_dir.clone(), wal_dir, seats };
+                (cluster, vec![one], layout)
+            }
+            Target::All { root, wal_root } => {
+                let initial = InitialCluster::parse(&options.initial_cluster)?;
+                let cluster = initial.cluster(token)?;
+                let names: Vec<&str> = initial.names().collect();
+                let wals_at = wal_root.as_deref().map(followed).transpose()?;
+                let (layout, seats) =
+                    Layout::all(&followed(root)?, wals_at.as_deref(), names.iter().copied())?;
+                let members = names.iter().zip(seats).map(|(name, seats)| {
+                    Ok(Restoring {
+                        member: named(&cluster, &initial, name)?,
+                        data_dir: root.join(name),
+                        wal_dir: wal_root.as_ref().map(|root| root.join(name)),
+                        seats,
+                    })
+                });
+                let members = members.collect::<Result<Vec<_>, Error>>()?;
+                (cluster, members, layout)
+            }
+        };
+        for unit in layout.units() {
+            check_parent(&unit.target)?;
+        }
+        Ok(Self {
+            cluster,
+            members,
+            contents: options.contents.clone(),
+            bump_revision: options.bump_revision,
+            owner: options.owner.or_else(|| inherited(layout.existing().last()?)),
+            layout,
+        })
+    }
+
+    /// Returns whether the database is copied completely, with only a few changed pages.
+    pub fn is_copy(&self) -> bool {
+        !self.contents.compact && !self.selects() && !self.drops_history()
+    }
+
+    /// Whether the options choose among the keys or their revisions.
+    pub(crate) fn selects(&self) -> bool {
+        let Contents { revision, orphans, keys, .. } = &self.contents;
+        revision.is_some_and(|it| it != 0) || orphans.is_some() || !keys.is_empty()
+    }
+
+    /// Whether the restore compacts the history to the raised revision itself.
+    pub(super) fn drops_history(&self) -> bool {
+        self.bump_revision > 0 && !self.contents.keep_history
+    }
+
+    /// Returns the paths to create. Temporary files are named after them.
+    pub fn targets(&self) -> impl Iterator<Item = &Path> {
+        self.layout.units().iter().map(|unit| unit.target.as_path())
+    }
+}
+
+impl Restoring {
+    /// Returns the path of the WAL dir.
+    pub fn wal_dir(&self) -> PathBuf {
+        self.wal_dir.clone().unwrap_or_else(|| self.data_dir.join("member").join("wal"))
+    }
+}
+
+fn named(cluster: &Cluster, initial: &InitialCluster, name: &str) -> Result<Member, Error> {
+    cluster.member_named(name).cloned().ok_or_else(|| {
+        let known = initial.names().map(str::to_owned).collect();
+        IdentityError::UnknownName { name: name.to_owned(), known }.into()
+    })
+}

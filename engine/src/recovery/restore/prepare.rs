@@ -1,0 +1,221 @@
+//! Combines a plan with the input. The result describes everything that will be written.
+
+use std::{fs::File, path::PathBuf, sync::OnceLock};
+
+use super::{
+    Error, Plan,
+    db::{self, Edited, NewDb},
+    place::Seat,
+    raft,
+};
+use crate::{
+    base::ids::MemberId,
+    base::progress::Progress,
+    base::staging::{Filesystem, Space},
+    formats::bolt::{Db, check::used_pages, page_set::PageSet, patch::Patched},
+    formats::snapfile::SnapfileName,
+    formats::wal::SEGMENT_BYTES,
+    keyspace::mvcc::CutSummary,
+    keyspace::rewrite::{Abridged, Rewritten},
+};
+
+/// A restore that is ready to be executed.
+#[derive(Debug)]
+pub struct Prepared<'p, 'a> {
+    pub(super) plan: &'p Plan,
+    pub(super) db: Db<'a>,
+    pub(super) edited: Edited<'a>,
+    pub(super) snapfile: (SnapfileName, Vec<u8>),
+    /// The filesystem of each file, in the order of [`Prepared::files`].
+    filesystems: Vec<Filesystem>,
+    /// An unnamed file with the bytes of `db`, which becomes the first member's db.
+    pub(super) adopted: Option<&'a File>,
+    /// The pages of `db` that are not free. They may become known during the copy.
+    pub(super) used: OnceLock<PageSet>,
+}
+
+/// Describes what a restore creates, or would create.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// The latest revision, which is that of the last record or compaction, raised if requested; 0 for an empty
+    /// store.
+    pub revision: i64,
+    /// The latest revision of the source.
+    pub source_revision: i64,
+    /// Revision of the last compaction; −1 if the history was never compacted.
+    pub compact_revision: i64,
+    /// Number of records of the bucket `key` that were removed.
+    pub records_removed: u64,
+    /// Removed keys and leases.
+    pub cut: CutSummary,
+    /// Number of removed alarms.
+    pub alarms_cleared: u64,
+    /// Size of each member's database in bytes.
+    pub db_bytes: u64,
+    /// All files with their sizes in bytes.
+    pub files: Vec<(PathBuf, u64)>,
+    /// The space that the files need on each filesystem, and the space that was available before.
+    pub space: Vec<Space>,
+}
+
+/// A file to create.
+pub(super) struct NewFile {
+    pub(super) seat: Seat,
+    pub(super) content: Content,
+}
+
+/// The content of a file.
+#[derive(Clone, Copy)]
+pub(super) enum Content {
+    Db,
+    Segment(MemberId),
+    Snapfile,
+}
+
+impl<'p, 'a> Prepared<'p, 'a> {
+    /// Reads from `db` what the plan depends on. The caller must have verified `db`.
+    ///
+    /// # Errors
+    /// If the revision does not exist, keys are attached to missing leases and the options do not say what to do with
+    /// them, or the input cannot be edited.
+    pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
+        Self::expanding(plan, db, None, progress)
+    }
+
+    /// Like [`Prepared::new`]. If `db` is abridged, the plan must not be a copy, and the caller must complete the draft.
+    pub(crate) fn expanding(
+        plan: &'p Plan,
+        db: &Db<'a>,
+        abridged: Option<Abridged>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let edited = db::edit(db, abridged, plan, progress)?;
+        let snapfile = raft::snapfile(&plan.cluster);
+        let mut prepared = Self {
+            plan,
+            db: *db,
+            edited,
+            snapfile,
+            filesystems: Vec::new(),
+            adopted: None,
+            used: OnceLock::new(),
+        };
+        let files = prepared.files();
+        prepared.filesystems =
+            files.iter().map(|file| Filesystem::of(&plan.layout.path(&file.seat))).collect();
+        Ok(prepared)
+    }
+
+    /// Makes an unnamed `file` that holds the verified input the first member's db, instead of copying it. This changes its
+    /// meta pages and its end.
+    pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
+        let file = file.filter(|_| self.plan.is_copy());
+        if let Some(file) = file {
+            self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
+        }
+        Self { adopted: file, ..self }
+    }
+
+    /// Takes the pages of the input that a check has found in use. A copy then skips the others, and needs no check of its own.
+    pub(crate) fn note_used(&self, used: Option<PageSet>) {
+        if let Some(used) = used {
+            self.used.get_or_init(|| used);
+        }
+    }
+
+    /// Adds the freelist to the patch of a copy, unless a page of the input is irregular.
+    pub(super) fn with_freelist(
+        &self,
+        patched: &Patched,
+        progress: &dyn Progress,
+    ) -> Result<Patched, Error> {
+        if self.used.get().is_none() {
+            self.note_used(used_pages(&self.db, progress)?);
+        }
+        Ok(match self.used.get() {
+            Some(used) => patched.with_freelist(&self.db, used)?,
+            None => patched.clone(),
+        })
+    }
+
+    /// Describes what will be created, with exact sizes. For a database that is rewritten, this needs a pass over the
+    /// input.
+    ///
+    /// # Errors
+    /// If the input cannot be read.
+    pub fn outcome(&self, progress: &dyn Progress) -> Result<Outcome, Error> {
+        Ok(self.outcome_of(match &self.edited.new {
+            NewDb::Rewritten(rewrite) => rewrite.measure(progress)?,
+            NewDb::Patched(patched) => of_patched(&self.with_freelist(patched, progress)?),
+        }))
+    }
+
+    /// Checks the free space. A database that is rewritten is only measured if the old one would not fit.
+    pub(super) fn check_space(&self, progress: &dyn Progress) -> Result<(), Error> {
+        let fits = |outcome: &Outcome| outcome.space.iter().try_for_each(Space::check);
+        let bound = match &self.edited.new {
+            NewDb::Patched(patched) => return Ok(fits(&self.outcome_of(of_patched(patched)))?),
+            NewDb::Rewritten(rewrite) => rewrite.bound(),
+        };
+        if fits(&self.outcome_of(Rewritten { size_bytes: bound, records_removed: 0 })).is_ok() {
+            return Ok(());
+        }
+        Ok(fits(&self.outcome(progress)?)?)
+    }
+
+    pub(super) fn outcome_of(&self, db: Rewritten) -> Outcome {
+        let edited = &self.edited;
+        let cut = match &edited.new {
+            NewDb::Rewritten(rewrite) => rewrite.cut().map(|cut| cut.summary().clone()),
+            NewDb::Patched(_) => None,
+        };
+        let files = self.files().into_iter().map(|file| {
+            let bytes = match file.content {
+                Content::Db => db.size_bytes,
+                Content::Segment(_) => SEGMENT_BYTES,
+                Content::Snapfile => self.snapfile.1.len() as u64,
+            };
+            (self.plan.layout.path(&file.seat), bytes)
+        });
+        let files: Vec<(PathBuf, u64)> = files.collect();
+        let space = Space::of(self.filesystems.iter().zip(files.iter().map(|(_, bytes)| *bytes)));
+        Outcome {
+            revision: edited.revision,
+            source_revision: edited.source_revision,
+            compact_revision: edited.compact_revision,
+            records_removed: db.records_removed,
+            cut: cut.unwrap_or_default(),
+            alarms_cleared: edited.alarms_cleared,
+            db_bytes: db.size_bytes,
+            files,
+            space,
+        }
+    }
+
+    /// Returns every file of every member.
+    pub(super) fn files(&self) -> Vec<NewFile> {
+        let files = self.plan.members.iter().flat_map(|one| {
+            let seats = &one.seats;
+            let file = |seat, content| NewFile { seat, content };
+            [
+                file(seats.snap.below("db"), Content::Db),
+                file(seats.snap.below(&self.snapfile.0.to_string()), Content::Snapfile),
+                file(seats.segment.clone(), Content::Segment(one.member.id)),
+            ]
+        });
+        files.collect()
+    }
+}
+
+impl Plan {
+    /// The path of the first member's db.
+    pub(crate) fn first_db(&self) -> Option<PathBuf> {
+        Some(self.layout.path(&self.members.first()?.seats.snap.below("db")))
+    }
+}
+
+/// Returns what is known about a patched database before it is written.
+pub(super) fn of_patched(patched: &Patched) -> Rewritten {
+    let size_bytes = patched.offset + patched.pages.len() as u64;
+    Rewritten { size_bytes, records_removed: 0 }
+}

@@ -1,0 +1,43 @@
+//! The commands that start restored members.
+
+use super::{Options, Outcome, Plan};
+use crate::{
+    keyspace::schema::members,
+    recovery::start_command::{Node, Start},
+};
+
+/// Returns the command line for each member of `plan`. `options` and `outcome` must belong to this plan. `old` are
+/// the members in the source: a new member with the name of an old one keeps its client URLs.
+pub fn start(
+    plan: &Plan,
+    options: &Options,
+    outcome: &Outcome,
+    old: &[members::Member],
+) -> Vec<Vec<String>> {
+    start_with_quota(plan, options, outcome, old, None)
+}
+
+/// Like [`start`], with the quota that the old servers had.
+pub(crate) fn start_with_quota(
+    plan: &Plan,
+    options: &Options,
+    outcome: &Outcome,
+    old: &[members::Member],
+    quota_bytes: Option<u64>,
+) -> Vec<Vec<String>> {
+    let node = |member: &super::Member| Node {
+        id: member.id,
+        name: member.name.clone(),
+        peer_urls: member.peer_urls.clone(),
+    };
+    let nodes: Vec<Node> = plan.cluster.members.iter().map(node).collect();
+    let mut start = Start::new(&nodes, old, &options.initial_cluster);
+    start.token = Some(&options.initial_cluster_token);
+    start.db_bytes = outcome.db_bytes;
+    let members = plan.members.iter();
+    members
+        .map(|one| {
+            start.with_quota(&node(&one.member), &one.data_dir, one.wal_dir.as_deref(), quota_bytes)
+        })
+        .collect()
+}

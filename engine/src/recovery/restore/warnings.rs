@@ -1,0 +1,239 @@
+//! Warnings to read before the restored members start.
+
+use std::collections::BTreeSet;
+
+use super::{Outcome, Plan};
+use crate::{
+    base::finding::{Code, Finding, Place, counted, first_of},
+    base::ids::ClusterId,
+    formats::{bolt, pb::etcdserverpb::AlarmType},
+    keyspace::mvcc::LeaseOrphans,
+    keyspace::schema::{
+        MetaRecords, Store, auth, bucket, members,
+        meta::{self, Downgrade},
+        servers::{self, Server},
+        small,
+    },
+};
+
+/// Maximum number of members to name.
+const NAMED: usize = 9;
+
+/// Returns a finding for everything in `store` that survives the restore and changes how the new cluster behaves.
+///
+/// `origin` is the cluster id in the source's WAL, if it has one.
+///
+/// # Errors
+/// If a page is damaged.
+pub fn warnings(
+    store: &Store<'_>,
+    plan: &Plan,
+    outcome: &Outcome,
+    origin: Option<ClusterId>,
+) -> Result<Vec<Finding>, bolt::Error> {
+    let (mut meta, _) = MetaRecords::read(store)?;
+    let mut found = Vec::new();
+    found.extend(lower_revision(outcome));
+    if outcome.source_revision <= 1 {
+        found.push(Finding::warning(
+            Code::EmptyStore,
+            Place::File,
+            "no key was ever written to the input: the new cluster is empty",
+        ));
+    }
+    found.extend(cut(plan, outcome));
+    if same_cluster(store, &meta, plan, origin)? {
+        let message = format!(
+            "the new cluster would have the id of the old one, {}, and members of the old cluster that still run would join \
+             it: use a new cluster token",
+            plan.cluster.id
+        );
+        found.push(Finding::warning(Code::SameClusterId, Place::File, message));
+    }
+    if !plan.contents.clear_alarms {
+        alarms(store, &mut found)?;
+    }
+    users(store, &mut found)?;
+    let leases = small::leases(store)?.records.len() as u64;
+    let leases = leases.saturating_sub(outcome.cut.leases_dropped);
+    if leases > 0 {
+        let message = format!(
+            "{} the full time to live again when the member starts",
+            counted(leases, "lease gets", "leases get")
+        );
+        found.push(Finding::note(
+            Code::Leases,
+            Place::Record { bucket: bucket::LEASE, key: Vec::new() },
+            message,
+        ));
+    }
+    if meta.compaction_pending() && outcome.compact_revision == meta.compact_revision() {
+        let message = format!(
+            "a compaction at {} is resumed when the member starts",
+            meta.compact_revision()
+        );
+        found.push(Finding::note(Code::CompactionPending, Place::File, message));
+    }
+    if plan.contents.cancel_downgrade {
+        meta.downgrade = None;
+    }
+    found.extend(downgrade(&meta));
+    found.extend(refusing_servers(&meta));
+    Ok(found)
+}
+
+/// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as `name=url,…`.
+pub(crate) fn dropped_members(plan: &Plan, old: &[members::Member]) -> Option<(Finding, String)> {
+    let voters = old.iter().filter(|member| !member.is_learner && !member.peer_urls.is_empty());
+    let name = |member: &members::Member| match member.name.as_str() {
+        "" => format!("member-{}", member.id),
+        name => name.to_owned(),
+    };
+    let mut voters: Vec<(String, &[String])> =
+        voters.map(|member| (name(member), member.peer_urls.as_slice())).collect();
+    voters.sort();
+    if voters.len() <= plan.cluster.members.len() {
+        return None;
+    }
+    let names: Vec<String> = voters.iter().take(NAMED).map(|(name, _)| name.clone()).collect();
+    let message = format!(
+        "the snapshot has {} members ({}), and the new cluster has {}. If other nodes restore it like this, each gets a cluster of \
+         its own. If only one member is lost, do not restore: replace it with `etcdctl member remove` and `member add`",
+        voters.len(),
+        first_of(voters.len() as u64, &names),
+        plan.cluster.members.len()
+    );
+    let pairs =
+        voters.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+    Some((
+        Finding::warning(Code::MembersDropped, Place::File, message),
+        pairs.collect::<Vec<_>>().join(","),
+    ))
+}
+
+/// Warns if the revision becomes lower, because clients then treat the store as corrupt.
+fn lower_revision(outcome: &Outcome) -> Option<Finding> {
+    let Outcome { revision, source_revision, .. } = *outcome;
+    (revision < source_revision).then(|| {
+        let message = format!(
+            "the revision goes back from {source_revision} to {revision}: restart all clients that saw a newer one (API servers, \
+             controllers, watches), or raise the revision by {} and mark it as compacted",
+            source_revision.saturating_sub(revision).saturating_add(1)
+        );
+        Finding::warning(Code::RevisionLower, Place::File, message)
+    })
+}
+
+/// Warns about removed keys, and about prefixes without keys.
+fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for prefix in &outcome.cut.idle_prefixes {
+        let message = format!("no key has the prefix {}", prefix.escape_ascii());
+        found.push(Finding::warning(Code::IdlePrefix, Place::File, message));
+    }
+    let orphans = outcome.cut.orphans.len();
+    if orphans > 0 {
+        let effect = match plan.contents.orphans {
+            Some(LeaseOrphans::DropKeys) => "dropped",
+            Some(LeaseOrphans::Detach) => "written without a lease",
+            Some(LeaseOrphans::Keep) | None => {
+                "kept unchanged; servers log an error for each and never expire it"
+            }
+        };
+        let message = format!(
+            "{}: {effect}",
+            counted(
+                orphans as u64,
+                "key is attached to a lease that no longer exists",
+                "keys are attached to leases that no longer exist"
+            )
+        );
+        found.push(Finding::warning(Code::LeaseMissing, Place::File, message));
+    }
+    found
+}
+
+/// Returns whether the new cluster would have the ids of the old one. This is so if the source's WAL has the same
+/// cluster id, or if the source has the ids of all new members, which only the same URLs and token can give.
+fn same_cluster(
+    store: &Store<'_>,
+    meta: &MetaRecords,
+    plan: &Plan,
+    origin: Option<ClusterId>,
+) -> Result<bool, bolt::Error> {
+    if origin == Some(plan.cluster.id) {
+        return Ok(true);
+    }
+    let mut known: BTreeSet<u64> = BTreeSet::new();
+    known.extend(members::members(store)?.records.iter().map(|member| member.id.0));
+    known.extend(members::removed(store)?.records.iter().map(|id| id.0));
+    if let Some(conf) = &meta.conf_state {
+        known.extend([&conf.voters, &conf.learners].into_iter().flatten());
+    }
+    Ok(plan.cluster.members.iter().all(|member| known.contains(&member.id.0)))
+}
+
+fn alarms(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
+    for alarm in small::alarms(store)?.records {
+        // These are etcd's names, which an administrator will search for.
+        let (name, effect) = match alarm.alarm() {
+            AlarmType::Nospace => ("NOSPACE", "refuses puts and lease grants"),
+            AlarmType::Corrupt => ("CORRUPT", "refuses every request"),
+            AlarmType::None => continue,
+        };
+        let message = format!(
+            "alarm {name} of member {:x} survives the restore: the new cluster {effect}",
+            alarm.member_id
+        );
+        found.push(Finding::warning(
+            Code::Alarm,
+            Place::Record { bucket: bucket::ALARM, key: Vec::new() },
+            message,
+        ));
+    }
+    Ok(())
+}
+
+fn users(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
+    if !auth::enabled(store)? {
+        return Ok(());
+    }
+    let names: Vec<String> = auth::users(store)?
+        .records
+        .iter()
+        .map(|user| user.name.escape_ascii().to_string())
+        .collect();
+    let message = format!(
+        "auth is enabled: clients need a user and its old password; users: {}",
+        names.join(", ")
+    );
+    found.push(Finding::warning(
+        Code::AuthEnabled,
+        Place::Record { bucket: bucket::AUTH, key: Vec::new() },
+        message,
+    ));
+    Ok(())
+}
+
+/// Warns if a downgrade continues in the new cluster.
+fn downgrade(meta: &MetaRecords) -> Option<Finding> {
+    let target = meta.downgrade.as_ref().and_then(Downgrade::target)?;
+    let place = Place::Record { bucket: bucket::CLUSTER, key: meta::DOWNGRADE.as_bytes().to_vec() };
+    let message = format!(
+        "a downgrade of the cluster to {target} is in progress and continues in the new cluster unless the restore cancels it"
+    );
+    Some(Finding::warning(Code::Downgrade, place, message))
+}
+
+/// Lists the tested servers that do not start on the restored data.
+fn refusing_servers(meta: &MetaRecords) -> Option<Finding> {
+    let starts = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
+    let accepting = starts.iter().filter(|(_, starts)| starts.is_ok());
+    let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
+    let refusing = servers::refusing(starts)?;
+    let message = format!(
+        "of the tested servers, these do not start on the restored data: {refusing}; these do: {}",
+        accepting.join(", ")
+    );
+    Some(Finding::note(Code::RefusingServers, Place::File, message))
+}

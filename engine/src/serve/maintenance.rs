@@ -1,0 +1,199 @@
+//! State, hashes, alarms and snapshots.
+//!
+//! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`.
+
+use std::{io::Write, path::Path};
+
+use super::{Error, Served, served::Whole};
+use crate::{
+    base::large_file::ReadBack,
+    base::progress::{Progress, Silent},
+    base::staging::Staged,
+    formats::bolt::{Bucket, map::PageMap},
+    formats::pb::{
+        etcdserverpb::AlarmType,
+        rpcpb::{
+            AlarmRequest, AlarmResponse, DowngradeInfo, HashKvRequest, HashKvResponse,
+            HashResponse, StatusResponse,
+        },
+    },
+    keyspace::mvcc::{KeySpace, hash_kv},
+    keyspace::schema::{MetaRecords, Store, bucket, small},
+    keyspace::snapshot,
+    keyspace::status_hash::{Sum, bucket_sum},
+};
+
+/// The version of etcd whose API is served. Clients parse it to decide what they can ask for: an API server only asks
+/// for the progress of its watches from 3.4.31 and 3.5.13 on.
+pub const VERSION: &str = "3.6.0";
+/// etcd's default quota.
+const QUOTA_BYTES: i64 = 2 << 30;
+/// Records that differ between members, which etcd leaves out of the hash of the whole database.
+const NOT_HASHED: [&str; 3] = ["consistent_index", "term", "storageVersion"];
+
+impl Served {
+    /// The state of the member.
+    ///
+    /// # Errors
+    /// If the file is damaged or has changed.
+    pub fn status(&self) -> Result<StatusResponse, Error> {
+        let Some(outline) = self.opened.outline() else {
+            return self.read_whole(|whole| {
+                let sizes = [whole.store.db().size_bytes(), self.used_bytes(&whole)?];
+                self.status_of(&whole.store, sizes)
+            });
+        };
+        // API servers ask all the time, so this must not unpack the file. The sizes leave out what clients have written.
+        self.status_of(&self.store()?, [outline.meta.size_bytes(), outline.used_bytes])
+    }
+
+    /// `sizes` are those of all pages and of the used ones, in bytes.
+    fn status_of(&self, store: &Store<'_>, sizes: [u64; 2]) -> Result<StatusResponse, Error> {
+        let [db_size, db_size_in_use] = sizes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+        let (header, index) =
+            self.read(|state| Ok((state.header(), state.changes.map(|changes| changes.index))))?;
+        let (meta, _) = MetaRecords::read(store)?;
+        let index = index.or(meta.consistent_index).unwrap_or_default();
+        let alarms = small::alarms(store)?.records;
+        let errors = alarms.iter().map(|one| {
+            let alarm = AlarmType::try_from(one.alarm).map_or("", |kind| match kind {
+                AlarmType::None => "",
+                AlarmType::Nospace => "alarm:NOSPACE ",
+                AlarmType::Corrupt => "alarm:CORRUPT ",
+            });
+            format!("memberID:{} {alarm}", one.member_id)
+        });
+        let downgrade = meta.downgrade.filter(|downgrade| downgrade.enabled);
+        Ok(StatusResponse {
+            version: VERSION.to_owned(),
+            db_size,
+            // It is the only member that answers.
+            leader: header.member_id,
+            raft_index: index,
+            raft_term: header.raft_term,
+            raft_applied_index: index,
+            errors: errors.collect(),
+            db_size_in_use,
+            is_learner: false,
+            storage_version: meta.storage_version.unwrap_or_default(),
+            db_size_quota: QUOTA_BYTES,
+            downgrade_info: Some(DowngradeInfo {
+                enabled: downgrade.is_some(),
+                target_version: downgrade.map(|one| one.target_version).unwrap_or_default(),
+            }),
+            header: Some(header),
+        })
+    }
+
+    fn used_bytes(&self, whole: &Whole<'_>) -> Result<u64, Error> {
+        if let Some(known) = self.used_bytes.get().filter(|_| whole.is_file) {
+            return Ok(*known);
+        }
+        let db = whole.store.db();
+        let free = PageMap::read(db, &Silent)?.counts().free.saturating_mul(db.page_size());
+        let used = db.size_bytes().saturating_sub(free);
+        Ok(if whole.is_file { *self.used_bytes.get_or_init(|| used) } else { used })
+    }
+
+    /// The active alarms of the kind and member that are asked for.
+    ///
+    /// # Errors
+    /// If the request would change alarms, or if the file is damaged or has changed.
+    pub fn alarms(&self, request: &AlarmRequest) -> Result<AlarmResponse, Error> {
+        if request.action != 0 {
+            return Err(Error::ReadOnly);
+        }
+        let read = || Ok(small::alarms(&self.store()?)?.records);
+        let answer = read().map(|mut alarms| {
+            alarms.retain(|one| request.alarm == 0 || one.alarm == request.alarm);
+            AlarmResponse { header: Some(self.header()), alarms }
+        });
+        self.settled(answer)
+    }
+
+    /// The hash of the whole database.
+    ///
+    /// # Errors
+    /// If the file is damaged or has changed.
+    pub fn hash(&self) -> Result<HashResponse, Error> {
+        self.read_whole(|whole| {
+            Ok(HashResponse { header: Some(whole.header), hash: hash_of(&whole.store)? })
+        })
+    }
+
+    /// The hash of the key space.
+    ///
+    /// # Errors
+    /// If the revision is compacted or in the future, or if the file is damaged or has changed.
+    pub fn hash_kv(&self, request: &HashKvRequest) -> Result<HashKvResponse, Error> {
+        let revision = self.read(|state| state.readable(request.revision))?;
+        self.read_whole(|whole| {
+            let hashed = hash_kv(&KeySpace::open(&whole.store)?, Some(revision), &Silent)?;
+            Ok(HashKvResponse {
+                header: Some(whole.header),
+                hash: hashed.hash,
+                compact_revision: hashed.compact_revision,
+                hash_revision: hashed.revision,
+            })
+        })
+    }
+
+    /// Writes a snapshot to the output that `open` returns. It is told the length of the database in bytes, without the
+    /// digest, and the version of its data. If this fails, the output has an incomplete snapshot.
+    ///
+    /// # Errors
+    /// If the output fails, earlier revisions are served, or the file is damaged or has changed.
+    pub fn snapshot<W: Write>(
+        &self,
+        open: impl FnOnce(u64, String) -> W,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        if self.is_past() {
+            return Err(Error::PastSnapshot);
+        }
+        self.read_whole(|whole| {
+            let db = whole.store.db();
+            let version = MetaRecords::read(&whole.store)?.0.storage_version.unwrap_or_default();
+            snapshot::write(db, &mut open(db.size_bytes(), version), progress)?;
+            Ok(())
+        })
+    }
+
+    /// Writes a snapshot to the file `out`, which gets its name when the result is published. Also returns its latest
+    /// revision.
+    pub(crate) fn save(
+        &self,
+        out: &Path,
+        progress: &dyn Progress,
+    ) -> Result<(i64, Staged<snapshot::Saved>), Error> {
+        self.read_whole(|whole| {
+            let db = whole.store.db();
+            let staged = snapshot::save_file(db, None, out, ReadBack::Ends, progress)?;
+            Ok((whole.header.revision, staged))
+        })
+    }
+}
+
+/// The hash of all buckets, without the records that differ between members.
+fn hash_of(store: &Store<'_>) -> Result<u32, Error> {
+    let mut sum = Sum::default();
+    for item in store.db().root().items() {
+        let item = item?;
+        let inside = Bucket::from_item(*store.db(), &item)?;
+        if item.key != bucket::META.as_bytes() {
+            sum.join(
+                &bucket_sum(item.key, &inside, &Silent)
+                    .map_err(crate::keyspace::mvcc::Error::from)?,
+            );
+            continue;
+        }
+        sum.add(item.key, &[]);
+        for record in inside.items() {
+            let record = record?;
+            if !NOT_HASHED.iter().any(|name| name.as_bytes() == record.key) {
+                sum.add(record.key, record.value);
+            }
+        }
+    }
+    Ok(sum.crc.value())
+}

@@ -1,0 +1,114 @@
+//! Transactions.
+//!
+//! Source: etcd `server/etcdserver/txn/txn.go` and `server/etcdserver/api/v3rpc/key.go`.
+
+use super::{
+    Error, Served, overlap,
+    range::{answer, check as check_range},
+    write::{Transaction, check_deletion, check_shape},
+};
+use crate::{
+    formats::pb::{
+        rpcpb::{Response, ResponseHeader, ResponseOp, TxnResponse},
+        txnpb::{Request, Txn, TxnId, TxnRequest},
+    },
+    input::replay::{
+        lease::Leases,
+        txn::{Chosen, Reads},
+    },
+};
+
+/// How many conditions, or operations of a branch, a transaction may have. Nested ones count towards it.
+const MOST_OPERATIONS: usize = 128;
+
+impl Served {
+    /// Runs a transaction.
+    ///
+    /// # Errors
+    /// As etcd, [`Error::ReadOnly`] if the transaction could write but the store does not accept writes, and if the
+    /// file is damaged or has changed.
+    pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, Error> {
+        self.check_txn(request)?;
+        // etcd answers a transaction of plain reads without its log.
+        let Txn { success, failure, .. } = request.outermost();
+        if !success.iter().chain(failure).all(|op| matches!(op.request, Some(Request::Range(_)))) {
+            self.check_size(request)?;
+        }
+        self.transact(|transaction| {
+            let (state, none) = (transaction.state(), Leases::default());
+            let now = state.at(0)?;
+            let chosen = Chosen::of(&now, request)?;
+            chosen.check(&now, state.leases().unwrap_or(&none), Reads::Checked)??;
+            let response =
+                transaction.run(request, &chosen, TxnId::OUTERMOST, request.outermost())?;
+            Ok(TxnResponse { header: Some(transaction.state().header()), ..response })
+        })
+    }
+
+    /// Checks a transaction as etcd does before it looks at the store.
+    pub(super) fn check_txn(&self, request: &TxnRequest) -> Result<(), Error> {
+        self.check(request, (TxnId::OUTERMOST, request.outermost()), MOST_OPERATIONS)?;
+        overlap::check(request)
+    }
+
+    /// Checks the operations of a transaction, and those nested in it. `most` is how many operations it may have, which
+    /// also limits how deep transactions are nested.
+    fn check(
+        &self,
+        request: &TxnRequest,
+        (id, txn): (TxnId, &Txn),
+        most: usize,
+    ) -> Result<(), Error> {
+        let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
+        let rest = most.checked_sub(count).ok_or(Error::TooManyOperations)?;
+        if txn.compare.iter().any(|compare| compare.key.is_empty()) {
+            return Err(Error::EmptyKey);
+        }
+        for op in txn.ops() {
+            match &op.request {
+                Some(Request::Range(range)) => check_range(range)?,
+                Some(Request::Put(_) | Request::DeleteRange(_)) if !self.is_writable() => {
+                    return Err(Error::ReadOnly);
+                }
+                Some(Request::Put(put)) => check_shape(put)?,
+                Some(Request::DeleteRange(deletion)) => check_deletion(deletion)?,
+                Some(Request::Txn(inner)) => {
+                    let nested = request.nested(id, *inner);
+                    nested.map_or(Ok(()), |txn| self.check(request, (*inner, txn), rest))?;
+                }
+                None => return Err(Error::NoKey),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Transaction<'_> {
+    /// Runs one transaction of `request` and those nested in it. [`Served::check`] has limited how deep they are.
+    fn run(
+        &mut self,
+        request: &TxnRequest,
+        chosen: &Chosen<'_>,
+        id: TxnId,
+        txn: &Txn,
+    ) -> Result<TxnResponse, Error> {
+        let succeeded = chosen.succeeds(id);
+        let mut responses = Vec::new();
+        for op in txn.branch(succeeded) {
+            let response = match &op.request {
+                Some(Request::Range(range)) => Some(Response::Range(answer(self.state(), range)?)),
+                Some(Request::Put(put)) => Some(Response::Put(self.put(put)?)),
+                Some(Request::DeleteRange(deletion)) => {
+                    Some(Response::DeleteRange(self.delete(deletion)?))
+                }
+                Some(Request::Txn(inner)) => match request.nested(id, *inner) {
+                    Some(txn) => Some(Response::Txn(self.run(request, chosen, *inner, txn)?)),
+                    None => None,
+                },
+                None => None,
+            };
+            responses.push(ResponseOp { response });
+        }
+        Ok(TxnResponse { header: Some(ResponseHeader::default()), succeeded, responses })
+    }
+}
