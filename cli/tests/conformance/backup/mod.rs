@@ -1,0 +1,39 @@
+//! Taking, packing, storing and verifying backups.
+
+pub mod backups;
+pub mod buckets;
+pub mod certificates;
+pub mod compacted;
+pub mod damage;
+pub mod deltas;
+pub mod in_place;
+pub mod layouts;
+pub mod live;
+pub mod live_flags;
+pub mod packings;
+pub mod plaintext;
+pub mod saving;
+pub mod shelf;
+pub mod stores;
+pub mod written;
+
+use crate::support::suite::Suite;
+
+pub fn trials(suite: &mut Suite) {
+    saving::trials(suite);
+    compacted::trials(suite);
+    damage::trials(suite);
+    written::trials(suite);
+    backups::trials(suite);
+    packings::trials(suite);
+    deltas::trials(suite);
+    layouts::trials(suite);
+    in_place::trials(suite);
+    shelf::trials(suite);
+    live::trials(suite);
+    live_flags::trials(suite);
+    certificates::trials(suite);
+    buckets::trials(suite);
+    plaintext::trials(suite);
+    stores::trials(suite);
+}

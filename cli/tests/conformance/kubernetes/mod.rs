@@ -1,0 +1,21 @@
+//! Objects, beside real API servers and kubectl.
+
+pub mod kube_changes;
+pub mod kube_namespace;
+pub mod kube_objects;
+pub mod kube_releases;
+pub mod kube_stores;
+pub mod kube_text;
+pub mod undeleted;
+
+use crate::support::suite::Suite;
+
+pub fn trials(suite: &mut Suite) {
+    kube_text::trials(suite);
+    kube_changes::trials(suite);
+    undeleted::trials(suite);
+    kube_objects::trials(suite);
+    kube_namespace::trials(suite);
+    kube_releases::trials(suite);
+    kube_stores::trials(suite);
+}

@@ -1,0 +1,222 @@
+//! Runs the commands of the README and the book, and checks their links, translations, help and man pages.
+//!
+//! Guards against documentation that has stopped being true. A new page or block is run without being listed here.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::{
+    manual::{
+        handbook::{GUIDE, commands},
+        reader::Reader,
+    },
+    support::{
+        files::names,
+        markdown::{Page, Part, repository},
+        peers::{Line, Needs},
+        suite::Suite,
+        workdir::Desk,
+    },
+};
+
+const CONTENTS: &str = "cli/docs/README.md";
+/// The page whose tables consist of commands.
+const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
+
+pub fn trials(suite: &mut Suite) {
+    suite.add("book::every_block_is_run_or_named_as_not_run", Needs::default(), |_| {
+        english()?.iter().try_for_each(|page| examples(page).map(drop))
+    });
+    suite.add("book::no_link_is_dead", Needs::default(), |_| links());
+    suite.add("book::korean_pages_have_the_same_commands", Needs::default(), |_| translations());
+    suite.add("book::every_command_has_a_man_page_and_a_valid_example", Needs::default(), help);
+    // The first test reports the errors that are ignored here.
+    for page in english().unwrap_or_default() {
+        let all = examples(&page).unwrap_or_default();
+        let plain: Vec<_> = all.iter().filter(|one| !one.needs_kubectl()).cloned().collect();
+        let needs = Needs::lines(&[Line::V37]).and_bbolt().and_fixtures();
+        let needs = needs.and_tools(&["openssl", "age", "zstd"]);
+        let name = format!("book::commands_of_{}_work", page.replace(['/', '.', '-'], "_"));
+        if plain.len() < all.len() {
+            let needs = needs.clone().and_kube();
+            suite.add(format!("{name}_with_kubectl"), needs, move |dir| follow(&all, dir));
+        }
+        if !plain.is_empty() {
+            suite.add(name, needs, move |dir| follow(&plain, dir));
+        }
+    }
+}
+
+fn pages() -> Result<Vec<String>> {
+    let mut pages = vec!["README.md".to_owned(), "README.ko.md".to_owned()];
+    let chapters = names(&repository().join("cli/docs"))?;
+    pages.extend(chapters.iter().map(|name| format!("cli/docs/{name}")));
+    Ok(pages)
+}
+
+fn english() -> Result<Vec<String>> {
+    Ok(pages()?.into_iter().filter(|page| !page.ends_with(".ko.md")).collect())
+}
+
+/// Commands that belong together, and lines that they must print.
+#[derive(Clone)]
+struct Example {
+    line: usize,
+    commands: Vec<String>,
+    output: String,
+}
+
+impl Example {
+    fn needs_kubectl(&self) -> bool {
+        self.commands.iter().any(|command| command.contains("kubectl "))
+    }
+}
+
+/// Returns what to run for a page. Only the list at the end of the contents can exempt something.
+fn examples(page: &str) -> Result<Vec<Example>> {
+    let contents = fs::read_to_string(repository().join(CONTENTS))?;
+    let (_, not_run) = contents.split_once("No test runs these:").context("no list")?;
+    let is_exempt = |text: &str| not_run.contains(&format!("`{}`", without_comment(text)));
+    let mut examples: Vec<Example> = Vec::new();
+    for (line, part) in Page::read(page)?.parts {
+        let mut commands = match part {
+            Part::Block { language, body } => match language.as_str() {
+                // `guide.rs` fails unless it runs all of these.
+                "sh" if page == GUIDE => continue,
+                "sh" => commands(&body)?,
+                "ini" if body.contains("ExecStart=") => vec![service(&body)],
+                "text" => {
+                    examples.last_mut().context("output without a command")?.output += &body;
+                    continue;
+                }
+                _ if body.lines().next().is_some_and(is_exempt) => continue,
+                _ => {
+                    bail!("{page}:{line}: no test runs this block, and {CONTENTS} does not say so")
+                }
+            },
+            Part::Code { text, in_table } if in_table && page == OTHER_TOOLS => vec![text],
+            // `layouts.rs` runs each row.
+            Part::Code { in_table: true, .. } if page == "cli/docs/packed.md" => continue,
+            // With fewer words, it is only the name of a command.
+            Part::Code { text, .. }
+                if text.starts_with("etcdsnap ") && text.split(' ').count() > 2 =>
+            {
+                vec![text]
+            }
+            _ => continue,
+        };
+        commands.retain(|command| !is_exempt(command));
+        if !commands.is_empty() {
+            examples.push(Example { line, commands, output: String::new() });
+        }
+    }
+    Ok(examples)
+}
+
+/// Turns a systemd service into a script.
+fn service(unit: &str) -> String {
+    let lines = unit.lines().filter_map(|line| match line.split_once('=')? {
+        ("StateDirectory", name) => Some(format!("mkdir /var/lib/{name}\n")),
+        ("Environment", variables) => Some(format!("export {variables}\n")),
+        ("ExecStart", command) => Some(command.replace("$$", "$").replace("%%", "%") + "\n"),
+        _ => None,
+    });
+    lines.collect()
+}
+
+fn without_comment(line: &str) -> &str {
+    line.split_once(" # ").map_or(line, |(command, _)| command.trim_end())
+}
+
+fn follow(examples: &[Example], dir: &Path) -> Result<()> {
+    let mut reader = Reader::new(dir)?;
+    for Example { line, commands, output } in examples {
+        let printed = reader.paste(commands).with_context(|| format!("line {line}"))?;
+        for shown in output.lines() {
+            ensure!(
+                printed.lines().any(|one| one == shown),
+                "line {line}: no {shown:?} in\n{printed}"
+            );
+        }
+    }
+    Ok(())
+}
+
+fn links() -> Result<()> {
+    let contents = fs::read_to_string(repository().join(CONTENTS))?;
+    for page in pages()? {
+        if let Some(chapter) = page.strip_prefix("cli/docs/").filter(|_| page != CONTENTS) {
+            ensure!(contents.contains(&format!("]({chapter})")), "{CONTENTS} lacks {chapter}");
+        }
+        for (line, part) in Page::read(&page)?.parts {
+            let Part::Link(link) = part else { continue };
+            let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
+            let own = repository().join(&page);
+            let target = if file.is_empty() { own } else { own.with_file_name(file) };
+            let is_alive = link.starts_with("https://")
+                || target.exists()
+                    && (anchor.is_empty() || Page::read(&target)?.has_anchor(anchor));
+            ensure!(is_alive, "{page}:{line}: the link to {link} is dead");
+        }
+    }
+    Ok(())
+}
+
+fn translations() -> Result<()> {
+    let outline = |page: &str| -> Result<Vec<String>> {
+        let parts = Page::read(page)?.parts.into_iter().filter_map(|(_, part)| match part {
+            Part::Heading(_) => Some("a heading".to_owned()),
+            Part::Block { body, .. } => {
+                Some(Vec::from_iter(body.lines().map(without_comment)).join("\n"))
+            }
+            Part::Code { text, .. } if text.contains(' ') => Some(text),
+            _ => None,
+        });
+        Ok(parts.chain(["the end".to_owned()]).collect())
+    };
+    for page in pages()?.iter().filter(|page| page.ends_with(".ko.md")) {
+        for (korean, english) in outline(page)?.iter().zip(outline(&page.replace(".ko.", "."))?) {
+            ensure!(*korean == english, "{page} has\n{korean}\nin place of\n{english}");
+        }
+    }
+    Ok(())
+}
+
+fn help(dir: &Path) -> Result<()> {
+    let desk = Desk::new(dir);
+    desk.ok("etcdsnap man .")?;
+    let (mut open, mut seen) = (vec!["etcdsnap".to_owned()], 0);
+    while let Some(command) = open.pop() {
+        seen += 1;
+        let help = desk.ok(&format!("{command} --help"))?;
+        // Commands are listed, under one heading or several, between the usage and the arguments or options.
+        let listed = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+        let listed = listed.take_while(|line| !["Arguments:", "Options:"].contains(line));
+        let listed = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        open.extend(
+            listed
+                .filter(|name| !["", "help"].contains(name))
+                .map(|name| format!("{command} {name}")),
+        );
+
+        let page = fs::read_to_string(dir.join(command.replace(' ', "-") + ".1"))
+            .context(command.clone())?;
+        let (_, examples) =
+            page.split_once("Example:\n").with_context(|| format!("{command} has no example"))?;
+        let examples = commands(&examples.replace("\\-", "-").replace("\\\\", "\\"))?;
+        let own: Vec<_> = examples.iter().filter(|line| line.starts_with("  etcdsnap ")).collect();
+        ensure!(
+            !own.is_empty() && help.contains("Example:\n  etcdsnap "),
+            "{command} has no example"
+        );
+        for example in own {
+            // The parser refuses unknown flags before it reaches `--help`.
+            let words = example.split(['>', '|', '#']).next().unwrap_or_default();
+            desk.ok(&format!("{words} --help"))?;
+        }
+    }
+    ensure!(names(dir)?.len() == seen, "{seen} commands have the pages {:?}", names(dir)?);
+    Ok(())
+}

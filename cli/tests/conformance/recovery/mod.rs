@@ -1,0 +1,28 @@
+//! Clusters die, and `doctor` and `recover` bring them back.
+
+pub mod chronicle;
+pub mod dead_clusters;
+pub mod generated;
+pub mod histories;
+pub mod hot_copies;
+pub mod lent;
+pub mod memberships;
+pub mod mended;
+pub mod partial_logs;
+pub mod power_cut;
+pub mod rebuilt;
+
+use crate::support::suite::Suite;
+
+pub fn trials(suite: &mut Suite) {
+    mended::trials(suite);
+    dead_clusters::trials(suite);
+    generated::trials(suite);
+    power_cut::trials(suite);
+    hot_copies::trials(suite);
+    histories::trials(suite);
+    memberships::trials(suite);
+    rebuilt::trials(suite);
+    partial_logs::trials(suite);
+    lent::trials(suite);
+}

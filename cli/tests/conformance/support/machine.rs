@@ -1,0 +1,65 @@
+//! Finds out what the kernel and the processor permit. No installation provides these, so a test that lacks one is
+//! ignored in CI too.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::OnceLock;
+
+use anyhow::{Result, ensure};
+
+use crate::{
+    faults::real_disks::{EXT4, FORMAT, TMPFS},
+    support::run::run,
+};
+
+/// Something that only some machines can do.
+#[derive(Clone, Copy, Debug)]
+pub enum Ability {
+    /// Runs the tracer, which injects faults.
+    Tracing,
+    /// Mounts a tmpfs.
+    Mounting,
+    /// Mounts an image of ext4 through a loop device.
+    LoopDevices,
+    /// Counts the bytes that a process reads from the disk of the target directory.
+    CountingReads,
+}
+
+impl Ability {
+    /// Returns why this machine lacks the ability, or `None`.
+    pub fn missing(self) -> Option<String> {
+        static PROBED: [OnceLock<Option<String>>; 4] = [const { OnceLock::new() }; 4];
+        let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
+        PROBED[self as usize].get_or_init(probe).clone()
+    }
+
+    fn probe(self) -> Result<()> {
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        // The kernel removes the mounts when their namespace ends.
+        let private = ["unshare", "--mount", "--propagation", "private"];
+        match self {
+            Ability::Tracing => {
+                ensure!(cfg!(target_arch = "x86_64"), "the tracer needs x86-64");
+                Ok(())
+            }
+            Ability::Mounting => succeeds(dir.path(), &private, &format!("mkdir out; {TMPFS}")),
+            Ability::LoopDevices => {
+                let script = format!(
+                    "mkdir -p work/out; cd work; {FORMAT}; {EXT4}; ls /sys/dev/block/$(mountpoint -d out)/loop"
+                );
+                succeeds(dir.path(), &private, &script)
+            }
+            Ability::CountingReads => {
+                let script = "head -c 1M /dev/zero > in; dd if=in of=copy iflag=direct bs=1M
+                    grep '^read_bytes: [1-9]' /proc/$$/io";
+                succeeds(dir.path(), &[], script)
+            }
+        }
+    }
+}
+
+fn succeeds(dir: &Path, launcher: &[&str], script: &str) -> Result<()> {
+    let ran = run(Command::new("env").args(launcher).args(["sh", "-ec", script]).current_dir(dir))?;
+    ensure!(ran.code == Some(0), "`{script}` failed: {}", ran.stderr_text().trim());
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! Runs the tests. Each test gets its own directory, is ignored with a message if it needs missing programs, and
+//! keeps the servers' logs if it fails.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use libtest_mimic::{Completion, Failed, Trial};
+
+use crate::support::peers::Needs;
+
+/// Returns whether an environment variable is set to something other than `0`.
+pub fn flag(name: &str) -> bool {
+    std::env::var(name).is_ok_and(|value| !value.is_empty() && value != "0")
+}
+
+/// Returns whether this is a long run, which tests every byte and every combination.
+pub fn is_long() -> bool {
+    flag("ETCDSNAP_LONG")
+}
+
+/// All tests of this binary.
+#[derive(Default)]
+pub struct Suite {
+    trials: Vec<Trial>,
+}
+
+impl Suite {
+    /// Adds a test. `body` gets an empty directory, which is removed if the test succeeds.
+    pub fn add(
+        &mut self,
+        name: impl Into<String>,
+        needs: Needs,
+        body: impl FnOnce(&Path) -> Result<()> + Send + 'static,
+    ) {
+        let name = name.into();
+        let title = name.clone();
+        self.trials.push(Trial::ignorable_test(name, move || {
+            if let Some(reason) = needs.unavailable() {
+                return Ok(Completion::ignored_with(reason));
+            }
+            match needs.missing() {
+                Some(reason) if flag("ETCDSNAP_REQUIRE_PEERS") => Err(reason.into()),
+                Some(reason) => Ok(Completion::ignored_with(reason)),
+                None => run(&title, body).map(|()| Completion::Completed),
+            }
+        }));
+    }
+
+    pub fn into_trials(self) -> Vec<Trial> {
+        self.trials
+    }
+}
+
+/// How long each test that ran has taken.
+static TIMES: Mutex<Vec<(Duration, String)>> = Mutex::new(Vec::new());
+
+/// Writes the times of the tests to `target/tmp/conformance-times`, the slowest first.
+pub fn record_times() {
+    let mut times = TIMES.lock().unwrap_or_else(PoisonError::into_inner);
+    times.sort();
+    let lines =
+        times.iter().rev().map(|(took, name)| format!("{:.1}\t{name}\n", took.as_secs_f64()));
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("conformance-times");
+    if let Err(error) = std::fs::write(&file, lines.collect::<String>()) {
+        eprintln!("conformance: {}: {error}", file.display());
+    }
+}
+
+fn run(title: &str, body: impl FnOnce(&Path) -> Result<()>) -> Result<(), Failed> {
+    let dir = tempfile::Builder::new().prefix("etcdsnap-test-").tempdir()?;
+    let start = Instant::now();
+    let outcome = catch_unwind(AssertUnwindSafe(|| body(dir.path()))).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().cloned();
+        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+        Err(anyhow!("{}", text.unwrap_or_else(|| "panicked".to_owned())))
+    });
+    TIMES.lock().unwrap_or_else(PoisonError::into_inner).push((start.elapsed(), title.to_owned()));
+    outcome.map_err(|error| {
+        let kept = if flag("ETCDSNAP_KEEP") { dir.keep() } else { keep_logs(title, dir.path()) };
+        Failed::from(format!(
+            "{error:#}\nETCDSNAP_SEED={}; kept: {}",
+            crate::support::dataset::seed(),
+            kept.display()
+        ))
+    })
+}
+
+/// Copies the servers' logs from the test's directory before it is removed.
+fn keep_logs(title: &str, dir: &Path) -> PathBuf {
+    let to = Path::new(env!("CARGO_TARGET_TMPDIR")).join("conformance-logs").join(title);
+    let copy = || -> Result<()> {
+        std::fs::create_dir_all(&to)?;
+        for name in crate::support::files::names(dir)?.iter().filter(|name| name.ends_with(".log"))
+        {
+            std::fs::copy(dir.join(name), to.join(name))?;
+        }
+        Ok(())
+    };
+    if let Err(error) = copy() {
+        eprintln!("conformance: the logs of {title} could not be kept: {error:#}");
+    }
+    to
+}
