@@ -1,89 +1,91 @@
 //! Reads, verifies, snapshots and restores etcd's bbolt files directly, without etcd and without a network.
 //!
-//! # Three ways in
+//! # Open an input once, and ask it
 //!
-//! **Open and read.** [`member::with`] and [`jobs::ask`] open a path as a server would: a data dir with its log
-//! applied, a db file, or a snapshot. They pass the opened input to your closure, and call it again if a running server
-//! changed the files in the meantime.
+//! A [`Reader`] opens a path as a server would: a data dir with its log applied, a db file, or a backup. It never changes the files.
 //!
 //! ```no_run
-//! use std::path::Path;
+//! use etcdsnap_engine::Reader;
 //!
-//! use etcdsnap_engine::{jobs, member::Options, progress::Silent};
-//!
-//! let found = jobs::ask(Path::new("/var/lib/etcd"), &Options::default(), &Silent, |input| {
-//!     let mut names = Vec::new();
-//!     for found in input.view(None, &Silent)?.prefix(b"/registry/") {
-//!         let (key, _record) = found?;
-//!         names.push(key.to_vec());
+//! let member = Reader::open("/var/lib/etcd")?;
+//! let verified = member.verify()?.answer;
+//! println!("sound: {}", verified.sound);
+//! verified.findings.iter().for_each(|finding| println!("{finding}"));
+//! for kv in member.keys("/app/")?.answer {
+//!     println!("{} = {} at {}", kv.key.escape_ascii(), kv.value.escape_ascii(), kv.mod_revision);
+//! }
+//! # #[cfg(feature = "kube")]
+//! for pod in member.objects("pods", &Default::default())?.answer {
+//!     match pod {
+//!         Ok(pod) => println!("{}/{} {}", pod.namespace(), pod.name(), pod.json()["spec"]),
+//!         Err(why) => eprintln!("{why}"),
 //!     }
-//!     Ok(names)
-//! })?;
-//! println!("{} keys, {} entries not known to be committed", found.answer.len(), found.committed.entries_uncommitted);
-//! # Ok::<(), etcdsnap_engine::Error>(())
-//! ```
-//!
-//! **Verify and save.** [`jobs`] has one function for each task. Their answers are plain data that serialises to the JSON
-//! of the program. [`verify`](jobs::verify::verify) checks everything, and [`save`](jobs::save::save) writes a snapshot to
-//! a file, or to standard output if the name is `-`. Both apply the log of a data dir. The `checks` of an answer say what
-//! was checked, and its `findings` what is wrong or worth knowing.
-//!
-//! ```no_run
-//! use std::path::Path;
-//!
-//! use etcdsnap_engine::{jobs::{save, verify}, progress::Silent};
-//!
-//! let member = Path::new("/var/lib/etcd");
-//! let verified = verify::verify(member, &verify::Options::default(), &Silent)?.answer;
-//! for check in &verified.checks {
-//!     eprintln!("{}: {}", check.name, check.detail);
-//! }
-//! for finding in &verified.findings {
-//!     eprintln!("{finding}");
-//! }
-//! if verified.sound {
-//!     let saved = save::save(member, Path::new("night.db"), &save::Options::default(), &Silent)?;
-//!     eprintln!("{} bytes at revision {}", saved.bytes, saved.revision);
 //! }
 //! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
 //!
-//! **Restore.** [`restore`](jobs::restore::restore) verifies an input and creates data dirs that a server starts on. A data
-//! dir gets its name only when it is complete.
+//! An answer is plain data, which serialises to the JSON of the program. Beside it, [`Answered`](jobs::Answered) says how much of the
+//! state is known to be committed. Options begin as `Default::default()`; then you set their fields.
+//!
+//! # Save, restore and recover
+//!
+//! [`jobs`] has one function for each task. An output gets its name only when it is complete.
 //!
 //! ```no_run
-//! use std::path::Path;
+//! use etcdsnap_engine::{jobs::{list, restore, save}, progress::Silent, restore::Options as Plan};
 //!
-//! use etcdsnap_engine::{jobs::restore, progress::Silent, restore::Options as Plan};
-//!
+//! save::save("/var/lib/etcd".as_ref(), "shelf/night.db".as_ref(), &Default::default(), &Silent)?;
+//! for backup in list::list("shelf".as_ref(), &Default::default(), &Silent)? {
+//!     println!("{} {} {:?} {} bytes", backup.path.display(), backup.time, backup.revision, backup.bytes);
+//! }
 //! let mut options = restore::Options::default();
 //! options.plan = Plan::one_member("m1", "http://10.0.0.1:2380", "/var/lib/etcd-new");
-//! let restored = restore::restore(Path::new("night.db"), &options, &Silent)?;
+//! let restored = restore::restore("shelf/night.db".as_ref(), &options, &Silent)?;
 //! println!("start it with: {}", restored.restored[0].start.join(" "));
 //! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
 //!
-//! # Modules
+//! [`recover`](jobs::recover) builds the best state that the members and backups of a dead cluster give together.
 //!
-//! | module | purpose |
+//! ```no_run
+//! use etcdsnap_engine::{jobs::{PlainWords, recover}, progress::Silent};
+//!
+//! let found = recover::find(&["cp1".into(), "cp2".into()], &Default::default(), &Silent, &PlainWords)?;
+//! let is_whole = found.answer.recovery.as_ref().is_some_and(|recovery| recovery.is_whole());
+//! let mut cluster = recover::Cluster::default();
+//! cluster.root = Some("recovered".into());
+//! let restored = found.data_dirs(&cluster, &Silent)?;
+//! println!("revision {}, nothing is left out: {is_whole}", restored.revision);
+//! # Ok::<(), etcdsnap_engine::Error>(())
+//! ```
+//!
+//! All work runs in the caller's rayon pool. The library never prints and never exits the process. Every job returns an [`Error`]
+//! with an [`ErrorKind`]. A program can return it from `main`, and then prints it with all reasons.
+//!
+//! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, `archives` those that other programs
+//! packed, and `html` the report as a page.
+//!
+//! # Below the jobs
+//!
+//! | subject | modules |
 //! | --- | --- |
-//! | [`jobs`] | one function for each task: takes options, returns an answer that serialises to JSON |
-//! | [`member`] | opens a path as a server would; reports how much of it is known to be committed |
-//! | [`mvcc`] | the key space: views at a revision, changes, differences, hashes |
-//! | [`snapshot`] | verifies, saves and compacts snapshots |
-//! | [`restore`] | writes new data dirs that a server starts on |
-//! | [`finding`] | what is wrong with the data, and where; the catalogue of all findings |
-//! | [`datadir`] | recognises what a path is |
-//! | [`source`] | reads or maps files, and checks that they did not change |
-//! | [`progress`], [`limits`], [`ids`] | progress and cancellation; limits for hostile input; ids |
+//! | from a path to a state | [`member`], [`datadir`], [`archive`], [`shelf`], [`replay`], [`v2store`], [`clock`] |
+//! | the records of a db | [`mvcc`], [`schema`], [`snapshot`], [`rewrite`], [`status_hash`] |
+//! | new data dirs | [`diagnose`], [`restore`], [`repair`], [`start_command`] |
+//! | damaged and shared files | [`salvage`], [`redact`] |
+//! | etcd's API, and Kubernetes | [`serve`], `kube`, `manifest` |
+//! | basics | [`finding`], [`progress`], [`source`], [`limits`], [`ids`], [`time`] |
 //!
-//! All work runs in the caller's rayon pool. The library never prints and never exits the process. Every function
-//! returns an [`Error`] with an [`ErrorKind`], or an error of its module that converts into one. A program can return it
-//! from `main`, and then prints it with all reasons.
+//! # File formats
 //!
-//! The modules for the file formats, and those between them and the modules above, are public too. Enable the feature
-//! `low-level` to see their documentation. The promise of compatibility covers them too: a released item stays, with its
-//! signature. It may become deprecated.
+//! | module | format |
+//! | --- | --- |
+//! | [`bolt`] | bbolt's pages: reads, checks, writes and patches them |
+//! | [`wal`], [`snapfile`] | raft's log and its `.snap` files |
+//! | [`pb`] | etcd's protobuf messages |
+//! | [`container`] | the compressed snapshot |
+//!
+//! A released item of any module stays, with its signature. It may become deprecated.
 
 mod base;
 mod error;
@@ -95,7 +97,6 @@ mod keyspace;
 #[cfg(feature = "kube")]
 mod kubernetes;
 mod recovery;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod serve;
 
 pub use base::{
@@ -106,6 +107,7 @@ pub use error::{Cause, Error, ErrorKind, Hint};
 pub use forensics::{redact, salvage};
 pub use formats::{bolt, pb, snapfile, wal};
 pub use input::{archive, clock, container, datadir, member, replay, shelf, v2store};
+pub use jobs::reader::Reader;
 pub use keyspace::{mvcc, rewrite, schema, snapshot, status_hash, synthetic};
 #[cfg(feature = "kube")]
 pub use kubernetes::{kube, manifest, yaml};

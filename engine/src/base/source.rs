@@ -303,7 +303,6 @@ impl Source {
 
 /// Asks the processor to fetch the start of `bytes` into its cache. This is only a hint: it never causes a page fault,
 /// and does nothing on processors other than x86-64.
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub fn prefetch(bytes: &[u8]) {
     if let Some(first) = bytes.first() {
         prefetch_value(first);

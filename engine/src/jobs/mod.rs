@@ -4,8 +4,8 @@
 //! is what the program prints with `-w json`. If a running server changes the files during the read, the job starts again, so
 //! an answer always describes one state.
 //!
-//! A long answer goes to a [`Sink`] piece by piece, so memory does not grow with it. `|item| item` and `|_| Vec::new()` collect
-//! it in a `Vec`.
+//! A long answer goes to a [`Sink`] piece by piece, so memory does not grow with it. [`Reader`](crate::Reader) offers the jobs that
+//! read one input as methods, which open it once and return a `Vec`.
 //!
 //! ```no_run
 //! use etcdsnap_engine::{jobs::keys, progress::Silent};
@@ -29,12 +29,11 @@ mod forensics;
 mod inspect;
 #[cfg(feature = "kube")]
 mod kubernetes;
+pub(crate) mod reader;
 mod reading;
 mod recovery;
 pub mod report;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod serve;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod writing;
 
 pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
@@ -55,7 +54,7 @@ pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
 pub use reading::change::{Change, ChangeType, Record};
 pub use reading::input::Input;
 pub use reading::sink::{Long, Sink};
-pub use reading::wording::Words;
+pub use reading::wording::{PlainWords, Words};
 #[cfg(feature = "kube")]
 pub use recovery::restore_nodes;
 pub use recovery::{doctor, recover, repair_membership, restore};

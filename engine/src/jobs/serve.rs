@@ -117,7 +117,7 @@ fn check_output(
     }
 }
 
-/// Saves the store that [`serve`] opened at `path`, with everything that clients have written, as a snapshot to `out`. The
+/// Saves the store that [`serve()`] opened at `path`, with everything that clients have written, as a snapshot to `out`. The
 /// file appears only when it is complete.
 ///
 /// # Errors

@@ -45,7 +45,7 @@ fn every_code_is_used_by_some_module() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let modules: Vec<(PathBuf, String)> = sources(&root)
         .into_iter()
-        .filter(|(path, _)| !path.starts_with(root.join("finding")))
+        .filter(|(path, _)| !path.starts_with(root.join("base/finding")))
         .collect();
     for code in Code::ALL.iter().filter(|code| **code != Code::Unreadable) {
         let variant = format!("{code:?}");
@@ -72,7 +72,7 @@ fn document() -> String {
          Every kind of finding, with the code that scripts read, what it means and what to do. `etcdsnap explain CODE` \
          prints\nthe same in a terminal, with commands. Severities: `damage` is not sound, `warning` works but needs attention, \
          `note` is worth knowing.\n\n\
-         This page is generated from `src/finding/catalogue.rs`, and a test checks that it is up to date.\n",
+         This page is generated from `src/base/finding/catalogue.rs`, and a test checks that it is up to date.\n",
     );
     for area in Area::ALL {
         let modules: Vec<String> =

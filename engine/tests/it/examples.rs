@@ -35,6 +35,12 @@ fn the_examples_work() {
     let expected: Vec<&str> = all.lines().filter(|line| line.starts_with("/app/key-001")).collect();
     assert_eq!(some.lines().collect::<Vec<_>>(), expected);
     assert!(all.lines().count() > expected.len() && !expected.is_empty(), "{all}");
+    let (asked, keys) = (stdout("three_questions", &[&data]), all.lines().count());
+    assert!(
+        asked.starts_with(&format!("sound: true\n{keys} keys"))
+            && asked.lines().count() == keys + 2,
+        "{asked}"
+    );
     let verified = stdout("verify", &[&data]);
     assert!(verified.ends_with(": sound\n"), "{verified}");
     // The db alone lacks the changes from the log.
@@ -61,7 +67,8 @@ fn the_examples_work() {
 /// Limits the number of lines that a task needs, without documentation and imports.
 #[test]
 fn the_examples_are_short() {
-    for name in ["keys_of_crashed_member", "verify", "diff", "snapshot_to_pipe"] {
+    for name in ["keys_of_crashed_member", "verify", "diff", "snapshot_to_pipe", "three_questions"]
+    {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("examples/{name}.rs"));
         let text = fs::read_to_string(path).unwrap();
         let (_, body) = text.split_once("fn main()").unwrap();

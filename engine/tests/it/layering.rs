@@ -1,28 +1,86 @@
 //! Guards against modules that use others above them. Otherwise no module could be understood alone.
 //!
-//! Compares the source code with the table "module | may use" in `ARCHITECTURE.md`.
+//! Compares the source code with the picture of the folders and the table "module | may use" in `ARCHITECTURE.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
 };
 
-use crate::paths::{rooms_used, sources, table};
+use crate::paths::{modules_used, rooms_used, sources, table};
 
 const ARCHITECTURE: &str = include_str!("../../ARCHITECTURE.md");
 const HEADER: &str = "| module | may use |";
 
+/// The folders in the picture, the lowest first, each with its modules. One without modules is a module itself.
+fn folders() -> Vec<(String, Vec<String>)> {
+    let picture = ARCHITECTURE.lines().skip_while(|line| *line != "engine/src/").skip(1);
+    let rows = picture.take_while(|line| *line != "```").map(|line| {
+        let mut words = line.split('#').next().unwrap().split_whitespace();
+        let folder = words.next().unwrap().trim_end_matches('/').trim_end_matches(".rs");
+        (folder.to_owned(), words.map(str::to_owned).collect())
+    });
+    rows.collect()
+}
+
+/// The module of a file, as the table names it. The file that lists the modules of a folder has none.
+fn room(path: &[String]) -> Option<&String> {
+    path.get(usize::from(!["serve", "error", "jobs"].contains(&path[0].as_str())))
+}
+
+#[test]
+fn the_picture_has_every_folder_and_module_and_no_folder_uses_a_later_one() {
+    let folders = folders();
+    let pairs = folders.iter().flat_map(|(folder, modules)| {
+        modules.iter().map(move |module| format!("{folder}/{module}")).chain([folder.clone()])
+    });
+    let mut exist = BTreeSet::new();
+    for (module, path) in sources() {
+        let at = folders
+            .iter()
+            .position(|(folder, _)| *folder == module[0])
+            .expect("a folder of the picture");
+        exist.insert(
+            module[..module.len().min(if folders[at].1.is_empty() { 1 } else { 2 })].join("/"),
+        );
+        for used in rooms_used(&fs::read_to_string(&path).unwrap(), module.len()) {
+            assert!(
+                folders[..=at].iter().any(|(folder, _)| *folder == used),
+                "{} uses {used}",
+                path.display()
+            );
+        }
+    }
+    assert_eq!(pairs.collect::<BTreeSet<_>>(), exist);
+}
+
+#[test]
+fn no_subject_of_the_jobs_uses_a_later_one() {
+    let (_, subjects) = folders().pop().unwrap();
+    for (module, path) in sources().into_iter().filter(|(it, _)| it.len() > 1 && it[0] == "jobs") {
+        let used = modules_used(&fs::read_to_string(&path).unwrap(), "jobs");
+        let mut later = subjects.iter().skip_while(|subject| **subject != module[1]).skip(1);
+        assert_eq!(later.find(|subject| used.contains(*subject)), None, "{}", path.display());
+    }
+}
+
 #[test]
 fn every_module_uses_only_modules_that_the_table_allows() {
     let table: BTreeMap<_, _> = table(ARCHITECTURE, HEADER).into_iter().collect();
-    let mut wrong = Vec::new();
+    let (folders, mut wrong) = (folders(), Vec::new());
     for (module, path) in sources() {
-        let room = &module[0];
+        let Some(room) = room(&module) else { continue };
         let code = fs::read_to_string(&path).unwrap();
-        for used in rooms_used(&code, module.len()) {
-            if used != *room && !table.get(room).is_some_and(|allowed| allowed.contains(&used)) {
-                wrong.push(format!("{}: room {room} uses {used}", path.display()));
+        let mut used = rooms_used(&code, module.len() - usize::from(*room != module[0]));
+        for (folder, modules) in folders.iter().filter(|(folder, _)| !table.contains_key(folder)) {
+            if used.remove(folder) {
+                used.extend(
+                    modules_used(&code, folder).into_iter().filter(|it| modules.contains(it)),
+                );
             }
+        }
+        for used in used.iter().filter(|used| *used != room && !table[room].contains(*used)) {
+            wrong.push(format!("{}: room {room} uses {used}", path.display()));
         }
     }
     assert!(wrong.is_empty(), "against the table in ARCHITECTURE.md:\n{}", wrong.join("\n"));
@@ -32,7 +90,8 @@ fn every_module_uses_only_modules_that_the_table_allows() {
 fn the_table_lists_all_modules_and_has_no_upward_dependencies() {
     let table = table(ARCHITECTURE, HEADER);
     let named: BTreeSet<_> = table.iter().map(|(room, _)| room.clone()).collect();
-    let exist: BTreeSet<_> = sources().into_iter().map(|(module, _)| module[0].clone()).collect();
+    let exist: BTreeSet<_> =
+        sources().iter().filter_map(|(module, _)| room(module).cloned()).collect();
     assert_eq!(named, exist);
     let mut below = BTreeSet::new();
     for (room, allowed) in table {
@@ -51,16 +110,16 @@ const WITH_FLAGS: [&str; 11] = [
     "diagnose::cluster::replace",
     "diagnose::cluster::roster",
     "diagnose::cluster::space",
-    "jobs::restore_nodes",
+    "recovery::restore_nodes",
     "manifest",
-    "start::line",
+    "start_command::line",
 ];
 
 #[test]
 fn no_message_names_a_flag_or_command_of_the_program() {
     let mut wrong = Vec::new();
     for (module, path) in sources() {
-        let module = module.join("::");
+        let module = module[1..].join("::");
         if WITH_FLAGS.iter().any(|allowed| module.starts_with(allowed)) {
             continue;
         }

@@ -38,6 +38,7 @@ mod paths;
 #[cfg(feature = "kube")]
 mod rbac;
 mod readable;
+mod reader;
 mod redact;
 mod released;
 mod replay;

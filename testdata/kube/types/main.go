@@ -2,7 +2,7 @@
 // encodings do with an empty one. It reads them from the tags in the published sources of k8s.io/api, from the newest version
 // to the oldest, so that a kind or field that a version dropped stays in the table. OpenShift's types come from github.com/openshift/api.
 //
-//	go run . > types.txt && mv types.txt ../../../engine/src/kube/
+//	go run . > types.txt && mv types.txt ../../../engine/src/kubernetes/kube/
 package main
 
 import (

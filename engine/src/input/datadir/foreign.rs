@@ -342,7 +342,6 @@ fn words(head: &str) -> String {
 }
 
 /// Whether `bytes` contains only zeros. For long files, only the first 64 MiB and the last MiB are checked.
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub fn is_blank(bytes: &[u8]) -> bool {
     const HEAD: usize = 64 << 20;
     const TAIL: usize = 1 << 20;

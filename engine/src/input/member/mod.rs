@@ -29,7 +29,6 @@ pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;
 pub use retry::with;
 pub(crate) use retry::{open_shared, still, until_still};
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use strays::{Stray, StrayKind};
 
 // What options and reports are made of.

@@ -245,7 +245,6 @@ pub struct Target {
     /// Raft's configuration at `known`, or at `to` if that is earlier.
     pub conf: ConfState,
     /// Raft's configuration at `index`.
-    #[cfg_attr(not(feature = "low-level"), doc(hidden))]
     pub applied_conf: ConfState,
     /// Whether this member is the only voter. If so, it commits all entries of its log when it starts.
     pub alone: bool,

@@ -280,7 +280,6 @@ impl Report {
     }
 
     /// Raft's configuration after the last applied entry, as a server has it when it has started.
-    #[cfg_attr(not(feature = "low-level"), doc(hidden))]
     pub fn applied_conf(&self) -> &ConfState {
         &self.target.applied_conf
     }

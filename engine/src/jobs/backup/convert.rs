@@ -2,17 +2,14 @@
 
 use std::{io::Write as _, path::Path};
 
-use super::{
-    manifest_facts::Origin,
-    save::{self, FindOrigin, Order, Saved, Written},
-};
+use super::save::{self, FindOrigin, Order, Saved, Written};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::{container::Contents, member},
     jobs::{
         Input,
-        writing::{Packing, scratch, sources, verified},
+        writing::{Packing, manifest_facts::Origin, scratch, sources, verified},
     },
     keyspace::snapshot::{self, Digest, Trailer},
 };

@@ -9,7 +9,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     convert::copy,
-    manifest_facts::Origin,
     save::{Options, Order, Saved, Written},
 };
 use crate::{
@@ -24,7 +23,9 @@ use crate::{
         Input,
         inspect::status::status,
         reading::input::of_archive,
-        writing::{Output, Planned, scratch, verified, write_while_verifying},
+        writing::{
+            Output, Planned, manifest_facts::Origin, scratch, verified, write_while_verifying,
+        },
     },
     keyspace::mvcc::KeySpace,
     keyspace::schema::{Store, members},

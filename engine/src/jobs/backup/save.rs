@@ -4,7 +4,6 @@ use std::{fs::File, path::Path};
 
 use serde::Serialize;
 
-use super::manifest_facts::Origin;
 use crate::{
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
     error::Error,
@@ -16,7 +15,8 @@ use crate::{
         Input, Output, Planned, StateRead,
         reading::input::of_archive,
         writing::{
-            Outlet, Packed, Packing, findings, scratch, sources, verified, write_while_verifying,
+            Outlet, Packed, Packing, findings, manifest_facts::Origin, scratch, sources, verified,
+            write_while_verifying,
         },
     },
     keyspace::rewrite::Rewrite,

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::manifest_facts;
 use crate::{
     base::finding::{self, Code, Finding, Severity, counted},
     base::limits::Limits,
@@ -13,7 +12,11 @@ use crate::{
     formats::{bolt::Passes, wal::LogEnd},
     input::container::Checked,
     input::member::{self, Opened},
-    jobs::{Answered, Input, ask, reading::json, writing::scratch_for},
+    jobs::{
+        Answered, Input, ask,
+        reading::json,
+        writing::{manifest_facts, scratch_for},
+    },
     keyspace::snapshot::{self, Check, Verification},
     recovery::diagnose::{log_findings, spoiled},
 };

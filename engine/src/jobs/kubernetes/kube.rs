@@ -17,17 +17,15 @@ use crate::{
     kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration},
 };
 
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use export::{Exported, Unreadable, export, export_namespace};
 pub(in crate::jobs) use get::known_resources;
 pub use get::{GetOptions, Got, get};
 pub(in crate::jobs) use get::{Places, refused, resources};
 pub(in crate::jobs) use namespace::add_policies;
 pub use namespace::{Claim, Restoring};
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use served::clusters;
 
-pub use super::kube_store::Coverage;
+pub use crate::jobs::reading::coverage::Coverage;
 
 /// Selects the objects to read, and the fields to decode.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +45,9 @@ pub struct Options {
     /// decoded.
     pub encryption_config: Option<PathBuf>,
 }
+
+/// An object, or the reason why it cannot be decoded.
+pub type Decoded = Result<Object, kube::Error>;
 
 /// An object and where it is stored.
 #[derive(Debug)]

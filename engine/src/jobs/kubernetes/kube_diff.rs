@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{
     kube_history::ObjectName,
     kube_read::{Stored, configuration},
-    kube_store::{Coverage, Layout},
+    kube_store::Layout,
 };
 use crate::{
     base::progress::Progress,
@@ -16,7 +16,7 @@ use crate::{
     jobs::{
         Long, Sink, StateRead,
         inspect::diff::{self, One, Side, ask_both},
-        reading::sink::full,
+        reading::{coverage::Coverage, sink::full},
     },
     keyspace::mvcc,
     kubernetes::kube::{

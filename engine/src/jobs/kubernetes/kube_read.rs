@@ -1,6 +1,6 @@
 //! Reads and decrypts the values of objects in parallel.
 
-use std::{borrow::Cow, collections::BTreeMap, fs::File, io::Read as _, path::Path};
+use std::{borrow::Cow, collections::BTreeMap, path::Path};
 
 use rayon::prelude::*;
 use serde::Serialize;
@@ -10,19 +10,16 @@ use super::{
     kube_store::{ask_store, none},
 };
 use crate::{
-    base::edited::{self, Wanted},
+    base::edited::Wanted,
     base::progress::Progress,
-    base::staging::IoError,
     error::{Cause, Error},
-    jobs::{Answered, Long, Sink, reading::sink::full},
+    jobs::{Answered, Long, Sink, reading::sink::full, reading::text::small_text},
     keyspace::mvcc::View,
     kubernetes::kube::{self, Encrypted, ObjectKey, encryption::Configuration},
 };
 
 /// Number of values that are rendered in parallel before the sink gets them.
 pub(crate) const BATCH: usize = 4096;
-/// Maximum length of a configuration file, in bytes. A device or pipe may never end.
-const MAX_TEXT: u64 = 1 << 20;
 
 /// An object as it is stored.
 #[derive(Clone, Copy, Debug)]
@@ -123,23 +120,6 @@ pub(crate) fn configuration(path: &Path) -> Result<Configuration, Error> {
     let text = small_text(path, Wanted::Encryption)?;
     let refused = |reason: String| Error::new(Cause::Option(reason.into())).at(path);
     Configuration::parse(&text).map_err(|error| refused(error.to_string()))
-}
-
-/// Reads a text file of at most 1 MiB.
-///
-/// # Errors
-/// If the file cannot be read, is too long, or is of another kind than `wanted`.
-pub(crate) fn small_text(path: &Path, wanted: Wanted) -> Result<String, Error> {
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(IoError::at("open", path))?;
-    file.take(MAX_TEXT + 1).read_to_end(&mut bytes).map_err(IoError::at("read", path))?;
-    let message = match (wanted.mistaken(&bytes), edited::text(&bytes)) {
-        (Some(message), _) => message,
-        _ if bytes.len() as u64 > MAX_TEXT => format!("longer than 1 MiB: not {}", wanted.name()),
-        (None, Some(text)) => return Ok(text),
-        (None, None) => "the text is not UTF-8: save it in that encoding".to_owned(),
-    };
-    Err(Error::new(Cause::Option(message.into())).at(path))
 }
 
 /// Converts the content of the sink to the answer.

@@ -9,7 +9,7 @@ use crate::{
     base::{progress::Progress, source::prefetch},
     error::{Cause, Error},
     input::member,
-    jobs::{Answered, Input, ask, not_negative},
+    jobs::{Answered, Input, ask, not_negative, reading::coverage::Coverage},
     keyspace::mvcc::{KeySpace, View},
     kubernetes::kube::{Held, ObjectKey, Prefixes, default_prefix},
 };
@@ -18,27 +18,6 @@ use crate::{
 const SHARE: usize = 1 << 14;
 /// Maximum number of values that are looked at together.
 const MOST_VALUES: usize = 1 << 20;
-
-/// Which of the stored objects a job about Kubernetes has read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Coverage {
-    /// The prefixes that were read and have a namespace `default`. If there are several, the answer mixes clusters.
-    pub clusters: Vec<String>,
-    /// The prefixes that were not read because another one was chosen, each with its number of objects.
-    pub other_prefixes: BTreeMap<String, u64>,
-    /// Number of objects that were not read because their keys do not name a resource, a namespace and a name.
-    pub strays: u64,
-    /// The first of these keys.
-    pub first_stray: Option<Vec<u8>>,
-}
-
-impl Coverage {
-    /// Returns the number of objects that were not read.
-    pub fn skipped(&self) -> u64 {
-        self.strays + self.other_prefixes.values().sum::<u64>()
-    }
-}
 
 /// Consecutive keys of objects below one prefix.
 #[derive(Clone, Copy)]

@@ -33,7 +33,7 @@ pub struct Answered<T> {
 }
 
 /// Describes which state of an input was read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct StateRead {
     /// The path that was given.
@@ -55,7 +55,7 @@ pub struct StateRead {
     pub remarks: Vec<Finding>,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
-    pub kube: crate::jobs::kubernetes::kube::Coverage,
+    pub kube: super::coverage::Coverage,
 }
 
 impl StateRead {
@@ -63,7 +63,7 @@ impl StateRead {
     pub fn of(input: &Input) -> Self {
         Self {
             #[cfg(feature = "kube")]
-            kube: crate::jobs::kubernetes::kube::Coverage::default(),
+            kube: super::coverage::Coverage::default(),
             path: input.located().path.clone(),
             running: input.is_running(),
             report: input.report().cloned(),
@@ -82,23 +82,6 @@ impl StateRead {
     pub fn entries_applied(&self) -> Option<u64> {
         self.report.as_ref().map(|report| report.applied)
     }
-
-    /// Describes an input that could not be read.
-    fn unread(path: &Path) -> Self {
-        let path = path.to_path_buf();
-        Self {
-            #[cfg(feature = "kube")]
-            kube: crate::jobs::kubernetes::kube::Coverage::default(),
-            path,
-            running: false,
-            report: None,
-            lacking: None,
-            without_restored: None,
-            db_alone: false,
-            archive_damage: Vec::new(),
-            remarks: Vec::new(),
-        }
-    }
 }
 
 fn without_restored(input: &Input) -> Option<u64> {
@@ -115,7 +98,8 @@ impl<T> Answered<T> {
 
     /// Creates an answer about an input at `path` that could not be read.
     pub fn unread(path: &Path, answer: T) -> Self {
-        Self { answer, committed: Committed::default(), state: StateRead::unread(path) }
+        let state = StateRead { path: path.to_path_buf(), ..StateRead::default() };
+        Self { answer, committed: Committed::default(), state }
     }
 }
 

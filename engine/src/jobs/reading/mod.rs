@@ -2,9 +2,13 @@
 
 pub(super) mod ask;
 pub(super) mod change;
+#[cfg(feature = "kube")]
+pub(super) mod coverage;
 pub(super) mod input;
 pub(super) mod json;
 pub(super) mod meant;
 pub(super) mod sink;
+#[cfg(feature = "kube")]
+pub(super) mod text;
 pub(super) mod timesketch;
 pub(super) mod wording;

@@ -15,3 +15,17 @@ pub trait Words {
     /// Reports immediately that the input at `path` cannot be read.
     fn refused(&self, _path: &Path, _error: &Error) {}
 }
+
+/// For a program without commands of its own: errors as they print, and tasks as data.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PlainWords;
+
+impl Words for PlainWords {
+    fn sentence(&self, error: &Error) -> String {
+        format!("{error:?}")
+    }
+
+    fn command(&self, task: &Task) -> String {
+        format!("{task:?}")
+    }
+}

@@ -5,6 +5,5 @@ pub mod recover;
 pub mod repair_membership;
 pub mod restore;
 #[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod restore_nodes;
 pub(super) mod several_inputs;

@@ -18,7 +18,6 @@ pub use answer::{Part, Report, Summary};
 pub use facts::{AuthFacts, DbFacts, Facts};
 pub use files::FileFact;
 #[cfg(feature = "kube")]
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use kube::{Deleted, History, KubeFacts};
 pub use look::report;
 

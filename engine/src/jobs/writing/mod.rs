@@ -6,6 +6,7 @@
 //! data that does not fit into memory.
 
 mod apart;
+pub(super) mod manifest_facts;
 mod outlet;
 mod output;
 mod packing;

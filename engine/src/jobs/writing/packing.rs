@@ -13,7 +13,7 @@ use crate::{
     input::datadir::Kind,
     jobs::{
         Input,
-        backup::manifest_facts::{Origin, describe},
+        writing::manifest_facts::{Origin, describe},
     },
     keyspace::snapshot::{self, Digest},
 };

@@ -11,13 +11,10 @@ mod error;
 mod hash;
 mod index;
 mod key_name;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod log;
 mod record;
 mod record_summary;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod rules;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod stats;
 mod versions;
 mod view;
@@ -32,7 +29,6 @@ pub use index::KeyIndex;
 pub(crate) use index::sum_live;
 pub use key_name::KeyName;
 pub use record::Record;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use versions::{Past, Versions};
 pub use view::View;
 

@@ -15,14 +15,11 @@ mod trailer;
 mod verify;
 
 pub use crate::keyspace::status_hash::status_hash;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::verify_with_scratch;
 pub use error::Error;
 pub use save::{Saved, write};
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use save::{carried_digest, length, save_file};
 pub(crate) use save::{parts, write_file};
 pub(crate) use status::status_and_index;

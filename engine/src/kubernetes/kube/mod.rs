@@ -8,15 +8,12 @@
 //! Start reading at [`Object`]. `docs/kubernetes.md` describes how objects are stored and shown.
 
 mod cbor;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod certs;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod changes;
 mod clean;
 mod crd;
 #[cfg(feature = "testkit")]
 mod encode;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod encryption;
 mod envelope;
 mod error;
@@ -31,16 +28,13 @@ mod order;
 mod part;
 mod prefix;
 mod protobuf;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod rbac;
 mod special;
 mod types;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod view;
 
 #[cfg(feature = "testkit")]
 pub use encode::Version;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use envelope::{Encrypted, Stored};
 pub use error::Error;
 pub use key::ObjectKey;

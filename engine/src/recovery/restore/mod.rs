@@ -12,10 +12,8 @@ mod db;
 mod deprecated;
 mod error;
 mod execute;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod identity;
 mod json;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 #[deprecated(note = "use the module `url`")]
 pub mod peer_url {
     //! The URLs of members.
@@ -26,7 +24,6 @@ mod owner;
 mod place;
 mod plan;
 mod prepare;
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub mod raft;
 mod start;
 mod v2store;
@@ -35,7 +32,6 @@ mod warnings;
 pub(crate) use self::{
     db::raised, execute::Draft, place::obstacle, start::start_with_quota, warnings::dropped_members,
 };
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use self::{
     execute::Written,
     identity::{Cluster, InitialCluster},
@@ -45,7 +41,6 @@ pub use self::{
     start::start,
     warnings::warnings,
 };
-#[cfg_attr(not(feature = "low-level"), doc(hidden))]
 pub use crate::base::url::PeerUrl;
 pub use crate::base::url::{UrlError, UrlReason};
 pub use error::Error;

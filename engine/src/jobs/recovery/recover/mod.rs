@@ -4,15 +4,10 @@
 //! writes it as data dirs or as a snapshot.
 //!
 //! ```no_run
-//! # use etcdsnap_engine::{Error, jobs::{Words, doctor::{self, Task}, recover}, progress::Silent};
-//! # struct Plain;
-//! # impl Words for Plain {
-//! #     fn sentence(&self, error: &Error) -> String { error.to_string() }
-//! #     fn command(&self, task: &Task) -> String { format!("{task:?}") }
-//! # }
+//! # use etcdsnap_engine::{Error, jobs::{PlainWords, doctor, recover}, progress::Silent};
 //! # fn main() -> Result<(), Error> {
 //! let paths = ["cp1".into(), "backup.db".into()];
-//! let found = recover::find(&paths, &doctor::Options::default(), &Silent, &Plain)?;
+//! let found = recover::find(&paths, &doctor::Options::default(), &Silent, &PlainWords)?;
 //! let mut cluster = recover::Cluster::default();
 //! cluster.root = Some("recovered".into());
 //! let restored = found.data_dirs(&cluster, &Silent)?;
@@ -44,10 +39,9 @@ use crate::{
     input::{member, replay::restored},
     jobs::{
         Input, Words,
-        backup::manifest_facts::Origin,
         backup::save::{self, Order, Saved},
         inspect::at::{self, At},
-        writing::restore_plan,
+        writing::{manifest_facts::Origin, restore_plan},
     },
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::Distribution,

@@ -7,7 +7,7 @@ use crate::{
     base::edited::{self, Wanted},
     base::staging::{IoError, is_mount_point},
     error::Error,
-    jobs::kubernetes::kube_read::small_text,
+    jobs::reading::text::small_text,
     kubernetes::manifest::{self, Change, Copied, Directory, Edited, Kind, Manifest, Service},
     recovery::restore::{InitialCluster, PeerUrl},
 };

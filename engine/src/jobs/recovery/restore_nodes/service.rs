@@ -10,7 +10,7 @@ use crate::{
     base::edited::Wanted,
     base::staging::{IoError, is_mount_point},
     error::{Cause, Error},
-    jobs::kubernetes::kube_read::small_text,
+    jobs::reading::text::small_text,
     kubernetes::manifest::{self, Kind, Service},
     recovery::{diagnose::cluster::Distribution, restore::inherited},
 };

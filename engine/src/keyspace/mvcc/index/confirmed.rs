@@ -54,10 +54,10 @@ pub(super) mod tests {
 
     use crate::{
         base::progress::Silent,
-        formats::bolt::Db,
+        formats::bolt::{Db, TxId, write::Writer},
+        formats::pb::wire::KeyValueRef,
         keyspace::mvcc::{Cut, Error, KeySpace, Part},
-        keyspace::schema::Store,
-        keyspace::synthetic::Workload,
+        keyspace::schema::{Revision, Store},
     };
 
     thread_local! {
@@ -71,16 +71,21 @@ pub(super) mod tests {
 
     #[test]
     fn keys_with_one_fingerprint_do_not_supersede_each_other() {
-        let workload = Workload::of_size(100_000, None, (10, 100), 1);
-        let (file, _) = workload.write(Cursor::new(Vec::new()), &Silent).unwrap();
+        let mut writer = Writer::new(Cursor::new(Vec::new()), Default::default()).unwrap();
+        let mut bucket = writer.bucket(b"key", Default::default()).unwrap();
+        for (main, key) in (2..).zip([b"a", b"b", b"a", b"c"]) {
+            let record = KeyValueRef { key, ..Default::default() }.encode();
+            bucket.put(&Revision { main, sub: 0 }.encode(), &record).unwrap();
+        }
+        let (file, _) = writer.finish().unwrap().seal(TxId(2)).unwrap();
         let store = Store::new(Db::from_bytes(file.get_ref(), Default::default()).unwrap());
         let kept = |blind| {
             BLIND.set(blind);
             let cut = Cut::live(&store, &KeySpace::open(&store)?, &Part::whole(), &Silent);
             cut.map(|cut| cut.summary().keys_kept)
         };
-        assert!(kept(0).unwrap() > Some(100));
-        assert_eq!(kept(1).unwrap(), kept(0).unwrap());
+
+        assert_eq!([kept(0).unwrap(), kept(1).unwrap()], [Some(3); 2]);
         assert!(matches!(kept(2), Err(Error::Changing)));
     }
 }
