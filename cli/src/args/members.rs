@@ -83,7 +83,7 @@ pub struct Parts {
     #[arg(long, value_name = "PREFIX")]
     pub drop_prefix: Vec<OsString>,
     /// With a raised revision, write the compacted history too, as etcdutl does. etcd then starts more slowly, and deletes it.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["keep_prefix", "drop_prefix"])]
     pub keep_history: bool,
     /// Omit free pages. Keys and history stay the same.
     #[arg(long)]

@@ -153,16 +153,15 @@ fn simple(restored: &Restored, end: &str) -> String {
     text += &format!("owner: {}\n", owner(restored));
     text += &applied(&restored.state, restored.committed);
     let removed = &restored.removed;
-    // If every key stays, the removed records are only history.
-    let records = if removed.keys == 0 { "compacted" } else { "left out" };
-    for (label, count, one, several, more) in [
-        (records, removed.records, "record", "records", ", history included"),
-        ("left out", removed.keys, "key", "keys", ""),
-        ("left out", removed.leases, "lease", "leases", ", of which no key is left"),
-        ("left out", removed.alarms, "alarm", "alarms", ""),
+    let records = if removed.keys == 0 { " of other revisions" } else { ", history included" };
+    for (count, one, several, more) in [
+        (removed.records, "record", "records", records),
+        (removed.keys, "key", "keys", ""),
+        (removed.leases, "lease", "leases", ", of which no key is left"),
+        (removed.alarms, "alarm", "alarms", ""),
     ] {
         if count > 0 {
-            text += &format!("{label}: {}{more}\n", counted(count, one, several));
+            text += &format!("left out: {}{more}\n", counted(count, one, several));
         }
     }
     text += &left_out(&restored.v2);

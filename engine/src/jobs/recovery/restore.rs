@@ -164,7 +164,7 @@ pub(crate) fn restore_input(
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
-    let old = members::members(&store)?.records;
+    let old = members::members(&store).map_err(|error| input.explain(error))?.records;
     if matches!(options.plan.target, Target::All { .. }) {
         check_names(plan, &old)?;
     }
