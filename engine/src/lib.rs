@@ -15,10 +15,10 @@
 //!     println!("{} = {} at {}", kv.key.escape_ascii(), kv.value.escape_ascii(), kv.mod_revision);
 //! }
 //! # #[cfg(feature = "kube")]
-//! for pod in member.objects("pods", &Default::default())?.answer {
+//! for (namespace, name, pod) in member.objects("pods", &Default::default())?.answer {
 //!     match pod {
-//!         Ok(pod) => println!("{}/{} {}", pod.namespace(), pod.name(), pod.json()["spec"]),
-//!         Err(why) => eprintln!("{why}"),
+//!         Ok(pod) => println!("{namespace}/{name}: {}", pod.json()["spec"]),
+//!         Err(why) => eprintln!("{namespace}/{name}: {why}"),
 //!     }
 //! }
 //! # Ok::<(), etcdsnap_engine::Error>(())
@@ -27,9 +27,13 @@
 //! An answer is plain data, which serialises to the JSON of the program. Beside it, [`Answered`](jobs::Answered) says how much of the
 //! state is known to be committed. Options begin as `Default::default()`; then you set their fields.
 //!
+//! Reading and listing do not check a snapshot's digest; `verify` does, and it lists all damage. `objects` takes the plural of a
+//! resource, and the field `encryption_config` of its options opens encrypted Secrets.
+//!
 //! # Save, restore and recover
 //!
-//! [`jobs`] has one function for each task. An output gets its name only when it is complete.
+//! [`jobs`] has one function for each task. An output gets its name only when it is complete. The directory of a
+//! snapshot, here `shelf`, must exist.
 //!
 //! ```no_run
 //! use etcdsnap_engine::{jobs::{list, restore, save}, progress::Silent, restore::Options as Plan};
@@ -45,7 +49,8 @@
 //! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
 //!
-//! [`recover`](jobs::recover) builds the best state that the members and backups of a dead cluster give together.
+//! [`recover`](jobs::recover) builds the best state that the members and backups of a dead cluster give together. By default,
+//! each old voter gets a data dir, and the revision rises by a multiple of 1,000,000,000. `PlainWords` words the advice in the answer.
 //!
 //! ```no_run
 //! use etcdsnap_engine::{jobs::{PlainWords, recover}, progress::Silent};
@@ -60,7 +65,7 @@
 //! ```
 //!
 //! All work runs in the caller's rayon pool. The library never prints and never exits the process. Every job returns an [`Error`]
-//! with an [`ErrorKind`]. A program can return it from `main`, and then prints it with all reasons.
+//! with an [`ErrorKind`]. `{error:?}` prints it with its causes, as returning it from `main` does; `{error}` leaves them out.
 //!
 //! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, `archives` those that other programs
 //! packed, and `html` the report as a page.

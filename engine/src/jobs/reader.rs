@@ -115,10 +115,10 @@ impl<'p> Reader<'p> {
 
     #[cfg(feature = "kube")]
     questions! {
-        /// The Kubernetes objects of a `resource`, by its plural in lower case, such as `pods`. An encrypted or damaged object is an
-        /// error of its own.
-        fn objects(resource: &str, options: &kube::Options) -> Vec<kube::Decoded> =
-            kube::objects(options, reading; |key| key.resource == resource, |it| it.object, |_| Vec::new()).sink;
+        /// The Kubernetes objects of a `resource`, by its plural in lower case, such as `pods`. Any other name has no objects.
+        fn objects(resource: &str, options: &kube::Options) -> Vec<kube::Named> =
+            kube::objects(options, reading; |key| key.resource == resource,
+                |it| (it.key.namespace.into(), it.key.name.into(), it.object), |_| Vec::new()).sink;
         /// Which Kubernetes resources use the space.
         fn kube_top(options: &kube_top::Options) -> kube_top::Top = kube_top::top(options, objects.reading);
         /// The deleted Kubernetes objects that the files still have.

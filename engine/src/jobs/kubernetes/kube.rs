@@ -46,8 +46,8 @@ pub struct Options {
     pub encryption_config: Option<PathBuf>,
 }
 
-/// An object, or the reason why it cannot be decoded.
-pub type Decoded = Result<Object, kube::Error>;
+/// The namespace and the name in a key, and its object or the reason why that cannot be decoded.
+pub type Named = (String, String, Result<Object, kube::Error>);
 
 /// An object and where it is stored.
 #[derive(Debug)]
