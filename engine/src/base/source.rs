@@ -909,7 +909,7 @@ mod guard {
 
         /// Runs the named test again, alone in a new process, with [`CHILD`] set.
         fn run_alone(test: &str) -> std::process::ExitStatus {
-            let test = format!("source::guard::tests::{test}");
+            let test = format!("base::source::guard::tests::{test}");
             let exe = std::env::current_exe().unwrap();
             let output =
                 Command::new(exe).args(["--exact", &test]).env(CHILD, "1").output().unwrap();
