@@ -20,7 +20,7 @@ impl FaultGuard {
 
 pub fn prefer_huge_pages(_: &[u8]) {}
 
-pub fn begin_writeback(_: &std::fs::File, _: u64, _: u64) {}
+pub fn begin_writeback(_: &File, _: u64, _: u64) {}
 
 pub fn exceeds_cache(_: u64) -> bool {
     false
