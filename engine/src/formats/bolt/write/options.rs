@@ -42,20 +42,17 @@ impl Default for PageSize {
 
 /// How full pages are made: 10 to 100 percent. The file does not store this value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fill {
-    percent: u8,
-    pub(super) is_tight: bool,
-}
+pub struct Fill(u8, bool);
 
 impl Fill {
     /// Full pages. This gives the smallest file and suits data that is only read.
-    pub const FULL: Fill = Fill { percent: 100, is_tight: false };
+    pub const FULL: Fill = Fill(100, false);
     /// Full pages, and leaves that span several pages if that wastes less. Records of a few kilobytes need a fifth less space.
-    pub(crate) const TIGHT: Fill = Fill { percent: 100, is_tight: true };
+    pub(crate) const TIGHT: Fill = Fill(100, true);
     /// 90 percent: little waste, and the first changes do not split pages.
-    pub const DENSE: Fill = Fill { percent: 90, is_tight: false };
+    pub const DENSE: Fill = Fill(90, false);
     /// 50 percent, bbolt's default, for keys in random order.
-    pub const HALF: Fill = Fill { percent: 50, is_tight: false };
+    pub const HALF: Fill = Fill(50, false);
 
     /// Creates a fill of `percent` percent.
     ///
@@ -63,15 +60,20 @@ impl Fill {
     /// [`WriteError::Fill`] if it is not between 10 and 100; bbolt limits it to the same range.
     pub fn new(percent: u8) -> Result<Self, WriteError> {
         if (10..=100).contains(&percent) {
-            Ok(Self { percent, is_tight: false })
+            Ok(Self(percent, false))
         } else {
             Err(WriteError::Fill { percent })
         }
     }
 
+    /// Whether this is [`Fill::TIGHT`].
+    pub(super) fn is_tight(self) -> bool {
+        self.1
+    }
+
     /// The number of bytes to use on a page of `page_size`.
     pub(in crate::formats::bolt) fn threshold(self, page_size: PageSize) -> usize {
-        page_size.len() * usize::from(self.percent) / 100
+        page_size.len() * usize::from(self.0) / 100
     }
 }
 

@@ -45,7 +45,7 @@ impl Tree {
         Self {
             page_size,
             threshold: fill.threshold(page_size),
-            is_tight: fill.is_tight,
+            is_tight: fill.is_tight(),
             leaf: OpenLeaf::new(most),
             levels: Vec::new(),
             last_key: Vec::new(),
