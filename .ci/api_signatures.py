@@ -153,6 +153,11 @@ class Api:
         place = "::".join(old.crate_json["paths"][str(old.id)]["path"])
         if place in self.defined:
             return self.defined[place]
+        # Its module may have moved into a folder.
+        tail = place.removeprefix(old.crate)
+        moved = [item for path, item in self.defined.items() if path.endswith(tail)]
+        if len(moved) == 1:
+            return moved[0]
         namesakes = [item for item in self.defined.values() if item.name == old.name]
         return namesakes[0] if len(namesakes) == 1 else None
 
