@@ -6,7 +6,7 @@
 
 use rayon::prelude::*;
 
-use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_readable};
+use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_equal, is_readable};
 use crate::{
     base::{progress::Progress, source::prefetch_all},
     formats::pb::wire::KeyValueRef,
@@ -188,16 +188,6 @@ fn is_same<'a>(was: &Record<'a>, is: &Record<'a>) -> bool {
     let rest = |record: &Record<'a>| KeyValueRef { value: &[], ..record.kv };
     std::ptr::eq(was.kv.key, is.kv.key)
         || (rest(was) == rest(is) && is_equal(was.kv.value, is.kv.value))
-}
-
-/// Compares 16 bytes at a time. `==` would call `memcmp`, and musl's compares single bytes.
-fn is_equal(one: &[u8], other: &[u8]) -> bool {
-    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
-    let difference =
-        |(a, b): (&[u8; 16], &[u8; 16])| u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b);
-    one.len() == other.len()
-        && words.iter().zip(other_words).map(difference).fold(0, |all, one| all | one) == 0
-        && rest == other_rest
 }
 
 /// Compares the live records below `prefix` in a `part` of the second key space with those of the `first`.

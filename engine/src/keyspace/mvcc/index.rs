@@ -419,7 +419,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     fn record_at(&self, place: Option<RecordRef>, key: &[u8]) -> Result<Option<Record<'a>>, Error> {
         let put = self.bucket.as_ref().zip(place.filter(|place| !place.is_tombstone()));
         let record = put.map(|(bucket, place)| place.record(bucket)).transpose()?;
-        Ok(record.filter(|record| record.kv.key == key))
+        Ok(record.filter(|record| super::is_equal(record.kv.key, key)))
     }
 
     /// All live keys, in key order. Uses 16 bytes per key, and 56 while sorting: the keys themselves stay in the file.

@@ -126,6 +126,16 @@ pub(crate) fn has_prefix(key: &[u8], prefix: &[u8]) -> bool {
     prefix.is_empty() || key.starts_with(prefix)
 }
 
+/// Compares 16 bytes at a time. `==` would call `memcmp`, and musl's compares single bytes.
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    let difference =
+        |(a, b): (&[u8; 16], &[u8; 16])| u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b);
+    // The last word overlaps the one before it.
+    let Some(last) = one.last_chunk().zip(other.last_chunk()) else { return one == other };
+    let words = one.as_chunks().0.iter().zip(other.as_chunks().0);
+    one.len() == other.len() && words.fold(difference(last), |all, one| all | difference(one)) == 0
+}
+
 /// How to scan the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scan {
