@@ -92,6 +92,10 @@ pub enum Hint {
     DeltasTo(i64),
     /// Give the job more memory, or let plaintext go to a temporary file.
     Plaintext,
+    /// Apply the pieces of a continuous archive up to this raft index, the last one before the damage.
+    PiecesTo(u64),
+    /// List the moments of the continuous archive.
+    Moments,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -177,6 +181,9 @@ pub enum Cause {
     /// An option has an invalid value.
     #[error("{0}")]
     Option(Cow<'static, str>),
+    /// A running server refused a request, or did not answer.
+    #[error("{0}")]
+    Server(std::io::Error),
 }
 
 impl Error {
@@ -346,6 +353,7 @@ impl Cause {
             | Cause::Io(_)
             | Cause::NoSegments
             | Cause::Sink(_)
+            | Cause::Server(_)
             | Cause::Option(_) => ErrorKind::Cannot,
         }
     }
@@ -384,7 +392,9 @@ fn of_open(error: &member::Error) -> ErrorKind {
         member::Error::Interrupted(_) => ErrorKind::Interrupted,
         member::Error::NotEtcd { .. } => ErrorKind::NotEtcd,
         member::Error::Archive { source, .. } => of_archive(source),
-        member::Error::Digest { .. } | member::Error::Deltas { .. } => ErrorKind::Damage,
+        member::Error::Digest { .. }
+        | member::Error::Deltas { .. }
+        | member::Error::Unusable { .. } => ErrorKind::Damage,
         member::Error::Bolt(error) => of_bolt(error),
         _ => ErrorKind::Cannot,
     }

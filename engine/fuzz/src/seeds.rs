@@ -297,6 +297,11 @@ pub fn deltas() -> Seeds {
     vec![format!("[{put}]").into(), format!("[{put},{delete}]").into()]
 }
 
+pub fn blocks() -> Seeds {
+    let numbers = [1_u64, 0, 3, 6, 1, 1, 2, 3, 8 << 32].map(u64::to_le_bytes);
+    vec![[numbers.as_flattened(), b"\x22\x06\x0a\x01k\x12\x01v"].concat()]
+}
+
 pub fn files() -> Seeds {
     [dbs(), containers(), vec![zstd::encode_all(small_dbs()[0].as_slice(), 1).unwrap()]].concat()
 }

@@ -3,6 +3,7 @@
 pub mod archive;
 pub mod clock;
 pub mod container;
+pub(crate) mod continuous;
 pub mod datadir;
 pub(crate) mod in_place;
 pub mod member;

@@ -34,10 +34,13 @@ mod reading;
 mod recovery;
 pub mod report;
 pub mod serve;
+mod undo;
 pub mod writing;
 
 pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
-pub use backup::{compact, convert, list, metrics, prune, receive, save, verify, verify_many};
+pub use backup::{
+    compact, convert, list, metrics, moments, prune, receive, save, verify, verify_many,
+};
 pub use forensics::{carve, pages, redact, salvage, wal};
 pub use inspect::{
     alarms, at, auth, check, diff, export_v2, hashkv, history, info, keys, leases, log, members,
@@ -58,6 +61,7 @@ pub use reading::wording::{PlainWords, Words};
 #[cfg(feature = "kube")]
 pub use recovery::restore_nodes;
 pub use recovery::{doctor, recover, repair_membership, restore};
+pub use undo::{archive, deletion, put_back};
 pub use writing::{Output, Planned, Removed};
 
 use reading::ask::{ask_container, not_negative};

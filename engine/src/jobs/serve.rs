@@ -81,7 +81,12 @@ pub fn serve(
     };
     // Saving needs the pages. If there is no space for them, that must show before clients write anything.
     let unpack = if options.save.is_some() { Unpack::Pages(None) } else { Unpack::Records };
-    let indexed = member::with(path, &options.reading.needing(unpack), progress, index);
+    let indexed = member::with(
+        path,
+        &options.reading.at_revision(options.revision).needing(unpack),
+        progress,
+        index,
+    );
     let (input, indexed) = indexed.map_err(|error| refused(path, error))?;
     let unpacking = &options.reading.unpacking;
     // A refusal at the end would lose what clients have written.

@@ -51,7 +51,7 @@ macro_rules! targets {
 }
 
 targets! {
-    archives: age archive container delta;
+    archives: age archive container continuous delta;
     bolt: carve check db freelist meta page salvage;
     jobs: file_jobs kube_jobs member_jobs;
     kube: cbor certs encryption jsonpath manifest object;

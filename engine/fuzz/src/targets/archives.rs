@@ -5,7 +5,8 @@ use std::{fs, sync::Arc};
 use etcdsnap_engine::{
     archive::{Archive, Unpacking},
     container::Container,
-    jobs::{list, status::status},
+    crc32c,
+    jobs::{self, list, status::status},
     member,
     progress::Silent,
     replay::empty_db,
@@ -55,6 +56,26 @@ pub fn delta(json: &[u8]) {
     let is_lost = read.state.remarks.iter().any(|remark| remark.code.as_str() == "delta-lost");
     let revision = read.answer.status.expect("the pages are sound").revision;
     assert_eq!(revision, if is_lost { 0 } else { last }, "a delta applies whole or not at all");
+}
+
+/// The input is a piece, or else a block, which gets its frame. It continues an empty db.
+pub fn continuous(bytes: &[u8]) {
+    let dir = tempfile::tempdir().unwrap();
+    let run = dir.path().join("etcdsnap1-run1-history1-1-1");
+    fs::create_dir_all(run.join("log-000000000000")).unwrap();
+    let db = empty_db().unwrap();
+    let base = zstd::bulk::compress(&[&db[..], &Digest::of(&db).0].concat(), 1).unwrap();
+    let name = format!("base-000000000000-1-1-sent-{:08x}.db.zst", crc32c::extend(0, &base));
+    fs::write(run.join(name), base).unwrap();
+    let body = zstd::bulk::compress(bytes, 1).unwrap();
+    let head = [body.len() as u32, crc32c::extend(0, &body)].map(u32::to_le_bytes);
+    let framed = [b"ESA1", head.as_flattened(), &body].concat();
+    let piece = if bytes.starts_with(b"ESA1") { bytes } else { &framed };
+    let name = format!("log-000000000000/0-1-3-1-0-3.6-{}.piece", piece.len());
+    fs::write(run.join(name), piece).unwrap();
+    let verified = jobs::verify::verify(dir.path(), &Default::default(), &Silent).unwrap().answer;
+    let read = jobs::history::history(dir.path(), &Default::default(), &Silent);
+    assert!(!verified.sound || read.unwrap().state.remarks.len() == 1, "a sound archive is whole");
 }
 
 pub fn age(bytes: &[u8]) {

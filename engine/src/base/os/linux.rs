@@ -162,3 +162,8 @@ mod tests {
         }
     }
 }
+
+/// Takes an exclusive lock, without waiting for it.
+pub fn try_lock(file: &File) -> io::Result<()> {
+    Ok(fs::flock(file, fs::FlockOperation::NonBlockingLockExclusive)?)
+}

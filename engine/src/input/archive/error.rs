@@ -161,6 +161,18 @@ impl Error {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::NotFound)
     }
 
+    /// Whether a file or an object was removed before or while it was read.
+    pub(crate) fn is_gone(&self) -> bool {
+        match self {
+            Self::Io(error)
+            | Self::Store(error)
+            | Self::Source(source::Error::Open { source: error, .. }) => {
+                error.kind() == io::ErrorKind::NotFound
+            }
+            _ => false,
+        }
+    }
+
     /// Whether a file could not be opened although its path is right, as on a failing disk.
     pub(super) fn is_fault(&self) -> bool {
         use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};

@@ -28,6 +28,7 @@ mod unpacking;
 mod walk;
 
 pub use error::Error;
+pub(crate) use folder::Folder;
 pub(crate) use holds::{HEAD, Holds};
 pub use keys::{Identities, Recipients};
 pub(crate) use member::PackedMember;
@@ -37,6 +38,6 @@ pub(crate) use plaintext::Plaintext;
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;
-pub(crate) use stream::{is_armoured, is_encrypted};
+pub(crate) use stream::{Cursor, is_armoured, is_encrypted};
 pub(crate) use unpacking::is_local;
 pub use unpacking::{Unpacking, is_file};

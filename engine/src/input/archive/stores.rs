@@ -47,6 +47,11 @@ pub trait Stores: Debug + Send + Sync {
     }
     /// Begins a new object.
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>>;
+    /// Creates a small object, unless the store itself finds that it exists. Returns whether it did. The error is
+    /// [`io::ErrorKind::Unsupported`] if the store has no such condition; it cannot hold a continuous archive then.
+    fn create_exclusively(&self, _url: &Path, _bytes: &[u8]) -> io::Result<bool> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Deletes an object.
     fn delete(&self, url: &Path) -> io::Result<()>;
 }

@@ -78,7 +78,7 @@ impl Read for StandardInput {
 }
 
 /// Reads a [`ReadAt`] in order, and reports the progress.
-pub(super) struct Cursor<'p, F> {
+pub(crate) struct Cursor<'p, F> {
     file: F,
     offset: u64,
     progress: &'p dyn Progress,

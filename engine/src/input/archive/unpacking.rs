@@ -102,7 +102,7 @@ impl Unpacking {
         Bounds { stored_bytes, given_bytes: self.most_bytes }
     }
 
-    pub(super) fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+    pub(crate) fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
         let file =
             &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;

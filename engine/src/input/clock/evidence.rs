@@ -26,6 +26,8 @@ pub enum Source {
     Object,
     /// The id of a request or lease: it contains the start time of the server process that created it.
     Server,
+    /// A continuous archive: its writer asked the member before and after.
+    Archive,
 }
 
 /// One end of an interval.

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::{
-    Bounds, Start,
+    Bound, Bounds, Start,
     entries::{Entries, MadeBy},
     evidence::{Settled, Source, not_after, not_before},
     nodes::Nodes,
@@ -14,7 +14,7 @@ use crate::{
     base::progress::Progress,
     base::time::Time,
     input::in_place::Values,
-    input::member::{Opened, WalFacts},
+    input::member::{Archived, Opened, WalFacts},
     keyspace::mvcc::{
         Error, KeySpace, Record,
         log::{Span, changes},
@@ -34,6 +34,8 @@ pub struct Clock {
     /// The log entries that created the newest revisions, starting with the newest.
     made: Vec<Option<MadeBy>>,
     starts: Vec<Start>,
+    /// Its times are measured, so they take the place of other evidence.
+    archived: Option<Archived>,
     findings: Vec<Finding>,
 }
 
@@ -63,11 +65,24 @@ impl Clock {
         let bounds = evidence.settle(SystemTime::now().into());
         let findings = findings(&bounds, &nodes);
         let made = made.into_iter().map(|place| entries.made_by(place?)).collect();
-        Ok(Self { bounds, newest: last, made, starts: entries.processes.starts(), findings })
+        Ok(Self {
+            bounds,
+            newest: last,
+            made,
+            starts: entries.processes.starts(),
+            archived: opened.archived.clone(),
+            findings,
+        })
     }
 
     /// Returns when `revision` was written.
     pub fn written(&self, revision: i64) -> Bounds {
+        if let Some((earliest, latest)) =
+            self.archived.as_ref().and_then(|archived| archived.written(revision))
+        {
+            let bound = |time| Some(Bound { time, source: Source::Archive });
+            return Bounds { not_before: bound(earliest), not_after: bound(latest) };
+        }
         Bounds {
             not_before: not_before(&self.bounds.not_before, revision),
             not_after: not_after(&self.bounds.not_after, revision),

@@ -96,6 +96,22 @@ pub enum Error {
     /// A page of the database is damaged, or it cannot be opened at all.
     #[error(transparent)]
     Bolt(#[from] bolt::Error),
+    /// A continuous archive does not have the moment that was asked for.
+    #[error("{}: {why}", path.display())]
+    NoMoment {
+        /// The archive.
+        path: PathBuf,
+        /// Which moments it has instead.
+        why: String,
+    },
+    /// A file that the moment of a continuous archive needs is damaged or missing.
+    #[error("{}: {why}", path.display())]
+    Unusable {
+        /// The archive, or its base.
+        path: PathBuf,
+        /// What is wrong.
+        why: String,
+    },
 }
 
 bolt::from_read_error!(Error);

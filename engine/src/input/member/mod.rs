@@ -9,6 +9,7 @@
 //!
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
+mod archived;
 mod chained;
 mod committed;
 mod error;
@@ -22,6 +23,8 @@ mod retry;
 mod strays;
 mod v2;
 
+pub use archived::Moment;
+pub(crate) use archived::{Archived, Goal, Start};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub use open::{Options, open};
@@ -34,6 +37,7 @@ pub use strays::{Stray, StrayKind};
 // What options and reports are made of.
 pub use crate::{
     formats::wal::LogEnd,
+    input::continuous::is_continuous,
     input::replay::{Base, Commit},
 };
 pub(crate) use open::Unpack;

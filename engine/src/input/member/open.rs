@@ -6,8 +6,9 @@ use std::{
 };
 
 use super::{
-    DbState, Error, NotReplayed, Opened, WalFacts, chained,
+    DbState, Error, Moment, NotReplayed, Opened, WalFacts, archived, chained,
     foreign_files::foreign_files,
+    is_continuous,
     mended::{Values, with_values},
     opened::{DbCheck, Raft, State},
     restored::if_restored,
@@ -53,6 +54,10 @@ pub struct Options {
     pub depth: Depth,
     /// Accept bbolt files of any program, to show their pages and buckets.
     pub any_program: bool,
+    /// The moment to read if the input is a continuous archive; `None` for the job's revision, or else the newest.
+    pub moment: Option<Moment>,
+    /// For a continuous archive: the job needs the changes since this revision of the keys with this prefix.
+    pub(crate) changes: Option<(i64, Vec<u8>)>,
     /// What the job needs of an archive.
     pub(crate) unpack: Unpack,
     /// The records of a member's db that get another value.
@@ -97,6 +102,8 @@ impl Options {
             to: None,
             depth: Depth::All,
             any_program: false,
+            moment: None,
+            changes: None,
             unpack: Unpack::Pages(None),
             values: Values::new(),
             chain: None,
@@ -113,6 +120,19 @@ impl Options {
     pub(crate) fn needing(&self, unpack: Unpack) -> Self {
         let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
         Self { unpack, ..self.clone() }
+    }
+
+    /// The same for a job that reads `revision`, where 0 is the latest.
+    pub(crate) fn at_revision(&self, revision: i64) -> Self {
+        Self {
+            moment: self.moment.or((revision > 0).then_some(Moment::Revision(revision))),
+            ..self.clone()
+        }
+    }
+
+    /// The same for a job that lists changes, also those that a compaction has removed from the member.
+    pub(crate) fn with_changes(&self, from: i64, prefix: &[u8]) -> Self {
+        Self { changes: Some((from, prefix.to_vec())), ..self.clone() }
     }
 
     /// Opens the raft files among `files`, which may be in an archive.
@@ -154,6 +174,9 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         Ok(mut opened) => {
             opened.remarks.extend(chained::left_out(path, &opened, unpacking));
             Ok(opened)
+        }
+        Err(error) if is_folder(&error) && is_continuous(path, unpacking) => {
+            archived::open(path, options, progress)
         }
         Err(error) if is_folder(&error) => match chained::newest(path, unpacking) {
             Some(chain) => chained::open(path, &chain, options, progress),

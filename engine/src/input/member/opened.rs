@@ -5,7 +5,7 @@ use std::{
     sync::OnceLock,
 };
 
-use super::{Error, Lacking, NotReplayed};
+use super::{Archived, Error, Lacking, NotReplayed};
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
@@ -42,8 +42,10 @@ pub struct Opened {
     pub(super) revisions: OnceLock<Option<(i64, i64)>>,
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
-    /// If a delta is lost: the last revision of the deltas after it.
+    /// If a delta or a piece is lost: the last revision that those after it can have.
     pub(crate) deltas_lost_to: Option<i64>,
+    /// Set for a moment of a continuous archive.
+    pub(crate) archived: Option<Archived>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -173,6 +175,7 @@ impl Opened {
             revisions: OnceLock::new(),
             remarks: Vec::new(),
             deltas_lost_to: None,
+            archived: None,
         }
     }
 
@@ -282,6 +285,11 @@ impl Opened {
             State::Replayed(report) => Some(report),
             State::DbDamaged | State::Failed(_) => None,
         }
+    }
+
+    /// How many entries of a WAL or of a continuous archive were applied; `None` without either.
+    pub(crate) fn entries_applied(&self) -> Option<u64> {
+        self.report().map(|report| report.applied).or(self.archived.as_ref().map(|it| it.applied))
     }
 
     /// Why the log was not applied, if it should have been.

@@ -58,7 +58,11 @@ pub(crate) fn open_shared(
     let key = (path.to_owned(), options.no_wal && has_log, options.wal_dir.clone());
     let suits = |it: &Opened| it.outline().is_none() || matches!(options.unpack, Unpack::Records);
     let is_current = |it: &Opened| {
-        it.check().is_ok() && it.unpacked().is_none_or(|one| one.archive.check().is_ok())
+        // A folder of deltas or pieces grows without a change to any file.
+        let is_folder = it.located.member.is_none() && it.located.path != it.located.db;
+        !is_folder
+            && it.check().is_ok()
+            && it.unpacked().is_none_or(|one| one.archive.check().is_ok())
     };
     let known = kept().iter().find(|(own, _)| *own == key).map(|(_, opened)| Arc::clone(opened));
     if let Some(opened) = known.filter(|opened| suits(opened) && is_current(opened)) {

@@ -58,6 +58,10 @@ impl Alarms {
         alarms
     }
 
+    pub(super) fn restart_as(&mut self, line: Line) {
+        (self.line, self.gate) = (line, self.gate_at_boot());
+    }
+
     /// The current restrictions.
     pub fn gate(&self) -> Gate {
         self.gate

@@ -81,7 +81,7 @@ impl Line {
         }
     }
 
-    fn of(version: &str) -> Option<Line> {
+    pub(crate) fn of(version: &str) -> Option<Line> {
         let version = Version::parse(version)?;
         Some(match (version.major, version.minor) {
             (..3, _) | (3, ..=4) => Line::V3_4,

@@ -34,7 +34,7 @@ pub use boot::{Base, Boot, BootError, Commit, ReadSnapfile, Target, Until};
 pub(crate) use deltas::Deltas;
 pub use error::{Error, Refusal};
 pub use files::RaftFiles;
-pub(crate) use image::{Content, mark, patch_with};
+pub(crate) use image::{Content, mark, patch, patch_with};
 pub use line::Line;
 pub use matching::kin::require_kin;
 pub use reach::Broken;

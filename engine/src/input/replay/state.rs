@@ -100,6 +100,13 @@ impl<'a> State<'a> {
         self.alarms = Alarms::new(self.line, Vec::new());
     }
 
+    /// Goes on by the rules of `line`, as after an upgrade.
+    pub(crate) fn restart_as(&mut self, line: Line) {
+        if std::mem::replace(&mut self.line, line) != line {
+            self.alarms.restart_as(line);
+        }
+    }
+
     /// The release line whose rules apply.
     pub fn line(&self) -> Line {
         self.line

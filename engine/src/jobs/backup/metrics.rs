@@ -13,7 +13,6 @@ use crate::{
     jobs::writing::{file_target, require_own, write_small},
 };
 
-const PREFIX: &str = "etcdsnap_save_";
 /// The exporter usually runs as another user.
 const MODE: u32 = 0o644;
 /// Name and help of the metrics about the last snapshot that was saved. A failure keeps their values.
@@ -85,11 +84,7 @@ impl Metrics {
         let mut labels =
             Vec::from_iter(self.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
         labels.sort();
-        if labels.is_empty() {
-            format!("{PREFIX}{name}")
-        } else {
-            format!("{PREFIX}{name}{{{}}}", labels.join(","))
-        }
+        if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
     }
 
     /// Writes the file. `saved` is `None` if the backup failed.
@@ -106,7 +101,7 @@ impl Metrics {
             None => {
                 let before = fs::read_to_string(self.target.given()).unwrap_or_default();
                 OF_SUCCESS.map(|(name, _)| {
-                    let name = self.series(name) + " ";
+                    let name = self.series(&format!("etcdsnap_save_{name}")) + " ";
                     before.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
                 })
             }
@@ -121,10 +116,21 @@ impl Metrics {
         ];
         let of_success =
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
-        let lines = of_run.into_iter().chain(of_success).map(|((name, help), value)| {
-            let (series, name) = (self.series(name), format!("{PREFIX}{name}"));
+        self.write("save", of_run.into_iter().chain(of_success))
+    }
+
+    /// Replaces the file with the gauges of a `job`: the name and the help of each, and its value.
+    pub(crate) fn write<'g>(
+        &self,
+        job: &str,
+        gauges: impl Iterator<Item = ((&'g str, &'g str), String)>,
+    ) -> Result<(), Error> {
+        let lines = gauges.map(|((name, help), value)| {
+            let name = format!("etcdsnap_{job}_{name}");
+            let series = self.series(&name);
             format!("# HELP {name} {help}\n# TYPE {name} gauge\n{series} {value}\n")
         });
-        write_small(&self.target, lines.collect::<String>().as_bytes(), MODE)
+        // The file may exist by now.
+        write_small(&Target::find(self.target.given())?, lines.collect::<String>().as_bytes(), MODE)
     }
 }

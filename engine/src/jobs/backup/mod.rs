@@ -4,6 +4,7 @@ pub mod compact;
 pub mod convert;
 pub mod list;
 pub mod metrics;
+pub mod moments;
 pub mod prune;
 pub mod receive;
 pub mod save;

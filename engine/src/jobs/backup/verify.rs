@@ -75,6 +75,10 @@ pub fn verify(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
+    if member::is_continuous(path, &options.reading.unpacking) {
+        let verification = super::moments::verify(path, &options.reading, progress)?;
+        return Ok(Answered::unread(path, Verified::of(path, verification)));
+    }
     let mut verified = ask(path, &options.reading, progress, |input| {
         input.require_meant()?;
         let passes = if input.report().is_some() { Passes::Several } else { Passes::One };

@@ -128,6 +128,7 @@ fn shelf(
             _ => false,
         },
     };
+    let may_be_shelf = may_be_shelf && !member::is_continuous(path, &reading.unpacking);
     let shelf = match may_be_shelf.then(|| Shelf::of(path, Depth::All, reading, progress)) {
         // A URL whose list is denied may be the name of a missing object.
         Some(Err(error)) if error.archive().is_some_and(archive::Error::is_denied) => None,

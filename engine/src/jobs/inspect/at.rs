@@ -6,7 +6,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
-    input::member::{Options, Unpack},
+    input::member::{Moment, Options, Unpack},
     jobs::{Answered, Input, ask},
     keyspace::mvcc::KeySpace,
 };
@@ -37,7 +37,7 @@ pub fn at(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    let reading = reading.needing(Unpack::Records);
+    let reading = Options { moment: Some(Moment::At(time)), ..reading.needing(Unpack::Records) };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
 }
 
@@ -52,7 +52,8 @@ pub fn before(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    let reading = reading.needing(Unpack::Records);
+    let reading =
+        Options { moment: Some(Moment::Before(time)), ..reading.needing(Unpack::Records) };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
 }
 
@@ -73,6 +74,18 @@ pub(crate) fn choose(
     let space = input.key_space(progress)?;
     let clock = Clock::read(input, progress)?;
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
+    if let Some(archived) = input.archived.as_ref().filter(
+        |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
+    ) {
+        let (revision, certain) = (newest, Some(archived.known_by(time)));
+        return Ok(At {
+            revision,
+            written: clock.written(revision),
+            certain,
+            possible: revision,
+            next: None,
+        });
+    }
     let possible = clock.newest_by(time).unwrap_or(newest).min(newest);
     if possible < oldest {
         return Err(refused(too_early(&space, &clock, time)));

@@ -31,6 +31,8 @@ pub struct Options {
     pub prefix: Vec<u8>,
     /// Whether to include the values of both sides.
     pub values: bool,
+    /// For a continuous archive: the moment of each side, instead of that of its revision.
+    pub moments: [Option<member::Moment>; 2],
 }
 
 /// Both sides and the numbers of differences. The differences themselves go to the sink, in key order.
@@ -157,7 +159,9 @@ pub(crate) fn ask_both<T>(
     progress: &dyn Progress,
     question: impl Fn([One<'_, '_>; 2]) -> Result<T, Error>,
 ) -> Result<(T, Vec<StateRead>), Error> {
-    let Some(after) = after else {
+    // Two moments of an archive may lie on either side of a compaction.
+    let is_archive = || member::is_continuous(before, &options.reading.unpacking);
+    let Some(after) = after.or_else(|| is_archive().then_some(before)) else {
         if options.from.is_none() && options.to.is_none() {
             let message = "both sides are the same: give a revision or a second input";
             return Err(Cause::Option(message.into()).into());
@@ -177,8 +181,11 @@ pub(crate) fn ask_both<T>(
         (false, [true, _] | [_, true]) => options.reading.for_file(),
         _ => options.reading.clone(),
     };
-    let first = ask(before, &reading(dirs[0]), progress, |first| {
-        ask(after, &reading(dirs[1]), progress, |second| {
+    let side = |is_dir, moment, revision: Option<i64>| {
+        member::Options { moment, ..reading(is_dir) }.at_revision(revision.unwrap_or_default())
+    };
+    let first = ask(before, &side(dirs[0], options.moments[0], options.from), progress, |first| {
+        ask(after, &side(dirs[1], options.moments[1], options.to), progress, |second| {
             scan(first, before, progress, |one| {
                 scan(second, after, progress, |other| question([one, other]))
             })

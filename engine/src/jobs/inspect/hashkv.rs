@@ -47,7 +47,7 @@ pub fn hashkv(
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
     not_negative(options.revision)?;
-    ask(path, &options.reading, progress, |input| {
+    ask(path, &options.reading.at_revision(options.revision), progress, |input| {
         let hash = input.scan(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
         })??;

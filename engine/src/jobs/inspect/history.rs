@@ -52,7 +52,8 @@ pub fn history(
     progress: &dyn Progress,
 ) -> Result<Answered<History>, Error> {
     let revision = not_negative(options.revision)?;
-    ask(path, &options.reading, progress, |input| {
+    let reading = options.reading.at_revision(revision).with_changes(0, &options.key);
+    ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
         let found = mvcc::log::history(&space, &options.key, Some(revision), progress)?;

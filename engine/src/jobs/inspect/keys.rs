@@ -62,6 +62,15 @@ pub enum Which {
     Prefix(Vec<u8>),
 }
 
+impl Which {
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Key(own) => key == own,
+            Self::Prefix(prefix) => key.starts_with(prefix),
+        }
+    }
+}
+
 impl Default for Which {
     /// Selects all keys.
     fn default() -> Self {
@@ -135,7 +144,7 @@ pub fn keys<T, S: Sink<T>>(
         return Ok(Answered { answer: Long { head, sink }, committed, state });
     }
     let question = |input: &Input| list(input, options, progress, &render, &begin);
-    let reading = options.reading.needing(Unpack::Records);
+    let reading = options.reading.at_revision(options.revision).needing(Unpack::Records);
     match options.which {
         // If the key is absent, a damaged record may have hidden it, so all records must be verified.
         Which::Key(_) => {
@@ -157,10 +166,7 @@ fn by_index(
         return Ok(None);
     }
     let (Which::Key(from) | Which::Prefix(from)) = &options.which;
-    let is_wanted = |key: &[u8]| match options.which {
-        Which::Key(_) => key == from,
-        Which::Prefix(_) => key.starts_with(from),
-    };
+    let is_wanted = |key: &[u8]| options.which.has(key);
     let (mut records, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
     let is_whole = container.keys(from, |entry| {
         if !is_wanted(entry.key) {

@@ -54,7 +54,12 @@ pub fn log<T: Send, S: Sink<T>>(
         let message = format!("invalid range: revision {from} is after revision {to}");
         return Err(Cause::Option(message.into()).into());
     }
-    ask(path, &options.reading, progress, |input| {
+    let Span { from, to } = options.span;
+    let reading = options
+        .reading
+        .at_revision(to.unwrap_or_default())
+        .with_changes(from.unwrap_or_default(), &options.prefix);
+    ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let head = Head { compact_revision: space.compact_revision() };
         let clock = Clock::read(input, progress)?;

@@ -240,7 +240,7 @@ pub fn top(
         compaction: options.compaction,
         most: options.limit,
     };
-    ask(path, &options.reading, progress, |input| {
+    ask(path, &options.reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
         Ok(Top { bytes, pages, ..top })

@@ -133,7 +133,8 @@ pub fn audit<T: Send, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Audit<S>>, Error> {
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+    let reading = options.objects.reading.with_changes(0, b"");
+    ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
         if options.objects.prefix.is_none() {

@@ -157,7 +157,8 @@ pub fn history<T: Send, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<History<S>>, Error> {
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+    let reading = options.objects.reading.with_changes(0, b"");
+    ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
         if options.objects.prefix.is_none() {

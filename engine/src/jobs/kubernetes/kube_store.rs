@@ -236,7 +236,7 @@ pub(crate) fn ask_store<T>(
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     not_negative(options.revision)?;
-    let answered = ask(path, reading, progress, |input: &Input| {
+    let answered = ask(path, &reading.at_revision(options.revision), progress, |input: &Input| {
         let space = input.key_space(progress)?;
         let view = View::at(&space, Some(options.revision), progress)?;
         let layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;

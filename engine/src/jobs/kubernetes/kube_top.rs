@@ -161,7 +161,7 @@ pub fn top(
         compaction: None,
         most: options.limit,
     };
-    ask(path, &options.objects.reading, progress, |input| {
+    ask(path, &options.objects.reading.at_revision(options.objects.revision), progress, |input| {
         let (top, bytes, _) = measure(input, &wanted, progress, |usage| {
             let mut prefixes = Prefixes::new(options.objects.prefix.as_deref());
             add_prefixes(usage, &mut prefixes);

@@ -53,6 +53,7 @@ pub struct StateRead {
     pub archive_damage: Vec<Finding>,
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
     pub remarks: Vec<Finding>,
+    pub(crate) applied: Option<u64>,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
     pub kube: super::coverage::Coverage,
@@ -75,12 +76,13 @@ impl StateRead {
                 .map(|one| one.checked.findings.clone())
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
+            applied: input.entries_applied(),
         }
     }
 
     /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.
     pub fn entries_applied(&self) -> Option<u64> {
-        self.report.as_ref().map(|report| report.applied)
+        self.report.as_ref().map(|report| report.applied).or(self.applied)
     }
 }
 

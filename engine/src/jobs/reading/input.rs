@@ -258,7 +258,11 @@ impl Input {
                 .cloned()
                 .collect();
             let error = Error::new(snapshot::Error::Damaged { findings }).at(&self.located().path);
-            return Err(error.while_doing("nothing was written").hint(Hint::DeltasTo(revision)));
+            let hint = self
+                .archived
+                .as_ref()
+                .map_or(Hint::DeltasTo(revision), |it| Hint::PiecesTo(it.index));
+            return Err(error.while_doing("nothing was written").hint(hint));
         }
         let Some(lacking) = self.lacking() else { return Ok(()) };
         let hint = Hint::GoOnTo(lacking.0.good_to);
@@ -301,6 +305,9 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the options that the
     /// member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
+        if let Some(archived) = &self.archived {
+            return archived.identity;
+        }
         if let Some(Manifest { facts, .. }) = self.manifest() {
             return Some(RaftIdentity { member: facts.member_id?, cluster: facts.cluster_id? });
         }
@@ -410,6 +417,8 @@ pub(crate) fn refused(path: &Path, error: member::Error) -> Error {
     let error = match error {
         error @ member::Error::NoMember { .. } => Error::new(error).hint(Hint::NoLogOptions),
         error @ member::Error::NotEtcd { .. } => Error::new(error).hint(Hint::PagesOnly),
+        error @ member::Error::NoMoment { .. } => Error::new(error).hint(Hint::Moments),
+        error @ member::Error::Unusable { .. } => Error::new(error).hint(Hint::Verify),
         member::Error::Archive { path, source } => Error::new(source).at(&path),
         member::Error::Locate(error) => error.into(),
         member::Error::Bolt(error) => error.into(),

@@ -140,7 +140,8 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
         plan.first_db().filter(|_| !plan.selects() && !plan.contents.compact && !options.dry_run);
     let directory = first_db.map(|db| existing_above(&db).to_path_buf());
     let unpack = if plan.is_copy() { Unpack::Pages } else { Unpack::RecordsOrPages }(directory);
-    Input::work_on(path, &options.reading.needing(unpack), progress, |input| {
+    let reading = options.reading.at_revision(plan.contents.revision.unwrap_or_default());
+    Input::work_on(path, &reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;
         restore_input(input, &plan, options, &Known::default(), progress)
     })

@@ -63,6 +63,11 @@ impl<'a> KeySpace<'a> {
         Ok(Self { bucket, compact_revision, current_revision, last_record })
     }
 
+    /// The same records with another compaction mark. None that is later than the mark may have been removed.
+    pub(crate) fn compacted_to(self, compact_revision: i64) -> Self {
+        Self { compact_revision, ..self }
+    }
+
     /// Resolves a requested revision. `None` and 0 mean the newest one.
     ///
     /// # Errors

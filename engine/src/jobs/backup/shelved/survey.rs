@@ -14,6 +14,7 @@ use crate::{
     base::time::Time,
     error::Error,
     input::archive::{self, Holds, Stored, is_local},
+    input::continuous::Run,
     input::datadir::{Located, is_member, locate, size_bytes},
     input::member,
     input::shelf::{self, Chain, Link, Promise, chains},
@@ -136,6 +137,14 @@ struct Survey<'s> {
 
 impl Survey<'_> {
     fn folder(&mut self, dir: &Path, level: usize) -> Result<(), Error> {
+        // Its bases look like backups, but its pieces need them.
+        if Run::format_of(dir).is_some() {
+            self.skip(
+                dir.to_owned(),
+                "a part of a continuous archive, which is verified on its own",
+            );
+            return Ok(());
+        }
         let folder = match self.reading.unpacking.folder(dir, self.depth == Depth::All) {
             Ok(folder) => folder,
             // Its backups are unknown, so it must not pass in silence.

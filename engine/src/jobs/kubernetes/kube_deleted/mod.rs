@@ -148,7 +148,8 @@ pub fn deleted<T: Send, S: Sink<T>>(
 ) -> Result<Answered<Long<Summary, S>>, Error> {
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
-    ask_store(path, (&options.objects, &options.objects.reading), progress, |store| {
+    let reading = options.objects.reading.with_changes(0, b"");
+    ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
         if in_use.is_empty() {

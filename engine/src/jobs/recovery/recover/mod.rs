@@ -139,7 +139,9 @@ impl Found {
         };
         // A difference that may be a refused write is only a note, but nothing settles it.
         let matters = |it: &Finding| {
-            with_notes || it.severity != Severity::Note || it.code == Code::WriteNotInDb
+            with_notes
+                || it.severity != Severity::Note
+                || matches!(it.code, Code::WriteNotInDb | Code::ArchiveMoment)
         };
         let mut warnings: Vec<Finding> =
             self.answer.findings.iter().filter(|it| matters(it) && !is_told(it)).cloned().collect();

@@ -174,6 +174,7 @@ impl<'r> Restoring<'r> {
             (Trailer::Present(digest), _) => {
                 format!("sha256 {digest} and structure: every byte is as it was saved")
             }
+            _ if self.input.archived.is_some() => "the sha256 of the base, the checksums of the entries, and the structure".to_owned(),
             (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are sound; \
                           changed values would go unnoticed"
                 .to_owned(),

@@ -68,7 +68,7 @@ impl Lead {
             lent: Vec::new(),
             after_own: false,
             built: None,
-            applied: inputs.opened(place).and_then(Opened::report).map_or(0, |it| it.applied),
+            applied: inputs.opened(place).and_then(Opened::entries_applied).unwrap_or_default(),
             origin: None,
             repairs: Vec::new(),
             unsettled: Vec::new(),

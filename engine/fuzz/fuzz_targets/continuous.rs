@@ -1,0 +1,3 @@
+#![no_main]
+
+etcdsnap_fuzz::target!(archives::continuous, mutate::bytes, seeds::blocks);

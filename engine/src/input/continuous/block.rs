@@ -1,0 +1,156 @@
+//! A block: entries with their times, compressed, perhaps encrypted, in a frame with a checksum.
+//!
+//! A piece is a sequence of frames, so pieces are merged and checked without a key.
+
+use std::{io, sync::Arc};
+
+use super::{End, Run, millis};
+use crate::{
+    base::{crc32c, raw::Raw, time::Time},
+    input::archive::{Error, Recipients, Unpacking, is_encrypted},
+    input::container::{DEFAULT_LEVEL, ReadAt, zstd},
+    input::replay::Line,
+};
+
+const MAGIC: &[u8; 4] = b"ESA1";
+const FRAME_HEAD: usize = 12;
+const BLOCK_HEAD: usize = 32;
+const ENTRY_HEAD: usize = 40;
+
+/// The limit for a block before compression. etcd advises against requests above 10 MiB.
+const MOST_BYTES: usize = 256 << 20;
+
+/// The release lines, by the minor version that stands for them.
+const LINES: [(u64, Line); 4] =
+    [(4, Line::V3_4), (5, Line::V3_5), (6, Line::V3_6), (7, Line::V3_7)];
+
+/// A committed entry.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'b> {
+    pub index: u64,
+    pub term: u64,
+    /// The earliest and the latest time at which it was committed.
+    pub written: (Time, Time),
+    pub kind: i32,
+    pub data: &'b [u8],
+}
+
+impl<'b> Entry<'b> {
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        let numbers = [self.index, self.term, millis(self.written.0), millis(self.written.1)];
+        out.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
+        out.extend(self.kind.to_le_bytes());
+        // `seal` refuses what is too long.
+        out.extend(u32::try_from(self.data.len()).unwrap_or(u32::MAX).to_le_bytes());
+        out.extend_from_slice(self.data);
+    }
+
+    fn take(bytes: &mut &'b [u8]) -> Option<Self> {
+        let raw = Raw::new(bytes);
+        let data = raw.slice(ENTRY_HEAD, raw.u32_le(36)?.try_into().ok()?)?;
+        *bytes = raw.tail(ENTRY_HEAD + data.len())?;
+        let written = (Time::from_millis(raw.u64_le(16)?), Time::from_millis(raw.u64_le(24)?));
+        Some(Self {
+            index: raw.u64_le(0)?,
+            term: raw.u64_le(8)?,
+            written,
+            kind: raw.u32_le(32)?.cast_signed(),
+            data,
+        })
+    }
+}
+
+/// Makes the frame for the encoded `entries`, which follow the entry `after`.
+pub fn seal(
+    run: &Run,
+    (after, end): (u64, &End),
+    entries: &[u8],
+    recipients: Option<&Recipients>,
+) -> io::Result<Vec<u8>> {
+    let minor = LINES.iter().find(|(_, line)| *line == end.line).map_or(0, |(minor, _)| *minor);
+    let head = [millis(run.started), after, millis(end.current), minor].map(u64::to_le_bytes);
+    let plain = [head.as_flattened(), entries].concat();
+    if plain.len() > MOST_BYTES {
+        return Err(io::Error::other(format!(
+            "entry {} is too long: a block holds {MOST_BYTES} bytes",
+            end.index
+        )));
+    }
+    let mut body = zstd::compress_with_checksum(&plain, DEFAULT_LEVEL)?;
+    if let Some(recipients) = recipients {
+        let compressed = std::mem::take(&mut body);
+        recipients.encrypt(&mut body, |out| out.write_all(&compressed))?;
+    }
+    let len = u32::try_from(body.len()).map_err(io::Error::other)?;
+    Ok([MAGIC, &len.to_le_bytes(), &crc32c::extend(0, &body).to_le_bytes(), &body[..]].concat())
+}
+
+/// Returns the body of the frame at `offset` if its checksum is right, and moves on to the next frame.
+pub(super) fn next_body<'p>(piece: &'p [u8], offset: &mut usize) -> Option<&'p [u8]> {
+    let rest = piece
+        .get(std::mem::replace(offset, piece.len())..)
+        .filter(|rest| rest.starts_with(MAGIC))?;
+    let raw = Raw::new(rest);
+    let body = raw.slice(FRAME_HEAD, raw.u32_le(4)?.try_into().ok()?)?;
+    *offset -= rest.len() - FRAME_HEAD - body.len();
+    (raw.u32_le(8)? == crc32c::extend(0, body)).then_some(body)
+}
+
+/// Whether all frames of a piece have the right checksums.
+pub fn is_sound(piece: &[u8]) -> bool {
+    let mut offset = 0;
+    std::iter::from_fn(|| (offset < piece.len()).then(|| next_body(piece, &mut offset)))
+        .all(|body| body.is_some())
+}
+
+/// A block whose entries follow each other.
+#[derive(Debug)]
+pub struct Block {
+    plain: Vec<u8>,
+    pub(super) after: u64,
+    pub(super) last: u64,
+    /// No later entry was committed before this time.
+    pub current: Time,
+    pub line: Line,
+}
+
+impl Block {
+    /// Returns `None` unless `body` is a block of `run`.
+    pub(super) fn open(
+        body: &[u8],
+        run: &Run,
+        unpacking: &Unpacking,
+    ) -> Result<Option<Self>, Error> {
+        if !is_encrypted(body) {
+            return Ok(Self::decode(body, run));
+        }
+        let file: Arc<dyn ReadAt> = Arc::new(body.to_vec());
+        match unpacking.decrypt(&file).and_then(|content| Ok(content.read(0..content.size())?)) {
+            Ok(compressed) => Ok(Self::decode(&compressed, run)),
+            Err(error) if error.is_damage() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn decode(compressed: &[u8], run: &Run) -> Option<Self> {
+        let len = usize::try_from(zstd::content_bytes(compressed)?)
+            .ok()
+            .filter(|len| *len <= MOST_BYTES)?;
+        let plain = zstd::decompress(compressed, len).ok()?;
+        let raw = Raw::new(&plain);
+        raw.u64_le(0).filter(|started| *started == millis(run.started))?;
+        let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));
+        let (_, line) = LINES.into_iter().find(|(minor, _)| Some(*minor) == raw.u64_le(24))?;
+        let (mut rest, mut last) = (raw.tail(BLOCK_HEAD)?, after);
+        while !rest.is_empty() {
+            last = last.checked_add(1)?;
+            Entry::take(&mut rest).filter(|entry| entry.index == last)?;
+        }
+        Some(Self { plain, after, last, current, line })
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        let mut rest = self.plain.get(BLOCK_HEAD..).unwrap_or_default();
+        std::iter::from_fn(move || Entry::take(&mut rest))
+    }
+}

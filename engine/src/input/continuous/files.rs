@@ -1,0 +1,61 @@
+//! Reads and checks single files. This needs no key.
+
+use std::io::{self, Read};
+
+use super::{Base, Piece, Run, block};
+use crate::{
+    base::{
+        crc32c,
+        progress::{Progress, Silent},
+    },
+    input::archive::{Cursor, Error, Unpacking},
+};
+
+impl Base {
+    /// Whether the file has the checksum in its name.
+    pub fn is_sound(
+        &self,
+        run: &Run,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<bool, Error> {
+        let file = unpacking.bytes(&self.path(run), progress)?;
+        progress.begin("verify", file.size());
+        Ok(crc_of(Cursor::new(&*file, progress))? == self.crc)
+    }
+}
+
+pub fn crc_of(mut file: impl Read) -> io::Result<u32> {
+    let (mut crc, mut bytes) = (0, Vec::new());
+    while file.by_ref().take(1 << 20).read_to_end(&mut bytes)? > 0 {
+        crc = crc32c::extend(crc, &bytes);
+        bytes.clear();
+    }
+    Ok(crc)
+}
+
+impl Piece {
+    /// Returns `None` unless the length and all checksums are right.
+    pub fn read_sound(&self, unpacking: &Unpacking) -> Result<Option<Vec<u8>>, Error> {
+        Ok(Some(self.read(unpacking)?)
+            .filter(|bytes| self.has_its_length && block::is_sound(bytes)))
+    }
+
+    pub(super) fn read(&self, unpacking: &Unpacking) -> Result<Vec<u8>, Error> {
+        let file = unpacking.bytes(&self.path, &Silent)?;
+        Ok(file.read(0..file.size().min(self.bytes))?)
+    }
+
+    pub fn damaged(&self) -> String {
+        format!("{} is damaged", self.path.display())
+    }
+}
+
+/// Names the entries between `reached` and the piece that follows `after`.
+pub fn missing(run: &Run, reached: u64, after: u64) -> String {
+    format!(
+        "{} lacks the piece with the entries {} to {after}",
+        run.path.display(),
+        reached.saturating_add(1)
+    )
+}

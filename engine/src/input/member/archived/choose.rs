@@ -1,0 +1,266 @@
+//! Chooses the base for a moment, and says how close the state came to it.
+
+use std::{path::Path, time::Duration};
+
+use super::{Archived, Goal, Start, history};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    base::{progress::Progress, time::Time},
+    input::continuous::{Made, Run, runs},
+    input::member::{Error, Opened, Options},
+};
+
+/// A state that may be further from the wanted time gets a warning.
+const EXACT: Duration = Duration::from_secs(2);
+
+/// A moment of a continuous archive. Its state also has the leases and users of that moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Moment {
+    /// Just after this revision of the newest history was written.
+    Revision(i64),
+    /// With every entry that may have been written by this time.
+    At(Time),
+    /// With the entries that were certainly written before this time.
+    Before(Time),
+}
+
+/// Opens the moment that `options` name, or else the newest.
+pub(in crate::input::member) fn open(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let runs = runs(path, &options.unpacking).map_err(|error| Error::of_archive(path, error))?;
+    let chooser = Chooser {
+        path,
+        runs: &runs,
+        goal: Goal { index: options.to, moment: options.moment },
+        options,
+        progress,
+    };
+    if options.from_wal {
+        return Err(chooser.refused(
+            "the log of an archive always continues a base, and cannot be read alone".to_owned(),
+        ));
+    }
+    let mut remarks = Vec::new();
+    let (start, mut opened, mut reached) = chooser.state(&mut remarks)?;
+    remarks.extend(chooser.remarks(&start, &reached));
+    if let Some(wanted) = &options.changes {
+        opened = history::joined(
+            &runs,
+            (&start, opened, &mut reached),
+            wanted,
+            &mut remarks,
+            options,
+            progress,
+        )?;
+    }
+    if reached.lost.is_some() {
+        // An entry makes at most one revision.
+        let last = start
+            .run
+            .last_piece(&options.unpacking)
+            .map_err(|error| Error::of_archive(path, error))?;
+        let lost = last.map_or(0, |piece| piece.end.index.saturating_sub(reached.index));
+        opened.deltas_lost_to = Some(reached.revision.saturating_add_unsigned(lost.max(1)));
+    }
+    path.clone_into(&mut opened.located.path);
+    let opened = Opened { remarks, archived: Some(reached), ..opened };
+    match &options.wal_dir {
+        Some(wal_dir) => opened.continued(wal_dir, options, progress),
+        None => Ok(opened),
+    }
+}
+
+struct Chooser<'c> {
+    path: &'c Path,
+    runs: &'c [Run],
+    goal: Goal,
+    options: &'c Options,
+    progress: &'c dyn Progress,
+}
+
+impl Chooser<'_> {
+    fn time(&self) -> Option<Time> {
+        match self.goal.moment? {
+            Moment::At(time) | Moment::Before(time) => Some(time),
+            Moment::Revision(_) => None,
+        }
+    }
+
+    /// Whether the caller named a revision or an entry. Each history has its own.
+    fn is_numbered(&self) -> bool {
+        self.time().is_none() && (self.goal.index.is_some() || self.goal.moment.is_some())
+    }
+
+    fn state(&self, remarks: &mut Vec<Finding>) -> Result<(Start, Opened, Archived), Error> {
+        let newest = self.runs.last().map(|run| run.history);
+        let mut later: Option<Start> = None;
+        for run in
+            self.runs.iter().rev().filter(|run| !self.is_numbered() || Some(run.history) == newest)
+        {
+            let mut damage = None;
+            for start in Start::all(run, self.options)?.into_iter().rev() {
+                if !self.goal.allows(&start.base) {
+                    later = Some(start);
+                    continue;
+                }
+                let (opened, reached) = match start.replay(self.goal, self.options, self.progress) {
+                    // The entries from an earlier base lead here too, unless they gave other keys than the member has.
+                    Err(error @ Error::Unusable { .. }) if start.base.made != Made::Mismatch => {
+                        remarks.push(warning(
+                            Code::ArchiveLost,
+                            format!("{error}; another one takes its place"),
+                        ));
+                        damage = Some(error);
+                        continue;
+                    }
+                    replayed => replayed?,
+                };
+                if self.is_numbered()
+                    && !self.goal.is_reached(&reached)
+                    && self.options.wal_dir.is_none()
+                {
+                    return self
+                        .within(later.as_ref())?
+                        .ok_or_else(|| self.beyond(&reached, later.as_ref()));
+                }
+                if let Some(next) =
+                    later.filter(|next| next.base.made == Made::Mismatch && reached.applied > 0)
+                {
+                    let message = format!(
+                        "by {}, the archive gave other keys than the member had: this state may be wrong",
+                        next.base.time
+                    );
+                    remarks.push(warning(Code::ArchiveMismatch, message));
+                }
+                return Ok((start, opened, reached));
+            }
+            if let Some(damage) = damage {
+                return self.within(later.as_ref())?.ok_or(damage);
+            }
+        }
+        self.within(later.as_ref())?.ok_or_else(|| self.too_early(later.as_ref()))
+    }
+
+    /// A later base, if its own history still has the wanted revision.
+    fn within(&self, later: Option<&Start>) -> Result<Option<(Start, Opened, Archived)>, Error> {
+        let (Some(start), Some(Moment::Revision(wanted)), None) =
+            (later, self.goal.moment, self.goal.index)
+        else {
+            return Ok(None);
+        };
+        let (opened, reached) = start.replay(self.goal, self.options, self.progress)?;
+        let has_it = opened.known_revisions().is_some_and(|(_, compacted)| compacted <= wanted);
+        Ok(has_it.then(|| (start.clone(), opened, reached)))
+    }
+
+    fn too_early(&self, oldest: Option<&Start>) -> Error {
+        self.refused(match oldest {
+            Some(Start { base, .. }) => format!(
+                "the oldest moment is {}, with revision {} and entry {}{}",
+                base.time,
+                base.revision,
+                base.index,
+                self.other_histories()
+            ),
+            None => {
+                "the archive has no base snapshot; the archiver stores one soon after it starts"
+                    .to_owned()
+            }
+        })
+    }
+
+    fn beyond(&self, reached: &Archived, later: Option<&Start>) -> Error {
+        let end = format!("revision {} and entry {}", reached.revision, reached.index);
+        match (&reached.lost, later) {
+            (Some(lost), _) => Error::Unusable {
+                path: self.path.to_owned(),
+                why: format!("{lost}; all up to {end} can be read"),
+            },
+            (None, Some(Start { base, .. })) => self.refused(format!(
+                "the archive has a gap from {end} to revision {} and entry {}",
+                base.revision, base.index
+            )),
+            (None, None) => {
+                self.refused(format!("the archive ends at {end}{}", self.other_histories()))
+            }
+        }
+    }
+
+    fn other_histories(&self) -> &'static str {
+        match self.is_numbered() && !self.runs.is_sorted_by(|one, next| one.history == next.history)
+        {
+            true => {
+                " in its newest history; for an earlier history, give a time or the folder of its run"
+            }
+            false => "",
+        }
+    }
+
+    fn refused(&self, why: String) -> Error {
+        Error::NoMoment { path: self.path.to_owned(), why }
+    }
+
+    fn remarks(&self, start: &Start, reached: &Archived) -> Vec<Finding> {
+        let Archived { index, revision, current, .. } = *reached;
+        let message = format!(
+            "the archive at revision {revision} (entry {index}, history {}): the base of {} and {}{}",
+            start.run.history,
+            start.base.time,
+            counted(reached.applied, "entry", "entries"),
+            reached
+                .last
+                .map(|written| format!(", the last written {}", between(written)))
+                .unwrap_or_default()
+        );
+        let mut remarks = vec![Finding::note(Code::ArchiveMoment, Place::File, message)];
+        if let Some(lost) = &reached.lost {
+            let message = format!(
+                "{lost}; the state ends at entry {index}, and has every write before {current}"
+            );
+            remarks.push(Finding::damage(Code::ArchiveLost, Place::File, message));
+            return remarks;
+        }
+        let doubt = match (self.goal.moment, reached.last, reached.next) {
+            _ if self.goal.index.is_some() => None,
+            (Some(Moment::At(time)), Some(last), _) if last.1.since(time) > EXACT => Some(format!(
+                "the last entries may be later than {time}: they were written {}",
+                between(last)
+            )),
+            (Some(Moment::At(time) | Moment::Before(time)), _, next)
+                if time.since(current) > EXACT =>
+            {
+                Some(match next {
+                    Some(next) => format!(
+                        "the next entries may be earlier than {time} too: they were written {}",
+                        between(next)
+                    ),
+                    None => format!(
+                        "the archive lacks whatever was written {}",
+                        between((current, time))
+                    ),
+                })
+            }
+            (None, ..) if self.runs.last() != Some(&start.run) => Some(format!(
+                "the newest run has no base snapshot, so this state is that of {current}"
+            )),
+            _ => None,
+        };
+        remarks.extend(doubt.map(|doubt| warning(Code::ArchiveGap, doubt)));
+        remarks
+    }
+}
+
+fn between((earliest, latest): (Time, Time)) -> String {
+    format!(
+        "between {earliest} and {latest}, an interval of {:.1} s",
+        latest.since(earliest).as_secs_f64()
+    )
+}
+
+pub(super) fn warning(code: Code, message: String) -> Finding {
+    Finding::warning(code, Place::File, message)
+}

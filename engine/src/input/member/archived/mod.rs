@@ -1,0 +1,11 @@
+//! Opens one moment of a continuous archive: a base, with the entries up to that moment applied.
+//!
+//! `choose` finds the base, `apply` replays the entries, and `history` joins many such states for the jobs that list changes.
+
+mod apply;
+mod choose;
+mod history;
+
+pub(crate) use apply::{Archived, Goal, Start};
+pub use choose::Moment;
+pub(super) use choose::open;

@@ -1,0 +1,321 @@
+//! Says which moments of a continuous archive can be restored, and verifies it.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use crate::{
+    base::finding::{self, Code, Finding, Place, Severity, counted},
+    base::{ids::ClusterId, progress::Progress, time::Time},
+    error::{Error, ErrorKind},
+    input::archive,
+    input::continuous::{Base, FORMAT, Made, Piece, Run, missing, pieces, runs, uncovered},
+    input::member::{Goal, Options, Start},
+    jobs::{
+        Input,
+        reading::{
+            input::{of_archive, refused},
+            json,
+        },
+        writing::{scratch_for, verified},
+    },
+    keyspace::snapshot::Verification,
+};
+
+/// The moments of an archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase", tag = "kind", rename = "archive")]
+#[non_exhaustive]
+pub struct Moments {
+    /// The path that was given.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// The version of the format.
+    pub format: u64,
+    /// Whether the newest base is encrypted.
+    pub encrypted: bool,
+    /// Number of base snapshots.
+    pub bases: u64,
+    /// Number of pieces of the log.
+    pub pieces: u64,
+    /// The length of all files.
+    pub bytes: u64,
+    /// What can be restored, the oldest first. Between two spans lies a gap.
+    pub spans: Vec<Span>,
+    /// The gaps, and the damaged and missing files.
+    #[serde(serialize_with = "finding::by_cause")]
+    pub findings: Vec<Finding>,
+}
+
+/// A time of which every moment can be restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Span {
+    /// The folder of its run, which is an input too.
+    #[serde(serialize_with = "json::path")]
+    pub run: PathBuf,
+    /// A restore of the cluster begins the next history.
+    pub history: u64,
+    /// The cluster.
+    pub cluster_id: ClusterId,
+    /// The oldest moment.
+    pub from: Time,
+    /// The span has every write before this time.
+    pub to: Time,
+    /// The revision at `from`.
+    pub first_revision: i64,
+    /// Raft index of the last entry at `from`.
+    pub first_index: u64,
+    /// Raft index of the last entry.
+    pub last_index: u64,
+}
+
+impl std::fmt::Display for Span {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { from, to, first_revision, first_index, last_index, history, .. } = self;
+        write!(
+            f,
+            "{from} to {to} (history {history}, from revision {first_revision}, entries {first_index} to {last_index})"
+        )
+    }
+}
+
+impl Moments {
+    /// Whether no file is known to be damaged or missing.
+    pub fn is_sound(&self) -> bool {
+        self.findings.iter().all(|finding| finding.severity != Severity::Damage)
+    }
+}
+
+/// Describes the archive at `path` by the names and lengths of its files. This needs no key.
+///
+/// # Errors
+/// If the archive cannot be listed, or has a later format.
+pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Moments, Error> {
+    Survey { reading, reads: false, progress }.of(path)
+}
+
+/// Checks every file. With the key, it also replays the entries from base to base, and verifies each state.
+pub(super) fn verify(
+    path: &Path,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<Verification, Error> {
+    let found = Survey { reading, reads: true, progress }.of(path)?;
+    let mut verification = Verification::default();
+    let (is_sound, (mut states, mut failed)) = (found.is_sound(), (Some(0), Vec::new()));
+    let files = format!(
+        "{} and {}",
+        counted(found.bases, "base", "bases"),
+        counted(found.pieces, "piece", "pieces")
+    );
+    verification.add("archive", format!("the checksums of {files}"), found.findings);
+    found.spans.iter().for_each(|span| verification.add("moments", span.to_string(), Vec::new()));
+    // Damage that has a name would only be found again.
+    for run in runs(path, &reading.unpacking).map_err(of_archive(path))?.iter().filter(|_| is_sound)
+    {
+        let starts = Start::all(run, reading).map_err(|error| refused(path, error))?;
+        for (place, start) in starts.iter().enumerate() {
+            let why = match replay(
+                start,
+                starts.get(place + 1).map(|next| &next.base),
+                reading,
+                progress,
+            ) {
+                Err(error) if matches!(error.archive(), Some(archive::Error::NoIdentity)) => {
+                    states = None;
+                    continue;
+                }
+                Err(error) if error.kind() == ErrorKind::Damage => Ok(Some(format!("{error:?}"))),
+                why => why,
+            };
+            // The writer may have removed an old base meanwhile.
+            if matches!(why, Ok(None))
+                || !matches!(reading.unpacking.stored(&start.base.path(run)), Ok(None))
+            {
+                failed.extend(why?.map(lost));
+                states = states.map(|states| states + 1);
+            }
+        }
+    }
+    if is_sound {
+        let unread = || "not replayed, because no identity was given".to_owned();
+        verification.add(
+            "replay",
+            states.map_or_else(unread, |states| {
+                format!("the entries after {}", counted(states, "base", "bases"))
+            }),
+            failed,
+        );
+    }
+    Ok(verification)
+}
+
+/// Says why the entries from `start` do not lead to the `next` base.
+fn replay(
+    start: &Start,
+    next: Option<&Base>,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<String>, Error> {
+    let goal = Goal { index: next.map(|next| next.index), moment: None };
+    let (opened, reached) =
+        start.replay(goal, reading, progress).map_err(|error| refused(&start.run.path, error))?;
+    let state = Input::from(opened);
+    verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
+    let other =
+        next.filter(|next| next.revision != reached.revision && next.made != Made::Mismatch);
+    let differs = |next: &Base| {
+        format!(
+            "the entries before {} lead to revision {}",
+            next.path(&start.run).display(),
+            reached.revision
+        )
+    };
+    Ok(other.map(differs).filter(|_| reached.lost.is_none()).or(reached.lost))
+}
+
+fn lost(message: String) -> Finding {
+    Finding::damage(Code::ArchiveLost, Place::File, message)
+}
+
+struct Survey<'s> {
+    reading: &'s Options,
+    /// Whether to check the content of each file.
+    reads: bool,
+    progress: &'s dyn Progress,
+}
+
+impl Survey<'_> {
+    fn of(&self, path: &Path) -> Result<Moments, Error> {
+        let mut found = self.once(path)?;
+        // A listing beside the writer can miss files. Real damage stays the same.
+        for _ in 0..3 {
+            if found.is_sound()
+                || std::mem::replace(&mut found, self.once(path)?).findings == found.findings
+            {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn once(&self, path: &Path) -> Result<Moments, Error> {
+        let mut found = Moments { path: path.to_owned(), format: FORMAT, ..Moments::default() };
+        let runs = runs(path, &self.reading.unpacking).map_err(of_archive(path))?;
+        runs.iter().try_for_each(|run| self.run(run, &mut found).map_err(of_archive(&run.path)))?;
+        for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
+            let why = match () {
+                () if one.history != next.history => "the cluster was restored or replaced",
+                () if one.run != next.run => "the member's WAL did not have the entries any more",
+                () => "a piece is lost",
+            };
+            let message = format!("a gap from {} to {}: {why}", one.to, next.from);
+            found.findings.push(Finding::warning(Code::ArchiveGap, Place::File, message));
+        }
+        if found.spans.last().is_none_or(|span| runs.last().is_some_and(|run| run.path != span.run))
+        {
+            let newest = runs.last().map_or(path, |run| &run.path).display();
+            found.findings.push(lost(format!("{newest} has no sound base snapshot; an archiver that has just begun is still taking one")));
+        }
+        Ok(found)
+    }
+
+    fn run(&self, run: &Run, found: &mut Moments) -> Result<(), archive::Error> {
+        let unpacking = &self.reading.unpacking;
+        let contents = run.contents(unpacking)?;
+        let mut all = Vec::new();
+        for after in &contents.folders {
+            all.extend(self.folder(&run.folder(*after))?);
+        }
+        found.pieces += all.len() as u64;
+        found.bytes = all
+            .iter()
+            .fold(found.bytes + contents.bytes, |sum, (piece, _)| sum.saturating_add(piece.bytes));
+        let (sound, damaged): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|(_, is_sound)| *is_sound);
+        found.findings.extend(damaged.iter().map(|(piece, _)| lost(piece.damaged())));
+        let sound = uncovered(sound.into_iter().map(|(piece, _)| piece).collect());
+        let promised =
+            contents.bases.iter().map(|base| base.index).chain(contents.folders.iter().copied());
+        let promised = Vec::from_iter(promised.chain(sound.iter().map(|(piece, _)| piece.after)));
+        for (place, base) in contents.bases.iter().enumerate() {
+            (found.bases, found.encrypted) = (found.bases + 1, base.is_encrypted);
+            match if self.reads { base.is_sound(run, unpacking, self.progress) } else { Ok(true) } {
+                Ok(true) => {}
+                Err(error) if !error.is_gone() => return Err(error),
+                _ => {
+                    found.findings.push(lost(format!("{} is damaged", base.path(run).display())));
+                    continue;
+                }
+            }
+            if let (Made::Mismatch, Some(before)) =
+                (base.made, contents.bases.get(place.wrapping_sub(1)))
+            {
+                let message = format!(
+                    "the moments from {} to {} are doubtful: they led to other keys than the member had",
+                    before.time, base.time
+                );
+                found.findings.push(Finding::damage(Code::ArchiveMismatch, Place::File, message));
+            }
+            if found
+                .spans
+                .last()
+                .is_some_and(|span| span.run == run.path && base.index <= span.last_index)
+            {
+                continue;
+            }
+            let span = span(run, base, sound.iter().map(|(piece, _)| piece));
+            let is_named = damaged
+                .iter()
+                .any(|(piece, _)| (piece.after..piece.end.index).contains(&span.last_index));
+            let next = promised.iter().filter(|index| **index > span.last_index && !is_named).min();
+            found.findings.extend(next.map(|next| lost(missing(run, span.last_index, *next))));
+            found.spans.push(span);
+        }
+        Ok(())
+    }
+
+    /// The pieces, and whether each is sound. If the writer merges one away, its successor is listed.
+    fn folder(&self, folder: &Path) -> Result<Vec<(Piece, bool)>, archive::Error> {
+        let (unpacking, mut known) = (&self.reading.unpacking, std::collections::HashMap::new());
+        let mut listings = 0..5;
+        'listing: loop {
+            let mut all = Vec::new();
+            for piece in pieces(folder, unpacking)? {
+                self.progress.go_on()?;
+                let is_sound = match known.get(&piece.path) {
+                    _ if !self.reads => piece.has_its_length,
+                    Some(is_sound) => *is_sound,
+                    None => match piece.read_sound(unpacking) {
+                        Err(error) if error.is_gone() && listings.next().is_some() => {
+                            continue 'listing;
+                        }
+                        Err(error) if error.is_gone() => continue,
+                        read => *known.entry(piece.path.clone()).or_insert(read?.is_some()),
+                    },
+                };
+                all.push((piece, is_sound));
+            }
+            return Ok(all);
+        }
+    }
+}
+
+/// How far `pieces` lead from `base`.
+fn span<'p>(run: &Run, base: &Base, pieces: impl Iterator<Item = &'p Piece>) -> Span {
+    let (last_index, to) = pieces.fold((base.index, base.time), |reached, piece| {
+        if piece.after <= reached.0 { reached.max(piece.end.reach()) } else { reached }
+    });
+    Span {
+        run: run.path.clone(),
+        history: run.history,
+        cluster_id: run.cluster,
+        from: base.time,
+        to: to.max(base.time),
+        first_revision: base.revision,
+        first_index: base.index,
+        last_index,
+    }
+}

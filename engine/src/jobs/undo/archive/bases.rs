@@ -1,0 +1,248 @@
+//! Makes base snapshots: from the archive itself if it can be read, and else from the member.
+
+use std::{
+    io::{Seek as _, Write},
+    time::{Duration, Instant},
+};
+
+use super::{
+    refused,
+    shared::{Archiver, POLL, by_now},
+    unanswered,
+    watch::Applied,
+};
+use crate::{
+    base::progress::Progress as _,
+    error::{Error, ErrorKind},
+    formats::pb::rpcpb::HashKvResponse,
+    input::archive::{Archive, Spool},
+    input::container::{self, Contents, DEFAULT_LEVEL},
+    input::continuous::{Base, End, Made, Run, crc_of},
+    input::member,
+    jobs::{
+        Input,
+        reading::input::of_archive,
+        writing::{
+            manifest_facts::{Origin, describe},
+            scratch_for, verified,
+        },
+    },
+    keyspace::mvcc::{Cut, KeyIndex, KeySpace, hash_kv},
+    keyspace::rewrite::Rewrite,
+    keyspace::schema::{MetaRecords, Store},
+    keyspace::snapshot,
+};
+
+/// How long a base waits for the log to reach it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A base in a temporary file, as it will be stored.
+pub(super) struct Packed {
+    pub run: Run,
+    pub base: Base,
+    file: Spool,
+}
+
+impl Packed {
+    /// Stores the base, and reads it back.
+    pub fn store(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        let (dest, path) = (&archiver.dest, self.base.path(&self.run));
+        self.file.rewind().map_err(of_archive(&path))?;
+        dest.put(&path, &mut self.file)?;
+        if self.base.is_sound(&self.run, dest.unpacking, archiver).map_err(of_archive(&path))? {
+            return Ok(());
+        }
+        dest.remove(&path)?;
+        Err(refused(&path, "the base reads back differently; the store cannot be trusted"))
+    }
+}
+
+/// Makes the next base of a run.
+pub(super) struct Maker<'m> {
+    pub archiver: &'m Archiver<'m>,
+    pub run: &'m Run,
+}
+
+impl Maker<'_> {
+    pub fn after(&self, previous: Option<&Base>) -> Result<Packed, Error> {
+        let Self { archiver, run } = *self;
+        let is_closed = |base: &Base| {
+            Archive::open(&base.path(run), archiver.dest.unpacking, archiver)
+                .is_err_and(|error| error.lacks_key())
+        };
+        if previous.is_none_or(is_closed) {
+            return self.sent(Made::Sent);
+        }
+        // A compaction that runs beside the member's hash can spoil it once.
+        let replayed = self
+            .replayed()
+            .and_then(|first| first.map_or_else(|| self.replayed(), |packed| Ok(Some(packed))));
+        match replayed {
+            Ok(Some(packed)) => Ok(packed),
+            Ok(None) => {
+                archiver.alert("the archive gives another HashKV than the member, so the moments since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
+                self.sent(Made::Mismatch)
+            }
+            Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {
+                self.sent(Made::Sent)
+            }
+            Err(error) if error.kind() == ErrorKind::Damage => {
+                archiver.alert(&format!("{error:?}; taking a snapshot from the member"));
+                self.sent(Made::Sent)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn sent(&self, made: Made) -> Result<Packed, Error> {
+        let member = self.archiver.member;
+        let applied = Applied::of(&member.status().map_err(unanswered)?)?;
+        let snapshot = self.spooled(|out| member.snapshot(out).map_err(unanswered))?;
+        let time = by_now();
+        // 3.4 does not count every entry in its db.
+        let index = MetaRecords::read(&Store::new(snapshot.db()?))?
+            .0
+            .consistent_index
+            .unwrap_or_default()
+            .max(applied.index);
+        // The run goes on after the snapshot, so no restore came between.
+        if !snapshot.is_snapshot()
+            || self.caught_up()?.index < index
+            || applied.identity.cluster != self.run.cluster
+        {
+            return Err(refused(
+                &self.run.path,
+                "the member's snapshot is incomplete, or does not belong to this run",
+            ));
+        }
+        let origin =
+            Origin::of(&snapshot, &self.archiver.options.reading, Some(time), self.archiver)?;
+        self.pack(
+            &snapshot,
+            (index, made),
+            Origin { member_id: Some(applied.identity.member), ..origin },
+        )
+    }
+
+    /// Returns `None` if the archive and the member have different keys.
+    fn replayed(&self) -> Result<Option<Packed>, Error> {
+        let Self { archiver, run } = *self;
+        // The member comes first, because it may compact the archive's revision at any time.
+        let theirs = archiver.member.hash_kv().map_err(unanswered)?;
+        let (index, time) = (self.caught_up()?.index, by_now());
+        let reading = member::Options { to: Some(index), ..archiver.options.reading.for_file() };
+        let state = Input::open(&run.path, &reading, archiver)?;
+        let (db, space) = (state.db()?, state.key_space(archiver)?);
+        match self.agrees(&space, &theirs)? {
+            Some(true) => {}
+            Some(false) => return Ok(None),
+            None => return self.sent(Made::Sent).map(Some),
+        }
+        // A replay only marks a compaction.
+        let rewrite = match space.compact_revision() {
+            to @ 1.. => {
+                Rewrite::with_cut(db, Cut::compacted(&space.compacted_to(-1), to, archiver)?)?
+            }
+            _ => Rewrite::new(db),
+        };
+        let snapshot =
+            self.spooled(|out| Ok(snapshot::compact_stream(&rewrite, out, archiver).map(drop)?))?;
+        let origin = Origin::of(&state, &reading, Some(time), archiver)?;
+        state.settle()?;
+        self.pack(&snapshot, (index, Made::Replayed), origin).map(Some)
+    }
+
+    /// Returns `None` if that cannot be told: without a live key, etcd also hashes what a compaction has yet to remove.
+    fn agrees(&self, space: &KeySpace<'_>, theirs: &HashKvResponse) -> Result<Option<bool>, Error> {
+        let revision = if theirs.hash_revision > 0 {
+            theirs.hash_revision
+        } else {
+            theirs.header.unwrap_or_default().revision
+        };
+        if revision > space.current_revision()
+            || theirs.compact_revision > space.compact_revision().max(0)
+        {
+            return Ok(Some(false));
+        }
+        let then = space.clone().compacted_to(theirs.compact_revision);
+        if hash_kv(&then, Some(revision), self.archiver)?.hash == theirs.hash {
+            return Ok(Some(true));
+        }
+        Ok((KeyIndex::build(space.bucket(), revision, self.archiver)?.live_keys() > 0)
+            .then_some(false))
+    }
+
+    /// Waits until the store has all that the member has now.
+    fn caught_up(&self) -> Result<End, Error> {
+        let (time, started) = (by_now(), Instant::now());
+        loop {
+            self.archiver.go_on()?;
+            let mut shared = self.archiver.shared();
+            shared.is_awaited = false;
+            match shared
+                .stored
+                .as_ref()
+                .filter(|(run, _)| run == self.run && started.elapsed() < PATIENCE)
+            {
+                Some((_, end)) if end.current >= time => return Ok(*end),
+                Some(_) => shared.is_awaited = true,
+                None => {
+                    return Err(refused(
+                        &self.run.path,
+                        "the log of this run does not reach the member's state",
+                    ));
+                }
+            }
+            drop(shared);
+            std::thread::sleep(POLL);
+        }
+    }
+
+    fn spooled(&self, write: impl FnOnce(&mut Spool) -> Result<(), Error>) -> Result<Input, Error> {
+        let (reading, path) = (&self.archiver.options.reading, &self.run.path);
+        let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+        write(&mut spool)?;
+        Ok(Input::of_source(path, spool.source(path, reading.access).map_err(of_archive(path))?))
+    }
+
+    fn pack(
+        &self,
+        snapshot: &Input,
+        (index, made): (u64, Made),
+        origin: Origin,
+    ) -> Result<Packed, Error> {
+        let Self { archiver, run } = *self;
+        let sha256 =
+            verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?
+                .file_digest;
+        let (facts, keys) = describe(
+            &snapshot.db()?,
+            Origin { cluster_id: Some(run.cluster), ..origin },
+            archiver,
+        )?;
+        let contents = Contents::File { bytes: snapshot.bytes(), sha256 };
+        let compress = |out: &mut (dyn Write + Send)| {
+            container::write(contents, &facts, &keys, DEFAULT_LEVEL, out, archiver)
+        };
+        let (recipients, failed) = (archiver.options.recipients.as_ref(), of_archive(&run.path));
+        let mut file = Spool::new().map_err(&failed)?;
+        let written = match recipients {
+            Some(recipients) => recipients.encrypt(&mut file, compress),
+            None => compress(&mut file),
+        };
+        let crc = written
+            .and_then(|_| file.rewind())
+            .and_then(|()| crc_of(&mut file))
+            .map_err(&failed)?;
+        snapshot.settle()?;
+        let base = Base {
+            index,
+            revision: facts.revision,
+            time: facts.created,
+            made,
+            crc,
+            is_encrypted: recipients.is_some(),
+        };
+        Ok(Packed { run: run.clone(), base, file })
+    }
+}

@@ -1,0 +1,152 @@
+//! Decides whether the member's WAL continues the archive, and gives its entries their times.
+
+use std::{path::Path, time::Instant};
+
+use super::{shared::by_now, watch::Mark};
+use crate::{
+    base::staging::IoError,
+    error::{Cause, Error},
+    input::clock::Sender,
+    input::continuous::{Committed, End, Tail, block::Entry},
+    input::datadir::{RaftIdentity, raft_identity},
+};
+
+/// A block is stored at once when its entries have this length. That bounds the memory while the archiver catches up.
+const BLOCK_BYTES: usize = 2 << 20;
+
+/// Why a run ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Break {
+    /// The WAL lacks the next entry.
+    Gap,
+    /// The WAL has other entries than the archive.
+    Restored,
+}
+
+/// How far the entries of a mark were read.
+pub(super) enum Followed {
+    All,
+    /// The WAL does not have all that the member has applied.
+    Short,
+    /// The block is full.
+    Full,
+    Broken(Break),
+}
+
+/// A reader of the WAL.
+pub(super) struct Follower<'f> {
+    dir: &'f Path,
+    pub tail: Tail,
+    pub owner: RaftIdentity,
+    /// Index and term of the last entry that was read, and the id of the last request.
+    last: (u64, u64),
+    request: u64,
+    /// Whether the WAL has shown the last entry of the archive.
+    is_joined: bool,
+    /// When entries were last read without a mark. An older mark may be behind them.
+    read_ahead: Option<Instant>,
+}
+
+impl<'f> Follower<'f> {
+    pub fn before(index: u64, dir: &'f Path) -> Result<Self, Error> {
+        let tail = Tail::before(index, dir).map_err(IoError::at("list", dir))?;
+        let owner = raft_identity(dir).ok_or_else(|| Error::new(Cause::NoSegments).at(dir))?;
+        Ok(Self { dir, tail, owner, last: (0, 0), request: 0, is_joined: false, read_ahead: None })
+    }
+
+    fn next(&mut self, applied: Option<(u64, u64)>) -> Result<Option<Committed>, Error> {
+        let next = self.tail.next_committed(applied).map_err(IoError::at("read", self.dir))?;
+        if let Some(one) = &next {
+            let before = if one.is_snapshot { 0 } else { self.request };
+            (self.last, self.request) =
+                ((one.index, one.term), Sender::of(one.kind, &one.data).map_or(before, |it| it.id));
+        }
+        self.read_ahead = applied.map_or_else(|| Some(Instant::now()), |_| self.read_ahead);
+        Ok(next)
+    }
+
+    fn is_behind(&self, mark: &Mark) -> bool {
+        self.read_ahead.is_some_and(|at| mark.asked <= at)
+    }
+
+    /// Finds the place for a new run: where a current member is. The WAL is first read to its end, because that of an
+    /// abandoned data dir with the same ids has the member's index too.
+    pub fn begin(&mut self, mark: &Mark) -> Result<Option<End>, Error> {
+        if self.read_ahead.is_none() {
+            while self.next(None)?.is_some() {}
+        }
+        let Some((applied, current)) =
+            mark.applied.zip(mark.current).filter(|_| !self.is_behind(mark))
+        else {
+            return Ok(None);
+        };
+        let (index, term) = (applied.index, applied.term);
+        while self.next(Some((index, term)))?.is_some() {}
+        self.is_joined = self.last == (index, term);
+        Ok(self.is_joined.then_some(End {
+            index,
+            current,
+            term,
+            request: self.request,
+            line: applied.line,
+        }))
+    }
+
+    /// Appends the entries from `end` up to `mark` to `block`.
+    pub fn follow(
+        &mut self,
+        mark: &Mark,
+        end: &mut End,
+        block: &mut Vec<u8>,
+    ) -> Result<Followed, Error> {
+        let applied = mark.applied.map(|applied| (applied.index, applied.term));
+        if applied.is_some() && self.is_behind(mark) {
+            return Ok(Followed::All);
+        }
+        // A current member has applied every committed entry.
+        if mark.current.is_some() && applied.is_some_and(|(index, _)| index < end.index) {
+            return Ok(Followed::Broken(Break::Restored));
+        }
+        while block.len() < BLOCK_BYTES {
+            let Some(one) = self.next(applied)? else {
+                let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
+                end.current =
+                    mark.current.filter(|_| has_all && self.is_joined).unwrap_or(end.current);
+                return Ok(if has_all { Followed::All } else { Followed::Short });
+            };
+            match self.continues(&one, end) {
+                Ok(true) => {}
+                Ok(false) => continue,
+                Err(why) => return Ok(Followed::Broken(why)),
+            }
+            let Committed { index, term, kind, .. } = one;
+            let latest = if applied.is_some() { mark.answered } else { by_now() };
+            Entry {
+                index,
+                term,
+                written: (end.current.min(latest), latest),
+                kind,
+                data: &one.data,
+            }
+            .append_to(block);
+            (end.index, end.term, end.request) = (index, term, self.request);
+        }
+        Ok(Followed::Full)
+    }
+
+    /// Whether `one` is the next entry for the archive, and not one that it has.
+    fn continues(&mut self, one: &Committed, end: &End) -> Result<bool, Break> {
+        match (one.index.checked_sub(end.index), self.is_joined) {
+            (None, false) => Ok(false),
+            (Some(0), false) if one.term != end.term => Err(Break::Restored),
+            (Some(0), false) if [0, self.request].contains(&end.request) => {
+                self.is_joined = true;
+                Ok(false)
+            }
+            (Some(0), false) if self.request == 0 => Err(Break::Gap),
+            (Some(1), true) if !one.is_snapshot => Ok(true),
+            (Some(1..), _) if one.term >= end.term => Err(Break::Gap),
+            _ => Err(Break::Restored),
+        }
+    }
+}

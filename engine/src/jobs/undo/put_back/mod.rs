@@ -1,0 +1,172 @@
+//! Writes keys from any input into a running etcd. The caller talks to the server.
+//!
+//! [`take`] reads and verifies the input. [`Taken::put_back`] then writes each key under a compare, and never deletes one, so it
+//! can be repeated at any point.
+
+mod logged;
+mod write;
+
+use std::{io, path::Path};
+
+use serde::Serialize;
+
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    formats::pb::{kvpb::PutRequest, rpcpb::TxnResponse, txnpb::TxnRequest},
+    input::member,
+    jobs::{
+        Answered, Input, KeyName, ask,
+        keys::Which,
+        not_negative,
+        writing::{scratch_for, verified},
+    },
+};
+
+/// The server that gets the keys. The text of an error must contain the server's message.
+pub trait Target {
+    /// Calls `KV.Txn`.
+    fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse>;
+    /// Whether the lease exists, and has not expired.
+    fn has_lease(&self, id: i64) -> io::Result<bool>;
+}
+
+/// Which keys go back, and how.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read. With `from_wal`, a log without its beginning gives the keys that it has written itself.
+    pub reading: member::Options,
+    /// A key, or all keys with a prefix.
+    pub which: Which,
+    /// The revision to read; 0 is the latest.
+    pub revision: i64,
+    /// Whether to replace keys whose value or lease differs.
+    pub overwrite: bool,
+    /// Whether a key whose lease has ended goes back without one.
+    pub detach_leases: bool,
+    /// Whether to only read from the server.
+    pub dry_run: bool,
+}
+
+/// What became of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Outcome {
+    /// It was absent.
+    Created,
+    /// The server had another value or lease.
+    Replaced,
+    /// The server has it as the input does.
+    Equal,
+    /// The server has another value or lease, which stays.
+    Kept,
+    /// It was skipped, because its lease has ended.
+    LeaseEnded,
+    /// It was skipped, because the server accepts no request of this size.
+    TooLarge,
+    /// It was skipped, because the log does not show whether its last write succeeded.
+    Uncertain,
+}
+
+/// A key, and what became of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Done {
+    /// The key.
+    #[serde(flatten)]
+    pub key: KeyName,
+    /// What became of it.
+    pub outcome: Outcome,
+    /// Whether it was written without its lease.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub detached: bool,
+}
+
+/// The keys of an input. They are in memory, so the input may be the data dir of the server that gets them.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Taken {
+    /// The revision that was read; `None` for a log without its beginning.
+    pub revision: Option<i64>,
+    puts: Vec<PutRequest>,
+    uncertain: Vec<Vec<u8>>,
+}
+
+/// Verifies the input at `path`, and reads the keys.
+///
+/// # Errors
+/// If the input is damaged or cannot be read, or the revision is compacted or in the future.
+pub fn take(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answered<Taken>, Error> {
+    let reading = options.reading.at_revision(not_negative(options.revision)?);
+    ask(path, &reading, progress, |input: &Input| {
+        if let Some(taken) = logged::taken(input, options)? {
+            return Ok(taken);
+        }
+        input.db()?;
+        input.require_sound(&reading, progress)?;
+        verified(input, &input.image(), scratch_for(input).as_ref(), progress)?;
+        let view = input.view(Some(options.revision), progress)?;
+        let (Which::Key(prefix) | Which::Prefix(prefix)) = &options.which;
+        let mut puts = Vec::new();
+        for record in view.prefix(prefix) {
+            let kv = record?.1.kv;
+            let put = || PutRequest {
+                key: kv.key.to_vec(),
+                value: kv.value.to_vec(),
+                lease: kv.lease,
+                ..PutRequest::default()
+            };
+            puts.extend(options.which.has(kv.key).then(put));
+        }
+        Ok(Taken { revision: Some(view.revision()), puts, uncertain: Vec::new() })
+    })
+}
+
+impl Taken {
+    /// Whether the input has none of the keys.
+    pub fn is_empty(&self) -> bool {
+        self.puts.is_empty() && self.uncertain.is_empty()
+    }
+
+    /// The keys that hold objects of Kubernetes, with the object that each names. Written past the API server, they get no
+    /// admission and no allocated address, and the garbage collector may delete them again.
+    #[cfg(feature = "kube")]
+    pub fn objects(
+        &self,
+    ) -> impl Iterator<Item = (&[u8], Option<crate::kubernetes::kube::ObjectKey<'_>>)> {
+        use crate::kubernetes::kube::{Held, ObjectKey, PREFIX};
+        let held = self.puts.iter().filter_map(|put| match Held::of(&put.key, &put.value) {
+            Held::Below(prefix) => Some((&*put.key, ObjectKey::parse(prefix, &put.key))),
+            Held::Stray => Some((&*put.key, ObjectKey::parse(PREFIX, &put.key))),
+            Held::Other => None,
+        });
+        held.chain(
+            self.uncertain
+                .iter()
+                .filter_map(|key| Some((&**key, Some(ObjectKey::parse(PREFIX, key)?)))),
+        )
+    }
+
+    /// Writes the keys to `target`, and tells `done` about each.
+    ///
+    /// # Errors
+    /// If the server fails or refuses, or the work was interrupted. The keys that `done` got stay.
+    pub fn put_back(
+        &self,
+        target: &dyn Target,
+        options: &Options,
+        progress: &dyn Progress,
+        done: &mut dyn FnMut(Done),
+    ) -> Result<(), Error> {
+        for key in &self.uncertain {
+            done(Done { key: KeyName(key.clone()), outcome: Outcome::Uncertain, detached: false });
+        }
+        write::all(&self.puts, target, options, progress, done)
+    }
+}
