@@ -35,6 +35,7 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
     let makes_a_copy = words.iter().any(|word| word == "save" || word == "restore");
     match engine.and_then(Error::next) {
         Some(Hint::GoOnTo(to)) if !makes_a_copy => up_to(words.into_iter(), to),
+        Some(Hint::PiecesTo(to)) => up_to(words.into_iter(), to),
         Some(Hint::DeltasTo(to)) if makes_a_copy => up_to(words.into_iter(), to.unsigned_abs()),
         Some(Hint::GoOnTo(_) | Hint::Recover) => Some(recover(&words, engine?.path()?)),
         _ => elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone())),

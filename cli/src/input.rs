@@ -6,7 +6,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     archive::Unpacking,
     jobs::{self, at::At as Found},
-    member::Options,
+    member::{Options, is_continuous},
     source::{Access, FaultGuard},
     time::Time,
 };
@@ -74,18 +74,29 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     Ok(options)
 }
 
-/// Returns the revision that a command uses: `revision`, or the one that `at` selects, which it prints.
+/// Returns the revision that a command uses: `revision`, or the one that `at` selects, which it prints. A continuous archive
+/// is opened at that time instead, so `reading` gets it.
 pub fn revision(
     context: &Context,
     path: &Path,
-    reading: &Reading,
+    reading: &mut Options,
     (revision, at): (i64, At),
 ) -> Result<i64> {
+    reading.moment = at.moment();
+    if reading.moment.is_some() && is_continuous(path, &reading.unpacking) {
+        say_understood(context, at);
+        return Ok(revision);
+    }
     let find = |time, is_before| {
         let job = if is_before { jobs::at::before } else { jobs::at::at };
-        Ok(job(path, &options(context, reading)?, time, &context.ui)?.answer)
+        Ok(job(path, reading, time, &context.ui)?.answer)
     };
     Ok(by_time(context, at, find)?.unwrap_or(revision))
+}
+
+/// Prints the time zone that was assumed.
+pub fn say_understood(context: &Context, at: At) {
+    at.at.or(at.before).and_then(|moment| moment.understood).inspect(|line| context.warn(line));
 }
 
 /// If `at` has a time, prints how it was understood and which revision stands for it, and returns that revision. `find`
@@ -97,7 +108,7 @@ pub fn by_time(
 ) -> Result<Option<i64>> {
     let Some(moment) = at.at.or(at.before) else { return Ok(None) };
     // This comes first, because a wrong zone explains why no revision is found.
-    moment.understood.iter().for_each(|line| context.warn(line));
+    say_understood(context, at);
     let found = find(moment.time, at.before.is_some())?;
     let word = if at.before.is_some() { "before" } else { "at" };
     describe(&found, word, moment.time).iter().for_each(|line| context.warn(line));

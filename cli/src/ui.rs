@@ -26,7 +26,7 @@ pub struct Ui {
     quiet: bool,
     started: Instant,
     interrupt: Arc<AtomicBool>,
-    /// The same for object stores, which `serve` still needs after the signal that ends it.
+    /// The same for object stores, which `serve` and `archive` still need after the signal that ends them.
     stops_transfers: Arc<AtomicBool>,
     /// Bytes done in the current stage.
     done: AtomicU64,
@@ -116,10 +116,10 @@ impl Ui {
         Arc::clone(&self.stops_transfers)
     }
 
-    /// Lets requests to object stores go on after a signal.
-    #[cfg(feature = "serve")]
-    pub fn resume_transfers(&self) {
-        self.stops_transfers.store(false, Ordering::Relaxed);
+    /// Decides whether requests to object stores go on after a signal.
+    #[cfg(feature = "grpc")]
+    pub fn allow_transfers(&self, is_allowed: bool) {
+        self.stops_transfers.store(!is_allowed, Ordering::Relaxed);
     }
 
     /// Treats a closed terminal like Ctrl-C, unless `nohup` has started the program.

@@ -3,9 +3,11 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    Bench, Carve, Compact, Connection, Convert, Diff, Evidence, Explain, File, Get, Global, HashKv,
-    History, Input, Keys, List, Log, Page, Prune, Recover, Redact, RepairMembership, Report,
-    Restore, Salvage, Save, Top, Verify, Wal, kube::Kube,
+    Archive, Bench, Carve, Compact, Connection, Convert, Diff, Evidence, Explain, File, Get,
+    Global, HashKv, History, Input, Keys, List, Log, Page, Prune, PutBack, Recover, Redact,
+    RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    kube::Kube,
+    undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
 
 const RESTORE_HELP: &str = "--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history: the remaining keys are \
@@ -84,7 +86,7 @@ pub struct Arguments {
     /// Flags of every command.
     #[command(flatten)]
     pub global: Global,
-    /// etcdctl's connection flags, which only `save` uses.
+    /// etcdctl's connection flags, for the commands that talk to a server.
     #[command(flatten)]
     pub connection: Connection,
     /// The subcommand.
@@ -124,6 +126,12 @@ pub enum Command {
     /// Remove the backups in a directory that no rule keeps.
     #[command(after_help = PRUNE_HELP)]
     Prune(Prune),
+    /// Keep a continuous archive of a running member, from which any moment can be restored.
+    #[command(override_usage = "etcdsnap archive [OPTIONS] <DATA-DIR> <DEST> --endpoints <URL>", after_help = ARCHIVE_HELP)]
+    Archive(Archive),
+    /// Write keys from a backup, an archive or a data dir back into a running etcd.
+    #[command(override_usage = "etcdsnap put-back [OPTIONS] <PATH> --prefix <PREFIX> --endpoints <URL>", after_help = PUT_BACK_HELP)]
+    PutBack(PutBack),
     /// Compute etcd's HashKV at the latest or an older revision.
     #[command(after_help = "Example:\n  etcdsnap hashkv backup.db --rev 1200")]
     Hashkv(HashKv),

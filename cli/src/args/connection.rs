@@ -1,4 +1,4 @@
-//! etcdctl's connection flags. `save` uses them. Scripts often pass them to every command of etcdctl, even to those that
+//! etcdctl's connection flags. `save`, `archive` and `put-back` use them. Scripts often pass them to every command of etcdctl, even to those that
 //! do not connect to a server, so `status` and `restore` accept them too.
 
 use anyhow::{Result, anyhow};
@@ -95,6 +95,7 @@ impl Connection {
                 None => Ok(None),
                 Some(path) => Err(anyhow!("give either {first} or {}, not both", path.display())),
             },
+            Command::Archive(_) | Command::PutBack(_) => Ok(None),
             Command::Status(_)
             | Command::Restore(_)
             | Command::Snapshot(Snapshot::Status(_) | Snapshot::Restore(_)) => Ok(Some(format!(

@@ -23,6 +23,7 @@ mod serve;
 mod shelf;
 mod snapshots;
 mod time;
+mod undo;
 
 pub use bench::Bench;
 pub use command::{Arguments, Command, Snapshot};
@@ -42,3 +43,4 @@ pub use serve::{Clients, Serve};
 pub use shelf::{List, Prune};
 pub use snapshots::{Compact, Convert, Packing, Redact, Save};
 pub use time::At;
+pub use undo::{Archive, PutBack};

@@ -13,7 +13,7 @@ pub type Wrap = fn(&str, &str) -> String;
 type Group = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// Someone whose cluster is down reads from the top, and stops at the first line that fits.
-const GROUPS: [Group; 8] = [
+const GROUPS: [Group; 9] = [
     (
         "When etcd is down",
         &[
@@ -23,6 +23,13 @@ const GROUPS: [Group; 8] = [
             ("salvage", "Recover what a damaged db still has, and list the losses"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),
             ("explain", "Explain a finding, and what to do about it"),
+        ],
+    ),
+    (
+        "Undo a mistake",
+        &[
+            ("put-back", "Write lost keys back into a running etcd"),
+            ("archive", "Keep every moment of a running member"),
         ],
     ),
     (

@@ -144,7 +144,7 @@ pub struct Redact {
     pub no_wal: bool,
 }
 
-fn label(text: &str) -> Result<(String, String), &'static str> {
+pub(super) fn label(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) =
         text.split_once('=').ok_or("expected NAME=VALUE, such as cluster=events")?;
     Ok((name.to_owned(), value.to_owned()))

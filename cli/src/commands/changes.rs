@@ -11,12 +11,13 @@ use etcdsnap_engine::{
     finding::counted,
     jobs::{
         Change, KeyName, history as of_key,
+        keys::Which,
         log::{self as of_all},
     },
     mvcc::log::Span,
 };
 
-use super::Context;
+use super::{Context, deletion::Lost};
 use crate::{
     args::{self, Events, Format, Values},
     exit::{Answer, Exit},
@@ -30,14 +31,20 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let mut options = of_key::Options::default();
     options.reading = input::options(context, &args.input.reading)?;
     options.key = args.key.as_bytes().to_vec();
-    let (path, reading) = (&args.input.path, &args.input.reading);
-    options.revision = input::revision(context, path, reading, (args.rev, args.at))?;
+    let path = &args.input.path;
+    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.no_values = without_values(format, values);
-    let answered = context.told(of_key::history(&args.input.path, &options, &context.ui)?);
+    let lost =
+        Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
+    let answered = context.told(
+        of_key::history(path, &options, &context.ui)
+            .inspect_err(|error| lost.after_error(error))?,
+    );
     let changes = &answered.answer.changes;
     if changes.is_empty() {
         context.warn("there is no record of this key");
     }
+    lost.after_history(&answered.state, changes);
     let key = &answered.answer.key;
     Ok(Answer::sound(match format {
         Format::Json => output::json(&answered)?,

@@ -1,13 +1,22 @@
 //! `demo`: shows the main commands on a small real member.
 
-use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path};
+use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
 
-use super::{Context, doctor, info, restore, save, verify};
+use super::{Context, doctor, info, put_back, restore, save, verify};
 use crate::{
-    args::{Evidence, Input, Inputs, Reading, Restore, Save, Verify},
+    args::{Evidence, Input, Inputs, PutBack, Reading, Restore, Save, Verify},
     exit::Answer,
 };
 use anyhow::{Context as _, Result};
+use etcdsnap_engine::{
+    jobs::{put_back::Target, serve},
+    pb::{
+        kvpb::{DeleteRangeRequest, PutRequest},
+        rpcpb::{LeaseTimeToLiveRequest, TxnResponse},
+        txnpb::TxnRequest,
+    },
+    serve::Served,
+};
 
 /// A member of etcd 3.6 that was killed when its db lacked a third of the WAL entries; see `testdata/README.md`.
 const MEMBER: &[u8] = include_bytes!("demo.tar.zst");
@@ -31,7 +40,7 @@ pub fn run(context: &Context, keep: Option<&Path>) -> Result<Answer> {
     Ok(Answer::sound(text))
 }
 
-/// Unpacks the member into `work`, and runs doctor, info, verify, save and restore on it. Returns what they print.
+/// Unpacks the member into `work`, and runs doctor, info, verify, save, put-back and restore on it. Returns what they print.
 fn tour(context: &Context, work: &Path) -> Result<String> {
     let unpacked = zstd::Decoder::new(MEMBER)
         .map(tar::Archive::new)
@@ -55,6 +64,7 @@ fn tour(context: &Context, work: &Path) -> Result<String> {
     step(&mut text, &format!("etcdsnap save {data} {backup}"), &save::run(context, &save, None)?);
     let verified = verify::run(context, &inputs(&snapshot))?;
     step(&mut text, &format!("etcdsnap verify {backup}"), &verified);
+    undo(context, &mut text, &snapshot)?;
     step(
         &mut text,
         &format!("etcdsnap restore {backup} --data-dir {}", restored.display()),
@@ -63,6 +73,43 @@ fn tour(context: &Context, work: &Path) -> Result<String> {
     text += "\n$ what etcd finds when it boots\n";
     tree(&mut text, work, &restored)?;
     Ok(text)
+}
+
+/// Deletes some keys in a store in memory, writes one of them anew, and puts the others back.
+fn undo(context: &Context, text: &mut String, snapshot: &Path) -> Result<()> {
+    let (prefix, end, again) = ("/shop/orders/2", "/shop/orders/3", "/shop/orders/21");
+    let mut options = serve::Options::default();
+    options.scratch = true;
+    let store = serve::serve(snapshot, &options, &context.ui)?.answer;
+    let deleted = store
+        .delete(&DeleteRangeRequest { key: prefix.into(), range_end: end.into(), prev_kv: false })?
+        .deleted;
+    store.put(&PutRequest {
+        key: again.into(),
+        value: b"newer".into(),
+        ..PutRequest::default()
+    })?;
+    *text += &format!(
+        "\nA store in memory stands in for a server. Somebody deletes the {deleted} keys below\n{prefix}, and a client writes {again} again.\n"
+    );
+    let args = PutBack { path: snapshot.into(), prefix: prefix.into(), ..PutBack::default() };
+    let command =
+        format!("etcdsnap put-back {} --prefix {prefix} --endpoints URL", snapshot.display());
+    step(text, &command, &put_back::run(context, &args, &InMemory(store))?);
+    Ok(())
+}
+
+struct InMemory(Served);
+
+impl Target for InMemory {
+    fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse> {
+        self.0.txn(request).map_err(io::Error::other)
+    }
+
+    fn has_lease(&self, id: i64) -> io::Result<bool> {
+        Ok(self.0.lease(&LeaseTimeToLiveRequest { id, keys: false }).map_err(io::Error::other)?.ttl
+            >= 0)
+    }
 }
 
 /// Adds a command and its standard output to `text`.

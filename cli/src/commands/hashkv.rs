@@ -16,7 +16,7 @@ pub fn run(context: &Context, args: &HashKv) -> Result<Answer> {
     let path = &args.input.path;
     let mut options = hashkv::Options::default();
     options.reading = input::options(context, &args.input.reading)?;
-    options.revision = input::revision(context, path, &args.input.reading, (args.rev, args.at))?;
+    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
     let answered = context.told(hashkv::hashkv(path, &options, &context.ui)?);
     let hash = &answered.answer;
     let (value, revision) = (hash.hash.to_string(), hash.hash_revision.to_string());

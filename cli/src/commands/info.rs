@@ -1,9 +1,11 @@
-//! `info`: describes a file or data dir.
+//! `info`: describes a file, a data dir or a continuous archive.
 
 use anyhow::Result;
 use etcdsnap_engine::{
     clock::Start,
     jobs::info::{Info, Server, info},
+    jobs::moments::{Moments, moments},
+    member::is_continuous,
 };
 
 use super::Context;
@@ -17,6 +19,9 @@ use crate::{
 /// Prints the description, and any damage that was found.
 pub fn run(context: &Context, args: &Input) -> Result<Answer> {
     let reading = input::options(context, &args.reading)?;
+    if reading.to.is_none() && is_continuous(&args.path, &reading.unpacking) {
+        return of_archive(context, &moments(&args.path, &reading, &context.ui)?);
+    }
     let info = context.told(info(&args.path, &reading, &context.ui)?).answer;
     info.findings.iter().for_each(|finding| say(&output::finding(finding)));
     let exit = if info.is_sound() { Exit::Sound } else { Exit::Damage };
@@ -103,8 +108,38 @@ fn render(format: Format, info: &Info) -> Result<String> {
         ("Users", info.users.to_string()),
         ("Buckets", escape(&info.buckets.join(" "))),
     ];
+    described(format, info, rows.into())
+}
+
+/// Lists the moments of a continuous archive, and its gaps.
+fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
+    found.findings.iter().for_each(|finding| say(&output::finding(finding)));
+    let mut rows = vec![
+        ("Kind", format!("archive, format {}", found.format)),
+        ("Path", escape(&found.path.display().to_string())),
+        ("Encrypted", found.encrypted.to_string()),
+        ("Size", output::bytes(found.bytes)),
+        ("Bases", found.bases.to_string()),
+        ("Pieces", found.pieces.to_string()),
+        ("Gaps", found.spans.len().saturating_sub(1).to_string()),
+    ];
+    for span in &found.spans {
+        rows.extend([
+            ("Run", escape(&span.run.display().to_string())),
+            ("Moments", span.to_string()),
+        ]);
+    }
+    let exit = if found.is_sound() { Exit::Sound } else { Exit::Damage };
+    Ok(Answer::new(described(context.global.format, found, rows)?, exit))
+}
+
+fn described(
+    format: Format,
+    json: &impl serde::Serialize,
+    rows: Vec<(&'static str, String)>,
+) -> Result<String> {
     Ok(match format {
-        Format::Json => output::json(info)?,
+        Format::Json => output::json(json)?,
         Format::Fields => output::fields(&rows),
         Format::Table => Table::of_fields(rows).render(),
         Format::Simple => rows

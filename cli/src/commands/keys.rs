@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::Context;
+use super::{Context, deletion::Lost};
 use crate::{
     args::{Choosing, Format, Get, Input, Keys, Showing},
     exit::{Answer, Exit},
@@ -77,7 +77,7 @@ fn run(
     options.reading = input::options(context, &input.reading)?;
     (options.which, options.limit) = (which, choosing.limit);
     let revision = (showing.rev, showing.at);
-    options.revision = input::revision(context, &input.path, &input.reading, revision)?;
+    options.revision = input::revision(context, &input.path, &mut options.reading, revision)?;
     let (format, hex) = (context.global.format, showing.hex);
     options.count_only = choosing.count_only;
     options.keys_only = match format {
@@ -104,7 +104,15 @@ fn run(
         }
         Format::Table => LongText::table(&HEADERS, false),
     };
-    let answered = context.told(list(&input.path, &options, &context.ui, render, begin)?);
+    let lost =
+        Lost { context, path: &input.path, which: &options.which, reading: &options.reading };
+    let answered = context.told(
+        list(&input.path, &options, &context.ui, render, begin)
+            .inspect_err(|error| lost.after_error(error))?,
+    );
+    if answered.answer.head.count == 0 && options.revision == 0 {
+        lost.after_nothing(&answered.state);
+    }
     let (Head { more, count, .. }, committed) = (answered.answer.head, answered.committed);
     let tail = match format {
         Format::Json => {

@@ -4,6 +4,8 @@
 //! Start reading at [`run`](run()).
 
 mod alarms;
+#[cfg(feature = "live")]
+mod archive;
 mod auth;
 mod bench;
 mod buckets;
@@ -12,6 +14,7 @@ mod changes;
 mod check;
 mod compact;
 mod completion;
+mod deletion;
 mod demo;
 mod diff;
 mod doctor;
@@ -25,6 +28,7 @@ mod leases;
 mod members;
 mod page;
 mod pages;
+mod put_back;
 mod recover;
 mod redact;
 mod repair_membership;

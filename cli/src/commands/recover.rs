@@ -11,6 +11,7 @@ use etcdsnap_engine::{
         restore::Restored,
         save::Options,
     },
+    member::{Moment, is_continuous},
 };
 use serde::Serialize;
 
@@ -51,6 +52,15 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         let quota = described.nodes.iter().filter_map(|node| node.quota_bytes).min();
         options.quota_bytes = options.quota_bytes.or(quota);
     }
+    // Beside other inputs, an archive counts with its newest moment.
+    if let ([path], Some(moment)) = (
+        &*args.evidence.paths,
+        args.parts.at.moment().or(cluster.contents.revision.map(Moment::Revision)),
+    ) && is_continuous(path, &context.unpacking)
+    {
+        input::say_understood(context, args.parts.at);
+        options.reading.moment = Some(moment);
+    }
     let found = find(&args.evidence.paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
@@ -64,7 +74,9 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
             found.at(time, &context.ui)?
         })
     };
-    if let Some(revision) = input::by_time(context, args.parts.at, find)? {
+    if options.reading.moment.is_none()
+        && let Some(revision) = input::by_time(context, args.parts.at, find)?
+    {
         cluster.contents.revision = Some(revision);
     }
     let warnings = found.warnings(args.evidence.verbose);

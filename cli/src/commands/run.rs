@@ -42,6 +42,16 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         }
         Command::Snapshot(Snapshot::Save(args)) => save::run(context, &args, Some(connection)),
         Command::Convert(args) => save::convert(context, &args),
+        #[cfg(feature = "live")]
+        Command::Archive(args) => super::archive::run(context, &args, connection),
+        #[cfg(feature = "live")]
+        Command::PutBack(args) => {
+            super::put_back::run(context, &args, &crate::live::Session::new(context, connection)?)
+        }
+        #[cfg(not(feature = "live"))]
+        Command::Archive(_) | Command::PutBack(_) => {
+            anyhow::bail!("this build cannot talk to servers: it needs the feature `live`")
+        }
         Command::List(args) => shelf::list(context, &args),
         Command::Prune(args) => shelf::prune(context, &args),
         Command::Status(args) | Command::Snapshot(Snapshot::Status(args)) => {

@@ -41,7 +41,7 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     }
     let mut options = Options::default();
     options.reading = input::options(context, &args.input.reading)?;
-    options.revision = input::revision(context, path, &args.input.reading, (args.rev, args.at))?;
+    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.auth = args.auth;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let (running, revision) =
@@ -103,7 +103,7 @@ pub fn finish(
     let served = running.stop()?;
     let Some(out) = &options.save else { return Ok(Answer::sound("")) };
     // The signal that ended the server must not end this too.
-    context.ui.resume_transfers();
+    context.ui.allow_transfers(true);
     let saved = save(path, options, &served, out, &Silent)?;
     context.say_replaced(&saved.output);
     let Saved { output, bytes, digest, revision, .. } = &saved;

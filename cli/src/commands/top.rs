@@ -29,8 +29,8 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
         separator: args.separator.as_bytes().to_vec(),
         depth: args.depth,
     };
-    let (path, reading) = (&args.input.path, &args.input.reading);
-    options.revision = input::revision(context, path, reading, (args.rev, args.at))?;
+    let path = &args.input.path;
+    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.compaction = args.compaction;
     options.limit = args.limit;
     let answered = context.told(top(&args.input.path, &options, &context.ui)?);

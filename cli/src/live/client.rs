@@ -36,7 +36,7 @@ use super::{
     trust::Trust,
 };
 
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+pub const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// How many bytes a member may send ahead. This limits our memory.
 const WINDOW: u32 = 8 << 20;
 /// The pause between two attempts to connect.
@@ -44,9 +44,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How often a server may close the connection without an answer.
 const GREETINGS: u32 = 3;
 /// How long a member that answers pings may take for a short answer. Servers give up after 7 seconds by default.
-const ANSWER: Duration = Duration::from_secs(15);
+pub const ANSWER: Duration = Duration::from_secs(15);
 /// The same for the next part of a snapshot. A defragmentation can delay the first one.
-const PART: Duration = Duration::from_secs(120);
+pub const PART: Duration = Duration::from_secs(120);
 
 /// Why talking to a member failed. After any other error, neither of these remedies helps.
 #[derive(Debug)]
@@ -74,6 +74,7 @@ struct Part {
 }
 
 /// A member that has answered.
+#[derive(Clone)]
 pub struct Client {
     pub endpoint: Endpoint,
     grpc: Grpc<Channel>,
@@ -135,7 +136,8 @@ impl Client {
         tokio::spawn(connection);
         let scheme = if endpoint.has_tls { "https" } else { "http" };
         let host = if endpoint.is_unix { "localhost" } else { &endpoint.address };
-        let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?);
+        let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?)
+            .max_decoding_message_size(i32::MAX as usize);
         let token = settings.token.as_deref().map(str::parse).transpose()?;
         let mut client = Self { endpoint: endpoint.clone(), grpc, token };
         // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is an answer too.
@@ -212,7 +214,21 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let answer = within(ANSWER, async { self.call(path, request).await?.message().await });
+        self.ask_within(ANSWER, path, request).await
+    }
+
+    /// Sends a request that has one answer.
+    pub async fn ask_within<Q, A>(
+        &mut self,
+        patience: Duration,
+        path: &'static str,
+        request: Q,
+    ) -> Result<A, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let answer = within(patience, async { self.call(path, request).await?.message().await });
         answer.await?.ok_or_else(|| Status::internal("the answer is empty"))
     }
 
@@ -260,16 +276,23 @@ fn refused(
 }
 
 fn failure(status: &Status) -> anyhow::Error {
+    failure_of(status, "a snapshot needs a user with the role root")
+}
+
+/// Converts a status. `needs` says which user may send the request.
+pub fn failure_of(status: &Status, needs: &str) -> anyhow::Error {
     let message = status.message();
     // Servers up to 3.5 send these with the code Unknown.
     if ["user name is empty", "user not found", "user name not found", "permission denied"]
         .iter()
         .any(|end| message.ends_with(end))
     {
-        return anyhow!("{message}; a snapshot needs a user with the role root: give --user");
+        return anyhow!("{message}; {needs}: give --user");
     }
     match status.code() {
-        _ if status.source().is_some() => broken(status),
+        // Any change to users or roles outdates a token.
+        _ if message.contains("revision") && message.ends_with("is old") => broken(status),
+        _ if message.ends_with("invalid auth token") || status.source().is_some() => broken(status),
         Code::Unavailable | Code::Internal | Code::Unauthenticated => broken(status),
         _ => anyhow!("{message}"),
     }
@@ -285,6 +308,7 @@ fn broken(status: &Status) -> anyhow::Error {
 }
 
 /// Lets tonic send its requests over a connection of hyper.
+#[derive(Clone)]
 struct Channel(http2::SendRequest<Body>);
 
 impl Service<http::Request<Body>> for Channel {

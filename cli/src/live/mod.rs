@@ -1,6 +1,6 @@
-//! Takes a snapshot from a running member, with etcdctl's flags and variables. The engine verifies and writes it.
+//! Talks to running members, with etcdctl's flags and variables. The engine decides what to ask.
 //!
-//! Start at [`save`](fn@save). `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
+//! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
 //! `client` talks to one member. `trust` decides about certificates, and `explain` says what is wrong with them.
 
 mod certificate;
@@ -8,6 +8,7 @@ mod client;
 mod endpoint;
 mod explain;
 mod save;
+mod session;
 mod settings;
 mod srv;
 mod suggest;
@@ -15,3 +16,4 @@ mod traits;
 mod trust;
 
 pub use save::save;
+pub use session::Session;

@@ -110,6 +110,11 @@ impl Stores for Buckets {
         Ok(Box::new(Writing::new(bucket, key)?))
     }
 
+    fn create_exclusively(&self, url: &Path, bytes: &[u8]) -> io::Result<bool> {
+        let (bucket, key) = self.object(url)?;
+        Writing::new(bucket, key)?.exclusively(bytes)
+    }
+
     fn delete(&self, url: &Path) -> io::Result<()> {
         self.object(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
     }

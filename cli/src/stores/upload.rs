@@ -34,6 +34,8 @@ pub struct Writing {
     key: Key,
     mark: Attributes,
     part: Vec<u8>,
+    /// Whether a look at the name may not take the place of the condition.
+    is_exclusive: bool,
     /// `None` as long as everything fits into one request.
     parts: Option<Box<dyn MultipartUpload>>,
     sending: Option<JoinHandle<object_store::Result<()>>>,
@@ -54,9 +56,24 @@ impl Writing {
             key,
             mark,
             part: Vec::new(),
+            is_exclusive: false,
             parts: None,
             sending: None,
         })
+    }
+
+    /// Sends `bytes` under the store's own condition that the name is free. Returns whether it was.
+    pub fn exclusively(mut self, bytes: &[u8]) -> io::Result<bool> {
+        (self.part, self.is_exclusive) = (bytes.to_vec(), true);
+        let Err(error) = self.begin(false) else { return Ok(true) };
+        match Refusal::of(&error) {
+            Some(refusal) if refusal.is_not_implemented() => Err(io::ErrorKind::Unsupported.into()),
+            Some(Refusal {
+                status: StatusCode::PRECONDITION_FAILED | StatusCode::CONFLICT,
+                ..
+            }) => Ok(false),
+            _ => Err(error),
+        }
     }
 
     /// Sends the first bytes. If the store calls the request bad, it sends them again with a checksum, and keeps to that.
@@ -79,7 +96,10 @@ impl Writing {
             self.bucket.wait(self.store.put_opts(&self.key, bytes.clone(), options)).map(drop)
         };
         match put(PutMode::Create) {
-            Err(error) if Refusal::of(&error).is_some_and(Refusal::is_not_implemented) => {
+            Err(error)
+                if !self.is_exclusive
+                    && Refusal::of(&error).is_some_and(Refusal::is_not_implemented) =>
+            {
                 self.require_free()?;
                 put(PutMode::Overwrite).inspect(|()| (self.bucket.user.warn)(UNGUARDED))
             }

@@ -30,6 +30,7 @@ mod recovery;
 mod restore;
 mod serve;
 mod support;
+mod undo;
 
 use support::{dataset, suite};
 
@@ -39,6 +40,7 @@ fn main() {
     support::trials(&mut suite);
     inspect::trials(&mut suite);
     backup::trials(&mut suite);
+    undo::trials(&mut suite);
     restore::trials(&mut suite);
     recovery::trials(&mut suite);
     forensics::trials(&mut suite);

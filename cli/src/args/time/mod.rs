@@ -9,7 +9,7 @@ mod zone;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use etcdsnap_engine::time::Time;
+use etcdsnap_engine::{member, time::Time};
 
 use self::written::Written;
 
@@ -27,9 +27,11 @@ pub struct At {
 }
 
 impl At {
-    /// Whether one of the flags is given.
-    pub fn is_given(&self) -> bool {
-        self.at.or(self.before).is_some()
+    /// The moment of a continuous archive that the flags select.
+    pub fn moment(&self) -> Option<member::Moment> {
+        self.at
+            .map(|at| member::Moment::At(at.time))
+            .or(self.before.map(|at| member::Moment::Before(at.time)))
     }
 }
 

@@ -28,7 +28,9 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     }
     let mut options = Options::default();
     options.inputs.reading = input::options(context, &args.reading.reading())?;
-    let revision = |path, moment| input::revision(context, path, &args.reading.reading(), moment);
+    options.inputs.moments = [args.from, args.to].map(|side| side?.1.moment());
+    let revision =
+        |path, moment| input::revision(context, path, &mut options.inputs.reading.clone(), moment);
     options.inputs.from = args.from.map(|from| revision(&args.before, from)).transpose()?;
     let after = args.after.as_ref().unwrap_or(&args.before);
     options.inputs.to = args.to.map(|to| revision(after, to)).transpose()?;

@@ -21,7 +21,7 @@ pub fn options(context: &Context, args: &Input) -> Result<Options> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.objects.reading)?;
     let revision = (args.objects.rev, args.objects.at);
-    options.revision = input::revision(context, &args.path, &args.objects.reading, revision)?;
+    options.revision = input::revision(context, &args.path, &mut options.reading, revision)?;
     options.encryption_config = args.objects.encryption_config.clone();
     options.prefix = args.objects.etcd_prefix.clone();
     Ok(options)

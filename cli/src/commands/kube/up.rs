@@ -48,7 +48,8 @@ pub fn run(context: &Context, args: &Up) -> Result<Answer> {
     let (path, objects) = (&args.input.path, &args.input.objects);
     let mut options = Options::default();
     options.reading = input::options(context, &objects.reading)?;
-    options.revision = input::revision(context, path, &objects.reading, (objects.rev, objects.at))?;
+    options.revision =
+        input::revision(context, path, &mut options.reading, (objects.rev, objects.at))?;
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (running, _) = serve::start(context, path, &mut options, &args.clients, (listen, None))?;
     // Only its owner can read the directory. It is removed at the end.

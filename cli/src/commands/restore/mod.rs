@@ -32,8 +32,9 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading())?;
     options.plan = plan(args)?;
-    if args.parts.at.is_given() {
-        let found = input::revision(context, &args.path, &args.reading(), (0, args.parts.at))?;
+    if let found @ 1.. =
+        input::revision(context, &args.path, &mut options.reading, (0, args.parts.at))?
+    {
         options.plan.contents.revision = Some(found);
     }
     options.skip_hash_check = args.skip_hash_check;

@@ -83,8 +83,9 @@ fn examples(page: &str) -> Result<Vec<Example>> {
     for (line, part) in Page::read(page)?.parts {
         let mut commands = match part {
             Part::Block { language, body } => match language.as_str() {
-                // `guide.rs` fails unless it runs all of these.
+                // `guide.rs` and `undo/chapter.rs` fail unless they run all of these.
                 "sh" if page == GUIDE => continue,
+                "sh" | "ini" if page == crate::undo::CHAPTER => continue,
                 "sh" => commands(&body)?,
                 "ini" if body.contains("ExecStart=") => vec![service(&body)],
                 "text" => {

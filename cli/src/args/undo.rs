@@ -1,0 +1,93 @@
+//! Arguments of the commands that undo a mistake.
+
+use std::{ffi::OsString, path::PathBuf, time::Duration};
+
+use clap::Args;
+
+use super::{At, Reading};
+
+pub(super) const ARCHIVE_HELP: &str = "Run it beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
+snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows its moments. \
+With --encrypt and without --identity, it cannot read the archive, and takes each base from the member.
+
+Example:
+  etcdsnap archive /var/lib/etcd /backups/archive --endpoints 127.0.0.1:2379 --keep 7d
+  etcdsnap restore /backups/archive --before -10m --data-dir /restored";
+
+pub(super) const PUT_BACK_HELP: &str = "It takes --endpoints and the other connection flags of `save`. It creates the keys that are absent, each under a compare, \
+and never deletes one. It is safe to run it again. Exit code 1 means that it skipped a key. With --from-wal, a WAL that lacks its beginning gives the keys that it has written itself.
+
+Example:
+  etcdsnap put-back backup.db --prefix /shop/ --endpoints 127.0.0.1:2379 --dry-run
+  etcdsnap put-back /backups/archive --prefix /shop/ --before -10m --endpoints 127.0.0.1:2379";
+
+/// Arguments of `archive`.
+#[derive(Debug, Args)]
+pub struct Archive {
+    /// The data dir of the running member.
+    #[arg(value_name = "DATA-DIR")]
+    pub path: PathBuf,
+    /// A directory, or a prefix in an object store, that holds nothing else.
+    pub dest: PathBuf,
+    /// WAL directory, if it is outside the member dir.
+    #[arg(long, value_name = "DIR")]
+    pub wal_dir: Option<PathBuf>,
+    /// How often to store what is new.
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
+    pub interval: Duration,
+    /// How often to make a base snapshot. A million entries bring one sooner.
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
+    pub base_every: Duration,
+    /// Remove what no moment within this time needs, such as 36h or 7d (m is minutes). [default: remove nothing]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub keep: Option<Duration>,
+    /// Encrypt with age for this public key or file of public keys. Can be repeated.
+    #[arg(long, value_name = "RECIPIENT")]
+    pub encrypt: Vec<String>,
+    /// Write the lag and the oldest moment to this file for Prometheus' textfile collector, every second.
+    #[arg(long, value_name = "FILE")]
+    pub metrics: Option<PathBuf>,
+    /// Add this label to the metrics. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = super::snapshots::label)]
+    pub metrics_label: Vec<(String, String)>,
+}
+
+/// Arguments of `put-back`.
+#[derive(Debug, Default, Args)]
+pub struct PutBack {
+    /// A continuous archive, a data dir, a db file or a snapshot.
+    pub path: PathBuf,
+    /// Put back the keys with this prefix; '' means all keys.
+    #[arg(long, allow_hyphen_values = true)]
+    pub prefix: OsString,
+    /// Put back only the key that equals PREFIX.
+    #[arg(long)]
+    pub exact: bool,
+    /// Revision to read. [default: the latest]
+    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(0..))]
+    pub rev: Option<i64>,
+    /// Selects the revision by time.
+    #[command(flatten)]
+    pub at: At,
+    /// Also replace keys whose value or lease differs.
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Write a key whose lease has ended without a lease, instead of skipping it. It then never expires.
+    #[arg(long)]
+    pub detach_leases: bool,
+    /// Also write objects of Kubernetes, past admission and the allocation of addresses.
+    #[arg(long)]
+    pub bypass_api_server: bool,
+    /// Ask the server and print the same, without writing anything.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Selects the state to read.
+    #[command(flatten)]
+    pub reading: Reading,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let parsed =
+        humantime::parse_duration(text).ok().filter(|time| *time >= Duration::from_millis(10));
+    parsed.ok_or("expected a duration of at least 10ms, such as 500ms, 2h or 7d")
+}

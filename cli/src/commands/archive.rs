@@ -1,0 +1,67 @@
+//! `archive`: keeps a continuous archive until a signal ends it.
+
+use std::{
+    sync::mpsc::{RecvTimeoutError, channel},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use etcdsnap_engine::{
+    archive::Recipients,
+    jobs::archive::{Event, Options, archive},
+    progress::Progress as _,
+};
+
+use super::Context;
+use crate::{
+    args::{self, Connection, Reading},
+    exit::{Answer, engine_sentence, say},
+    input,
+    live::Session,
+    output::escape,
+};
+
+/// How long requests to a store go on after the signal. Kubernetes kills a container after 30 seconds.
+const GRACE: Duration = Duration::from_secs(15);
+
+/// Archives, and reports on standard error. `--quiet` leaves only the warnings.
+pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> Result<Answer> {
+    let mut options = Options::default();
+    options.reading =
+        input::options(context, &Reading { wal_dir: args.wal_dir.clone(), ..Reading::default() })?;
+    options.recipients =
+        (!args.encrypt.is_empty()).then(|| Recipients::parse(&args.encrypt)).transpose()?;
+    (options.interval, options.base_every, options.keep) =
+        (args.interval, args.base_every, args.keep);
+    (options.metrics, options.labels) = (args.metrics.clone(), args.metrics_label.clone());
+    let member = Session::new(context, connection)?;
+    ensure!(
+        member.has_one_endpoint(),
+        "there are several endpoints: name only that of the member with this data dir"
+    );
+    let tell = |event: Event<'_>| match event {
+        Event::Note(text) => context.warn(text),
+        Event::Alert(text) => say(&escape(&format!("warning: {text}"))),
+        Event::Trouble(work, error) => say(&escape(&format!(
+            "warning: {work} fails, and is tried again: {}",
+            engine_sentence(error)
+        ))),
+        _ => {}
+    };
+    std::thread::scope(|scope| {
+        let (_running, ended) = channel::<()>();
+        scope.spawn(move || {
+            let mut stopped = None;
+            while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+                if context.ui.interrupted() {
+                    context.ui.allow_transfers(
+                        stopped.get_or_insert_with(Instant::now).elapsed() < GRACE,
+                    );
+                }
+            }
+        });
+        archive(&args.path, &args.dest, &member, &options, &context.ui, &tell)
+    })?;
+    context.warn("stopped; the rest of the log is stored");
+    Ok(Answer::sound(""))
+}

@@ -1,0 +1,208 @@
+//! `put-back`: writes keys from an input into a running etcd.
+
+use std::{collections::BTreeSet, ffi::OsString, os::unix::ffi::OsStrExt as _};
+
+use anyhow::{Result, bail};
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::{
+        keys::Which,
+        put_back::{Done, Options, Outcome, Taken, Target, take},
+    },
+    shell,
+};
+use serde::Serialize;
+
+use super::{Context, deletion};
+use crate::{
+    again::Next,
+    args::{self, Format},
+    exit::{Answer, Exit, say, say_error},
+    input,
+    output::{self, DRY_RUN, Table, shown_key},
+};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Summary<'s> {
+    dry_run: bool,
+    revision: Option<i64>,
+    created: usize,
+    replaced: usize,
+    kept: usize,
+    skipped: usize,
+    keys: &'s [Done],
+}
+
+/// Puts the keys back, and lists them, also if it fails on the way. The exit code is 1 if it skipped one.
+pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Result<Answer> {
+    let mut options = Options::default();
+    options.reading = input::options(context, &args.reading)?;
+    options.revision = input::revision(
+        context,
+        &args.path,
+        &mut options.reading,
+        (args.rev.unwrap_or_default(), args.at),
+    )?;
+    options.which =
+        if args.exact { Which::Key } else { Which::Prefix }(args.prefix.as_bytes().to_vec());
+    (options.overwrite, options.detach_leases, options.dry_run) =
+        (args.overwrite, args.detach_leases, args.dry_run);
+    let lost = deletion::Lost {
+        context,
+        path: &args.path,
+        which: &options.which,
+        reading: &options.reading,
+    };
+    let answered = context.told(
+        take(&args.path, &options, &context.ui).inspect_err(|error| lost.after_error(error))?,
+    );
+    let taken = &answered.answer;
+    if taken.is_empty() {
+        lost.after_nothing(&answered.state);
+        bail!(
+            "{}: this state has no such key: check --prefix, or choose a moment before the deletion with --before, --rev or --to",
+            args.path.display()
+        );
+    }
+    if !args.bypass_api_server {
+        refuse_objects(context, args, taken)?;
+    }
+    if taken.revision.is_none() {
+        say(
+            "warning: the WAL lacks its beginning: keys that were last written before it are missing, and a put that the server refused counts as written",
+        );
+    }
+    let mut keys = Vec::new();
+    let ended = taken.put_back(target, &options, &context.ui, &mut |done| keys.push(done));
+    let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
+    let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
+    let exit = match ended {
+        Ok(()) if skipped > 0 => Exit::Damage,
+        Ok(()) => Exit::Sound,
+        Err(error) if keys.is_empty() => return Err(error.into()),
+        Err(error) => {
+            say_error(
+                &error
+                    .while_doing("not all keys are back, and it is safe to run this again")
+                    .into(),
+            );
+            Exit::CouldNot
+        }
+    };
+    let summary = Summary {
+        dry_run: args.dry_run,
+        revision: taken.revision,
+        created,
+        replaced,
+        kept,
+        skipped,
+        keys: &keys,
+    };
+    Ok(Answer::new(render(context.global.format, &summary)?, exit))
+}
+
+/// Names the way through the API server, if the keys hold objects.
+fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Result<()> {
+    let objects = Vec::from_iter(taken.objects());
+    let Some((first, _)) = objects.first() else { return Ok(()) };
+    let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
+    let namespaces = BTreeSet::from_iter(
+        named().map(|one| if one.resource == "namespaces" { one.name } else { one.namespace }),
+    );
+    let types = BTreeSet::from_iter(
+        named().map(|one| [one.resource, one.group].join(".").trim_end_matches('.').to_owned()),
+    );
+    let types = Vec::from_iter(types).join(",");
+    let chosen = match (Vec::from_iter(namespaces).as_slice(), Vec::from_iter(named()).as_slice()) {
+        ([namespace], _) if types == "namespaces" => vec!["all", "-n", namespace],
+        ([""], [one]) => vec![&types, one.name],
+        ([namespace], [one]) => vec![&types, one.name, "-n", namespace],
+        ([namespace], _) if !namespace.is_empty() => vec![&types, "-n", namespace],
+        _ if types.contains(',') || types.is_empty() => vec!["all", "-n", "NAMESPACE"],
+        _ => vec![&types, "-A"],
+    };
+    let mut line: Vec<OsString> = vec![
+        "etcdsnap".into(),
+        "kube".into(),
+        if taken.revision.is_some() { "get" } else { "deleted" }.into(),
+    ];
+    line.extend(
+        [shell::operand(&args.path).into_owned()]
+            .into_iter()
+            .chain(chosen.into_iter().chain(["--clean"]).map(OsString::from)),
+    );
+    let moment = [
+        ("--rev", args.rev.map(|revision| revision.to_string())),
+        ("--at", args.at.at.map(|at| at.time.to_string())),
+        ("--before", args.at.before.map(|at| at.time.to_string())),
+        ("--to", taken.revision.and(args.reading.until.to).map(|to| to.to_string())),
+    ];
+    line.extend(
+        moment.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?.into()])).flatten(),
+    );
+    line.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
+    let message = format!(
+        "nothing was written: {} of Kubernetes, such as {}. Create them through the API server, which checks them and allocates their addresses; --bypass-api-server writes them anyway",
+        counted(objects.len() as u64, "key holds an object", "keys hold objects"),
+        shown_key(first, false)
+    );
+    Err(Next { message, command: format!("{} | kubectl create -f -", shell::line(line)) }.into())
+}
+
+/// What became of a key, and why.
+fn words(done: &Done) -> (&'static str, &'static str) {
+    let detached = if done.detached { "without its lease" } else { "" };
+    match done.outcome {
+        Outcome::Created => ("created", detached),
+        Outcome::Replaced => ("replaced", detached),
+        Outcome::Equal => ("kept", "equal"),
+        Outcome::Kept => ("kept", "the server has another version"),
+        Outcome::LeaseEnded => {
+            ("skipped", "its lease has ended; --detach-leases writes it without one")
+        }
+        Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
+        _ => {
+            ("skipped", "its last write had a condition; give a backup with --wal-dir to decide it")
+        }
+    }
+}
+
+fn render(format: Format, summary: &Summary<'_>) -> Result<String> {
+    let Summary { created, replaced, kept, skipped, .. } = summary;
+    let rows = summary.keys.iter().map(|done| (words(done), shown_key(&done.key.0, false)));
+    let end = format!(
+        "{created} created, {replaced} replaced, {kept} kept, {skipped} skipped\n{}",
+        if summary.dry_run { DRY_RUN } else { "" }
+    );
+    Ok(match format {
+        Format::Json => output::json(summary)?,
+        Format::Fields => {
+            let counts = [
+                ("Created", created),
+                ("Replaced", replaced),
+                ("Kept", kept),
+                ("Skipped", skipped),
+            ];
+            let keys = rows.map(|((word, _), key)| {
+                output::fields(&[("Key", format!("\"{key}\"")), ("Outcome", word.to_owned())])
+            });
+            String::from_iter(keys)
+                + &output::fields(&counts.map(|(name, count)| (name, count.to_string())))
+        }
+        Format::Table => {
+            let mut table = Table::new(&["OUTCOME", "KEY", "NOTE"]).left();
+            rows.for_each(|((word, why), key)| {
+                table.row(vec![word.to_owned(), key, why.to_owned()])
+            });
+            table.render() + &end
+        }
+        Format::Simple => {
+            let lines = rows.map(|((word, why), key)| match why {
+                "" => format!("{word} {key}\n"),
+                why => format!("{word} {key} ({why})\n"),
+            });
+            String::from_iter(lines) + &end
+        }
+    })
+}

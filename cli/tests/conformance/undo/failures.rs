@@ -1,0 +1,139 @@
+//! Kills the archiver at each change of a file, and lets a store fail. No moment that `info` has promised may be lost.
+
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+
+use super::{Archiver, caught_up, put, serve, spans};
+use crate::support::{
+    gateway::{int, text},
+    machine::Ability,
+    meddler,
+    peers::{Line, Needs},
+    store_servers::Store,
+    suite::{Suite, is_long},
+    tracer::{CHANGES, Fault, Tracer},
+    workdir::Desk,
+};
+
+pub fn trials(suite: &mut Suite) {
+    let needs = || Needs::lines(&[Line::V36]);
+    suite.add(
+        "undo::a_kill_at_any_step_loses_no_moment",
+        needs().and_abilities(&[Ability::Tracing]),
+        killed,
+    );
+    let needs = Needs { stores: true, ..needs() }.and_tools(&["moto_server", "curl"]);
+    suite.add("undo::a_failing_store_loses_no_moment_and_has_one_writer", needs, store);
+}
+
+fn killed(dir: &Path) -> Result<()> {
+    let mut desk = Desk::new(&dir.join("work"));
+    std::fs::create_dir_all(desk.dir.join("tmp"))?;
+    let member = serve(Line::V36, &mut desk, &[])?;
+    let archiver = Archiver::start(&desk, "data start $E")?;
+    for _ in 0..4 {
+        put(&member.gateway(), "k", "")?;
+        caught_up(&desk, "start")?;
+    }
+    archiver.stop()?;
+    let mut tracer = Tracer::new(&desk.dir)?;
+    tracer.scope = "a";
+    let promised = spans(&desk, "start")?.pop().context("a span")?;
+    let history =
+        |dest| desk.ok(&format!("etcdsnap history {dest} k --to {}", promised["lastIndex"]));
+    let revision = put(&member.gateway(), "k", "")?;
+    for nth in (1..=48).step_by(if is_long() { 1 } else { 5 }) {
+        for keep in ["1h", "10ms"] {
+            // From this state, the archiver stores a piece and a base, merges, and removes.
+            desk.ok("rm -rf a; cp -r start a; touch a/writer")?;
+            let words = format!(
+                "archive data a --endpoints {} --interval 100ms --base-every 10ms --keep {keep}",
+                member.client_url
+            );
+            let traced = tracer.run(&words, Fault { kinds: CHANGES, effect: "kill" }, nth)?;
+            ensure!(traced.code == 137, "{}", traced.said);
+            desk.ok("etcdsnap verify a")?;
+            let left = spans(&desk, "a")?;
+            ensure!(
+                left.len() == 1 && text(&left[0]["to"]) >= text(&promised["to"]),
+                "call {nth}: {left:?}"
+            );
+            ensure!(keep != "1h" || history("a")? == history("start")?, "call {nth}");
+            let archiver = Archiver::start(&desk, "data a $E --interval 100ms")?;
+            caught_up(&desk, "a")?;
+            archiver.stop()?;
+            ensure!(
+                spans(&desk, "a")?.len() == 1
+                    && int(&desk.json("status a")?["revision"])? == revision
+            );
+        }
+    }
+    Ok(())
+}
+
+fn store(dir: &Path) -> Result<()> {
+    let (store, mut desk) = Store::s3("moto_server", dir, false)?;
+    let member = serve(Line::V36, &mut desk, &[])?;
+    let through = |url: String| Desk {
+        dir: dir.to_owned(),
+        variables: [desk.variables.clone(), vec![("AWS_ENDPOINT_URL", url)]].concat(),
+    };
+    let plain = meddler::start(&store.url, |request| match request.has("if-none-match") {
+        true => request.refuse(501, "NotImplemented", ""),
+        false => request.pass(),
+    })?;
+    through(plain).expect(
+        "etcdsnap archive data s3://bucket/a $E",
+        2,
+        &["cannot exclude a second writer"],
+    )?;
+
+    let (count, is_full) = (AtomicUsize::new(0), Arc::new(AtomicBool::new(false)));
+    let seen_full = Arc::clone(&is_full);
+    let failing =
+        meddler::start(&store.url, move |request| match count.fetch_add(1, Relaxed) % 14 {
+            _ if seen_full.load(Relaxed) && request.creates() => {
+                request.refuse(403, "QuotaExceeded", "")
+            }
+            3 => request.refuse(503, "SlowDown", ""),
+            // The store has done it, but the answer is lost.
+            10 => request.pass().and_then(|_| request.refuse(500, "InternalError", "")),
+            _ => request.pass(),
+        })?;
+    let (failing, words) =
+        (through(failing), "data s3://bucket/a $E --interval 500ms --base-every 3s");
+    let archiver = Archiver::start(&failing, words)?;
+    caught_up(&desk, "s3://bucket/a")?;
+    let write = || {
+        (0..5).try_for_each(|_| {
+            put(&member.gateway(), "k", "").map(|_| std::thread::sleep(Duration::from_millis(200)))
+        })
+    };
+    write()?;
+    desk.expect(&format!("timeout 60 \"$PROGRAM\" archive {words}"), 2, &["another archiver"])?;
+    is_full.store(true, Relaxed);
+    write()?;
+    archiver.says("QuotaExceeded")?;
+    is_full.store(false, Relaxed);
+    archiver.says("its HashKV is the member's")?;
+    drop(archiver);
+    let archiver = Archiver::start(&failing, words)?;
+    archiver.says("continuing")?;
+    write()?;
+    archiver.stop()?;
+    ensure!(
+        desk.ok("etcdsnap verify s3://bucket/a >&2; etcdsnap history s3://bucket/a k")?
+            .lines()
+            .count()
+            == 15
+    );
+    Ok(())
+}

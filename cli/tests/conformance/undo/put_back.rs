@@ -1,0 +1,105 @@
+//! Puts keys back into real servers. The danger: a newer write is lost, or a key comes back changed.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+
+use super::{put, serve};
+use crate::support::{
+    api_server::case,
+    facts::keys_at,
+    gateway::key,
+    peers::{Line, Needs},
+    suite::Suite,
+    workdir::Desk,
+};
+
+pub fn trials(suite: &mut Suite) {
+    for line in Line::ALL {
+        let needs = Needs::lines(&[line]).and_tools(&["zstd"]);
+        suite.add(
+            format!("undo::keys_go_back_into_{}_within_its_limits", line.tag()),
+            needs,
+            move |dir| limits(line, dir),
+        );
+    }
+    suite.add(
+        "undo::the_advice_after_a_compaction_works",
+        Needs::lines(&[Line::V36]).and_tools(&["zstd"]),
+        advice,
+    );
+}
+
+fn limits(line: Line, dir: &Path) -> Result<()> {
+    let mut desk = case("put-prefix-back", dir)?;
+    let member = serve(line, &mut desk, &["--max-txn-ops=5", "--max-request-bytes=20000"])?;
+    let gateway = member.gateway();
+    desk.expect("etcdsnap put-back snapshot.db --prefix /gateway/routes/ $E", 0, &["31 created"])?;
+    for id in [1, 2] {
+        gateway.call("lease/grant", &json!({"ID": id, "TTL": 9000}))?;
+        gateway.call(
+            "kv/put",
+            &json!({"key": key(&[b'p', 0xff, id]), "value": key(b"\0\xfe"), "lease": id}),
+        )?;
+    }
+    for (name, len) in
+        [("p-empty", 0), ("p-large-1", 15_000), ("p-large-2", 15_000), ("p-newer", 1)]
+    {
+        put(&gateway, name, &"x".repeat(len))?;
+    }
+    let all = || {
+        anyhow::Ok(Vec::from_iter(
+            keys_at(&gateway, 0)?.1.into_iter().map(|kv| (kv.key, kv.value, kv.lease)),
+        ))
+    };
+    let mut wanted = all()?;
+    desk.ok("etcdsnap save $E b.db")?;
+    gateway.call("kv/deleterange", &json!({"key": key(b"p"), "range_end": key(b"q")}))?;
+    gateway.call("lease/revoke", &json!({"ID": 2}))?;
+    let (revision, back) =
+        (put(&gateway, "p-newer", "newer")?, "etcdsnap put-back b.db --prefix p $E");
+    let dry = desk.expect(
+        &format!("{back} --dry-run"),
+        1,
+        &["4 created, 0 replaced, 1 kept, 1 skipped", "lease has ended"],
+    )?;
+    ensure!(keys_at(&gateway, 0)?.0 == revision && dry.starts_with(&desk.expect(back, 1, &[])?));
+    desk.expect(back, 1, &["0 created, 0 replaced, 5 kept"])?;
+    desk.expect(
+        &format!("{back} --overwrite --detach-leases"),
+        0,
+        &["1 created, 1 replaced, 4 kept"],
+    )?;
+    wanted.last_mut().context("keys")?.2 = 0;
+    ensure!(all()? == wanted);
+    desk.flip("b.db", |len| len - 1)?;
+    desk.expect(back, 1, &["sha256"]).map(drop)
+}
+
+/// Runs the command that `question` recommends.
+fn follow(desk: &Desk, question: &str, wanted: &[&str]) -> Result<String> {
+    let said = desk.run(question)?.stderr_text();
+    let command =
+        said.lines().find_map(|line| line.strip_prefix("undo: ")).context(said.clone())?;
+    desk.expect(&command.replace("--endpoints URL", "$E"), 0, wanted)
+}
+
+fn advice(dir: &Path) -> Result<()> {
+    let mut desk = case("deleted-prefix-then-compaction", dir)?;
+    desk.ok("etcdsnap restore cp1 --data-dir data")?;
+    let member = serve(Line::V36, &mut desk, &[])?;
+    desk.expect("etcdsnap get cp1 /shop/cfg/001", 0, &["entry 601", "--to 600"])?;
+    desk.expect("etcdsnap get cp1 /shop/cfg/001 --rev 300", 2, &["entry 601"])?;
+    let done = follow(
+        &desk,
+        "etcdsnap history cp1 /shop/cfg/001",
+        &["199 created, 0 replaced, 1 kept", "kept /shop/cfg/007"],
+    )?;
+    ensure!(!done.contains("legit-deleted"));
+    // The log of a restored member does not give its whole state.
+    put(&member.gateway(), "late", "value")?;
+    member.gateway().call("kv/deleterange", &json!({"key": key(b"late")}))?;
+    member.wait_until_idle(&member.gateway())?;
+    follow(&desk, "etcdsnap get data late", &["created late", "lacks its beginning"]).map(drop)
+}
