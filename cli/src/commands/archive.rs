@@ -62,6 +62,6 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
         });
         archive(&args.path, &args.dest, &member, &options, &context.ui, &tell)
     })?;
-    context.warn("stopped; the rest of the log is stored");
+    context.warn("stopped");
     Ok(Answer::sound(""))
 }

@@ -77,6 +77,9 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     let ended = taken.put_back(target, &options, &context.ui, &mut |done| keys.push(done));
     let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
+    if ended.is_ok() && keys.iter().all(|done| done.outcome == Outcome::Equal) {
+        context.warn("note: the server has all keys of this state; --before, --rev or --to chooses an earlier one");
+    }
     let exit = match ended {
         Ok(()) if skipped > 0 => Exit::Damage,
         Ok(()) => Exit::Sound,
@@ -157,7 +160,7 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::Created => ("created", detached),
         Outcome::Replaced => ("replaced", detached),
         Outcome::Equal => ("kept", "equal"),
-        Outcome::Kept => ("kept", "the server has another version"),
+        Outcome::Kept => ("kept", "the server has another version; --overwrite replaces it"),
         Outcome::LeaseEnded => {
             ("skipped", "its lease has ended; --detach-leases writes it without one")
         }

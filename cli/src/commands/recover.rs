@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    finding::{Finding, counted},
+    finding::{Code, Finding, counted},
     jobs::{
         doctor::Recovery,
         recover::{Cluster, Found, find},
@@ -236,7 +236,10 @@ impl Recovering<'_> {
             [] => String::new(),
             logs => format!(" with the log of {}", logs.join(" and ")),
         };
+        let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev.is_some();
+        let is_archived = self.warnings.iter().any(|it| it.code == Code::ArchiveMoment);
         let (word, what) = match self.recovery.is_whole() {
+            true if is_past && is_archived => ("RECOVERED", "later writes are left out, as asked"),
             true => ("RECOVERED", "nothing that an input holds is left out"),
             false => ("RECOVERED WITH LOSS", "see below"),
         };

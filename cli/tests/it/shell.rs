@@ -32,6 +32,8 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         "info",
         "members",
         "demo",
+        "archive",
+        "put-back",
         "explain",
         "bench",
         "keys",

@@ -88,11 +88,15 @@ fn breaks(dir: &Path) -> Result<()> {
     let member = meanwhile(
         member,
         &desk,
-        &format!("rm -r data; etcdsnap restore a --before {paused} --data-dir data {flags}"),
+        &format!(
+            "rm -r data; etcdsnap restore a --before {paused} --data-dir data --bump-revision 1000000000 --mark-compacted {flags}"
+        ),
     )?;
     put(&member.gateway(), "new", "")?;
     caught_up(&desk, "a")?;
     archiver.stop()?;
+    let again = desk.json(&format!("recover a --before {paused} --all-members again"))?;
+    ensure!(int(&again["revision"])? > 2_000_000_000, "{again}");
     let spans = spans(&desk, "a")?;
     ensure!(spans.iter().map(|span| span["history"].as_u64()).eq([1, 1, 2].map(Some)), "{spans:?}");
     ensure!(

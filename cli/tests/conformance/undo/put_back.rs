@@ -16,6 +16,11 @@ use crate::support::{
 };
 
 pub fn trials(suite: &mut Suite) {
+    suite.add("undo::the_demo_needs_no_server", Needs::default(), |dir| {
+        Desk::new(dir)
+            .expect("etcdsnap demo", 0, &["created /shop/orders/2", "kept /shop/orders/21"])
+            .map(drop)
+    });
     for line in Line::ALL {
         let needs = Needs::lines(&[line]).and_tools(&["zstd"]);
         suite.add(

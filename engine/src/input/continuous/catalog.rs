@@ -63,6 +63,13 @@ impl Run {
         Ok(Contents { bases, folders, bytes: listed.files.iter().map(|file| file.bytes).sum() })
     }
 
+    /// An upper bound of its revisions, because an entry makes at most one. It is 0 without a base.
+    pub fn highest_revision(&self, unpacking: &Unpacking) -> Result<i64, Error> {
+        let Some(base) = self.contents(unpacking)?.bases.pop() else { return Ok(0) };
+        let last = self.last_piece(unpacking)?.map_or(0, |piece| piece.end.index);
+        Ok(base.revision.saturating_add_unsigned(last.saturating_sub(base.index)))
+    }
+
     /// The piece that reaches furthest.
     pub fn last_piece(&self, unpacking: &Unpacking) -> Result<Option<Piece>, Error> {
         for after in self.contents(unpacking)?.folders.into_iter().rev() {

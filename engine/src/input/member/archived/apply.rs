@@ -27,6 +27,8 @@ pub(crate) struct Archived {
     /// Raft index of its last entry.
     pub index: u64,
     pub revision: i64,
+    /// No moment of the archive has a higher revision, in any history.
+    pub highest: i64,
     /// Number of entries after the base.
     pub applied: u64,
     /// The compaction mark of the base. The state still has all later records.
@@ -123,6 +125,7 @@ impl Start {
             identity,
             index,
             revision,
+            highest: revision,
             applied: 0,
             times: Arc::default(),
             last: None,

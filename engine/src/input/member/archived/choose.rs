@@ -57,15 +57,17 @@ pub(in crate::input::member) fn open(
             progress,
         )?;
     }
-    if reached.lost.is_some() {
-        // An entry makes at most one revision.
-        let last = start
-            .run
-            .last_piece(&options.unpacking)
+    let is_newest = options.moment.is_none() && options.to.is_none() && reached.lost.is_none();
+    let last_runs =
+        runs.chunk_by(|one, next| one.history == next.history).filter_map(<[Run]>::last);
+    for run in last_runs.filter(|run| !is_newest || **run != start.run) {
+        let highest = run
+            .highest_revision(&options.unpacking)
             .map_err(|error| Error::of_archive(path, error))?;
-        let lost = last.map_or(0, |piece| piece.end.index.saturating_sub(reached.index));
-        opened.deltas_lost_to = Some(reached.revision.saturating_add_unsigned(lost.max(1)));
+        reached.highest = reached.highest.max(highest);
     }
+    opened.deltas_lost_to =
+        reached.lost.as_ref().map(|_| reached.highest.max(reached.revision.saturating_add(1)));
     path.clone_into(&mut opened.located.path);
     let opened = Opened { remarks, archived: Some(reached), ..opened };
     match &options.wal_dir {
@@ -234,6 +236,9 @@ impl Chooser<'_> {
                 if time.since(current) > EXACT =>
             {
                 Some(match next {
+                    None if self.runs.last() == Some(&start.run) => {
+                        format!("the archive ends at {current}, before {time}")
+                    }
                     Some(next) => format!(
                         "the next entries may be earlier than {time} too: they were written {}",
                         between(next)

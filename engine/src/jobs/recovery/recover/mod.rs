@@ -149,7 +149,10 @@ impl Found {
             .state
             .as_ref()
             .is_some_and(|state| state.located().member.is_some() || state.report().is_some());
-        if !has_log && !warnings.iter().any(|it| it.code == Code::NoMajority) {
+        if !has_log
+            && self.reading.moment.is_none()
+            && !warnings.iter().any(|it| it.code == Code::NoMajority)
+        {
             let message = format!(
                 "no log continues {}: the members may have had later writes",
                 recovery.base

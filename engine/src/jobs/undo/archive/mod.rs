@@ -106,6 +106,9 @@ pub fn archive(
     progress: &dyn Progress,
     tell: &(dyn Fn(Event<'_>) + Sync),
 ) -> Result<(), Error> {
+    if member::is_continuous(path, &options.reading.unpacking) {
+        return Err(refused(path, "this is the archive: give the data dir first"));
+    }
     let no_member = || refused(path, "this is a file: give the data dir of the running member");
     let (_, member_dir) = datadir::locate(path)?.member.ok_or_else(no_member)?;
     let wal_dir = &options.reading.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
@@ -162,7 +165,16 @@ pub fn archive(
         let shipping = scope.spawn(|| archiver.ending_all(|| shipper.run(marks)));
         archiver.ending_all(|| tidy::run(&archiver));
         shipping.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+    })?;
+    let stored = archiver.shared().stored.take();
+    if stored
+        .is_none_or(|(run, _)| archiver.dest.contents(&run).is_ok_and(|it| it.bases.is_empty()))
+    {
+        archiver.alert(
+            "no base snapshot was stored yet, so the member's present state cannot be restored",
+        );
+    }
+    Ok(())
 }
 
 fn refused(path: &Path, why: impl Into<std::borrow::Cow<'static, str>>) -> Error {

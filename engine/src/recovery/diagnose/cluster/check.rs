@@ -266,6 +266,9 @@ impl Check<'_> {
         } else if (one.usable().is_none() && revision > own) || (one.stranger && revision > 1) {
             found.left_out.push(after(&one.path, revision));
         }
+        if let Some(archived) = &opened.archived {
+            found.highest = found.highest.max(archived.highest.min(HIGHEST));
+        }
         if let Some(last) = opened.deltas_lost_to.filter(|last| *last > own) {
             found.highest = found.highest.max(last.min(HIGHEST));
             found.left_out.push(after(&one.path, last));
