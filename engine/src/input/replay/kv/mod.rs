@@ -17,7 +17,7 @@ pub use write::Write;
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     ops::Bound,
 };
 
@@ -74,7 +74,9 @@ pub struct KeyValues<'a> {
     /// How many keys were checked one by one.
     asked: Cell<u64>,
     /// Changed keys that exist, with the index of their latest record in `written`.
-    put: BTreeMap<Vec<u8>, usize>,
+    put: HashMap<Vec<u8>, usize>,
+    /// The same keys in order. Created when that is first needed, because a lookup in a tree misses the cache at each step.
+    ordered: OnceCell<BTreeSet<Vec<u8>>>,
     /// Keys that were deleted.
     deleted: HashSet<Vec<u8>>,
     written: Vec<Written>,
@@ -101,7 +103,8 @@ impl<'a> KeyValues<'a> {
             leased: OnceCell::new(),
             extremes: RefCell::new(None),
             asked: Cell::new(0),
-            put: BTreeMap::new(),
+            put: HashMap::new(),
+            ordered: OnceCell::new(),
             deleted: HashSet::new(),
             written: Vec::new(),
             copied_bytes: 0,
@@ -198,9 +201,14 @@ impl<'a> KeyValues<'a> {
 
     /// The changed keys in `interval` that exist, in order.
     fn put_in(&self, interval: Interval<'_>) -> impl Iterator<Item = (&Vec<u8>, &usize)> {
-        let from = (Bound::Included(interval.from()), Bound::Unbounded);
-        let put = self.put.range::<[u8], _>(from);
-        put.take_while(move |(key, _)| interval.contains(key))
+        self.put_from(interval.from()).take_while(move |(key, _)| interval.contains(key))
+    }
+
+    fn put_from(&self, first: &[u8]) -> impl Iterator<Item = (&Vec<u8>, &usize)> {
+        let ordered = self.ordered.get_or_init(|| self.put.keys().cloned().collect());
+        ordered
+            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded))
+            .filter_map(|key| self.put.get_key_value(key))
     }
 
     fn unchanged(&self) -> Result<&Sorted<'a>, Error> {
@@ -275,7 +283,7 @@ impl<'a> KeyValues<'a> {
                 extremes.set(Bytes::Db(record.kv.key), own);
             }
         })?;
-        for (key, at) in &self.put {
+        for (key, at) in self.put_from(&[]) {
             let kv = self.at(*at)?;
             extremes.set(Bytes::shared(key), Fields::new(&kv, Bytes::shared(kv.value)));
         }
@@ -296,7 +304,7 @@ impl<'a> KeyValues<'a> {
                 leased.entry(record.kv.lease).or_default().attach(record.kv.key);
             }
         })?;
-        for (key, at) in &self.put {
+        for (key, at) in self.put_from(&[]) {
             let lease = self.at(*at)?.lease;
             if lease != 0 {
                 leased.entry(lease).or_default().attach(key);

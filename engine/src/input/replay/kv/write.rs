@@ -59,8 +59,12 @@ impl<'k, 'a> Write<'k, 'a> {
             extremes.set(Bytes::shared(key), own);
         }
         let at = self.record(&record, false);
-        self.keys.deleted.remove(key);
-        self.keys.put.insert(record.key, at);
+        if self.keys.put.insert(record.key, at).is_none() {
+            self.keys.deleted.remove(key);
+            if let Some(ordered) = self.keys.ordered.get_mut() {
+                ordered.insert(key.to_vec());
+            }
+        }
         Ok(())
     }
 
@@ -83,6 +87,9 @@ impl<'k, 'a> Write<'k, 'a> {
             }
             self.record(&KeyValue { key: key.clone(), ..KeyValue::default() }, true);
             self.keys.put.remove(&key);
+            if let Some(ordered) = self.keys.ordered.get_mut() {
+                ordered.remove(&key);
+            }
             self.keys.deleted.insert(key);
         }
         Ok(deleted)
