@@ -97,7 +97,10 @@ impl Archiver {
     fn start(desk: &Desk, words: &str) -> Result<Self> {
         let mut command = tied(Path::new("bash"));
         command
-            .args(["-c", &format!("exec \"$0\" archive {words} 2>> archiver.log")])
+            .args([
+                "-c",
+                &format!("exec \"$0\" archive {words} --dial-timeout 10s 2>> archiver.log"),
+            ])
             .arg(ours::command().get_program());
         let child = command.current_dir(&desk.dir).envs(desk.variables.clone()).spawn()?;
         Ok(Self { child, log: desk.dir.join("archiver.log") })

@@ -82,9 +82,12 @@ impl Tail {
             {
                 self.commit = index;
             }
-            match self.pending.front().map(|next| next.index) {
-                Some(next) if applied.is_some_and(|(index, _)| next > index) => return Ok(None),
-                Some(next) if next <= self.commit => return Ok(self.pending.pop_front()),
+            match self.pending.front().map(|next| (next.index, next.is_snapshot)) {
+                // A snapshot need not show in the applied index before the next entry.
+                Some((next, false)) if applied.is_some_and(|(index, _)| next > index) => {
+                    return Ok(None);
+                }
+                Some((next, _)) if next <= self.commit => return Ok(self.pending.pop_front()),
                 _ if self.read_on()? => {}
                 _ => return Ok(None),
             }
@@ -282,6 +285,8 @@ mod tests {
         let (_dir, mut tail) = begin(&segment(0, "e1.1 c1 e2.1 e3.1").0);
         assert_eq!(drain(&mut tail, Some((2, 2))), ["e1.1"]);
         assert_eq!(drain(&mut tail, Some((2, 1))), ["e2.1"]);
+        let (_dir, mut tail) = begin(&segment(0, "e1.1 c1 s9.2 c9").0);
+        assert_eq!(drain(&mut tail, Some((1, 1))), ["e1.1", "s9.2"]);
     }
 
     #[test]
