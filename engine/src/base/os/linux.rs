@@ -147,6 +147,11 @@ pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(fs::syncfs(file)?)
 }
 
+/// Takes an exclusive lock, without waiting for it.
+pub fn try_lock(file: &File) -> io::Result<()> {
+    Ok(fs::flock(file, fs::FlockOperation::NonBlockingLockExclusive)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,9 +166,4 @@ mod tests {
             assert!(std::fs::read(&file).unwrap() == expected);
         }
     }
-}
-
-/// Takes an exclusive lock, without waiting for it.
-pub fn try_lock(file: &File) -> io::Result<()> {
-    Ok(fs::flock(file, fs::FlockOperation::NonBlockingLockExclusive)?)
 }
