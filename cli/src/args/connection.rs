@@ -79,8 +79,16 @@ impl FromArgMatches for Connection {
 impl Connection {
     /// Whether a flag or a variable refers to a server.
     pub fn is_given(&self) -> bool {
+        !self.given.is_empty() || self.has_endpoint()
+    }
+
+    /// Whether a flag or a variable gives the server's address.
+    pub fn has_endpoint(&self) -> bool {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        !self.given.is_empty() || is_set("ETCDCTL_ENDPOINTS") || is_set("ETCDCTL_DISCOVERY_SRV")
+        self.given.iter().any(|(flag, value)| {
+            ["--endpoints", "--discovery-srv"].contains(flag) && !value.is_empty()
+        }) || is_set("ETCDCTL_ENDPOINTS")
+            || is_set("ETCDCTL_DISCOVERY_SRV")
     }
 
     /// Decides how `command` treats these flags. Returns a note that no server is contacted if etcdctl's command does

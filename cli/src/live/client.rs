@@ -136,8 +136,7 @@ impl Client {
         tokio::spawn(connection);
         let scheme = if endpoint.has_tls { "https" } else { "http" };
         let host = if endpoint.is_unix { "localhost" } else { &endpoint.address };
-        let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?)
-            .max_decoding_message_size(i32::MAX as usize);
+        let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?);
         let token = settings.token.as_deref().map(str::parse).transpose()?;
         let mut client = Self { endpoint: endpoint.clone(), grpc, token };
         // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is an answer too.
@@ -145,6 +144,11 @@ impl Client {
             Err(status) if status.source().is_some() => Err(failure(&status)),
             _ => Ok(client),
         }
+    }
+
+    /// Lifts gRPC's limit of 4 MiB, which the values of a batch of keys can exceed.
+    pub fn with_long_answers(self) -> Self {
+        Self { grpc: self.grpc.max_decoding_message_size(i32::MAX as usize), ..self }
     }
 
     /// Gets a new token, if there is a user.

@@ -48,7 +48,7 @@ pub struct Session<'s> {
 impl<'s> Session<'s> {
     /// Reads the flags. Unlike etcdctl, it assumes no endpoint.
     pub fn new(context: &'s Context, connection: &Connection) -> Result<Self> {
-        ensure!(connection.is_given(), "name the server with --endpoints URL");
+        ensure!(connection.has_endpoint(), "name the server with --endpoints URL");
         let settings = Settings::new(connection, |line| context.warn(line))?;
         let endpoints = settings
             .endpoints
@@ -93,7 +93,11 @@ impl<'s> Session<'s> {
             self.endpoints.iter().enumerate().cycle().skip(first).take(self.endpoints.len())
         {
             if client.is_err() {
-                client = self.connect(endpoint).await.with_context(|| endpoint.given.clone());
+                client = self
+                    .connect(endpoint)
+                    .await
+                    .map(Client::with_long_answers)
+                    .with_context(|| endpoint.given.clone());
                 *known() = (client.as_ref().ok().cloned(), number + 1);
             }
         }

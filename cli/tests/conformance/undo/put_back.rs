@@ -40,6 +40,8 @@ fn limits(line: Line, dir: &Path) -> Result<()> {
     let mut desk = case("put-prefix-back", dir)?;
     let member = serve(line, &mut desk, &["--max-txn-ops=5", "--max-request-bytes=20000"])?;
     let gateway = member.gateway();
+    // The input is missing, so even a broken guard reaches no server.
+    desk.expect("etcdsnap put-back none.db --prefix p --user a:b", 2, &["name the server"])?;
     desk.expect("etcdsnap put-back snapshot.db --prefix /gateway/routes/ $E", 0, &["31 created"])?;
     for id in [1, 2] {
         gateway.call("lease/grant", &json!({"ID": id, "TTL": 9000}))?;

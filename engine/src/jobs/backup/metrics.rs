@@ -116,7 +116,11 @@ impl Metrics {
         ];
         let of_success =
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
-        self.write("save", of_run.into_iter().chain(of_success))
+        write_small(
+            &self.target,
+            self.text("save", of_run.into_iter().chain(of_success)).as_bytes(),
+            MODE,
+        )
     }
 
     /// Replaces the file with the gauges of a `job`: the name and the help of each, and its value.
@@ -125,12 +129,20 @@ impl Metrics {
         job: &str,
         gauges: impl Iterator<Item = ((&'g str, &'g str), String)>,
     ) -> Result<(), Error> {
+        // An earlier call may have created the file.
+        write_small(&Target::find(self.target.given())?, self.text(job, gauges).as_bytes(), MODE)
+    }
+
+    fn text<'g>(
+        &self,
+        job: &str,
+        gauges: impl Iterator<Item = ((&'g str, &'g str), String)>,
+    ) -> String {
         let lines = gauges.map(|((name, help), value)| {
             let name = format!("etcdsnap_{job}_{name}");
             let series = self.series(&name);
             format!("# HELP {name} {help}\n# TYPE {name} gauge\n{series} {value}\n")
         });
-        // The file may exist by now.
-        write_small(&Target::find(self.target.given())?, lines.collect::<String>().as_bytes(), MODE)
+        lines.collect()
     }
 }
