@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::{At, Reading};
 
-pub(super) const ARCHIVE_HELP: &str = "Run it beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
+pub(super) const ARCHIVE_HELP: &str = "Run the archiver beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
 snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows its moments. \
 With --encrypt and without --identity, it cannot read the archive, and takes each base from the member.
 
@@ -14,8 +14,8 @@ Example:
   etcdsnap archive /var/lib/etcd /backups/archive --endpoints 127.0.0.1:2379 --keep 7d
   etcdsnap restore /backups/archive --before -10m --data-dir /restored";
 
-pub(super) const PUT_BACK_HELP: &str = "It takes --endpoints and the other connection flags of `save`. It creates the keys that are absent, each under a compare, \
-and never deletes one. It is safe to run it again. Exit code 1 means that it skipped a key. With --from-wal, a WAL that lacks its beginning gives the keys that it has written itself.
+pub(super) const PUT_BACK_HELP: &str = "The command takes --endpoints and the other connection flags of `save`. It creates the keys that are absent, each under a compare, \
+and never deletes one. It is safe to run it again. Exit code 1 means that it skipped a key. If etcd has purged old WAL segments, --from-wal takes the keys from the remaining entries.
 
 Example:
   etcdsnap put-back backup.db --prefix /shop/ --endpoints 127.0.0.1:2379 --dry-run
@@ -38,7 +38,7 @@ pub struct Archive {
     /// How often to make a base snapshot. A million entries bring one sooner.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub base_every: Duration,
-    /// Remove what no moment within this time needs, such as 36h or 7d (m is minutes). [default: remove nothing]
+    /// How long to keep every moment, such as 36h or 7d (m is minutes). [default: remove nothing]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub keep: Option<Duration>,
     /// Encrypt with age for this public key or file of public keys. Can be repeated.
@@ -72,13 +72,13 @@ pub struct PutBack {
     /// Also replace keys whose value or lease differs.
     #[arg(long)]
     pub overwrite: bool,
-    /// Write a key whose lease has ended without a lease, instead of skipping it. It then never expires.
+    /// If a key's lease has ended, write the key without a lease. The key then never expires.
     #[arg(long)]
     pub detach_leases: bool,
-    /// Also write objects of Kubernetes, past admission and the allocation of addresses.
+    /// Also write Kubernetes objects. This skips admission control and IP allocation.
     #[arg(long)]
     pub bypass_api_server: bool,
-    /// Ask the server and print the same, without writing anything.
+    /// Show what would change on the server, without writing anything.
     #[arg(long)]
     pub dry_run: bool,
     /// Selects the state to read.

@@ -20,7 +20,7 @@ use crate::{
     output::{for_terminal, interval, shown_key},
 };
 
-/// Keys that an input may have lost. What is said about them is only advice, so a failure to find it changes no answer.
+/// Keys that an input may have lost. The search only adds advice, so its errors are ignored.
 pub struct Lost<'l> {
     pub context: &'l Context,
     pub path: &'l Path,

@@ -41,8 +41,7 @@ pub fn save(
 ) -> Result<Answer> {
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
     let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
-    let endpoints = settings.endpoints.iter().map(|one| Endpoint::parse(one, settings.prefers_tls));
-    let endpoints: Vec<_> = endpoints.collect::<Result<_>>()?;
+    let endpoints = settings.parsed_endpoints()?;
     ensure!(
         endpoints.len() == 1 || args.any,
         "a snapshot comes from one member, but there are several endpoints ({}): name one, or add --any to ask the healthiest",

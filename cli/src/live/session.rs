@@ -50,11 +50,7 @@ impl<'s> Session<'s> {
     pub fn new(context: &'s Context, connection: &Connection) -> Result<Self> {
         ensure!(connection.has_endpoint(), "name the server with --endpoints URL");
         let settings = Settings::new(connection, |line| context.warn(line))?;
-        let endpoints = settings
-            .endpoints
-            .iter()
-            .map(|one| Endpoint::parse(one, settings.prefers_tls))
-            .collect::<Result<_>>()?;
+        let endpoints = settings.parsed_endpoints()?;
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         Ok(Self { context, runtime, settings, endpoints, client: Mutex::default() })

@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, env, io::IsTerminal as _, path::PathBuf, time::
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::pb::rpcpb::AuthenticateRequest;
 
-use super::{endpoint, srv};
+use super::{
+    endpoint::{self, Endpoint},
+    srv,
+};
 use crate::args::Connection;
 
 /// Variables that etcdctl knows, but that have no effect on a snapshot.
@@ -35,6 +38,10 @@ pub struct Settings {
 }
 
 impl Settings {
+    pub fn parsed_endpoints(&self) -> Result<Vec<Endpoint>> {
+        self.endpoints.iter().map(|one| Endpoint::parse(one, self.prefers_tls)).collect()
+    }
+
     /// Reads the flags and the environment. Tells `warn` about variables that nothing uses.
     pub fn new(connection: &Connection, warn: impl Fn(&str)) -> Result<Self> {
         let variables = env::vars_os().filter_map(|(name, value)| {

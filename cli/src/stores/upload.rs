@@ -34,7 +34,7 @@ pub struct Writing {
     key: Key,
     mark: Attributes,
     part: Vec<u8>,
-    /// Whether a look at the name may not take the place of the condition.
+    /// Whether the upload fails if the store lacks conditional writes.
     is_exclusive: bool,
     /// `None` as long as everything fits into one request.
     parts: Option<Box<dyn MultipartUpload>>,

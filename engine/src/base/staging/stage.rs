@@ -69,7 +69,7 @@ impl Stage {
             match create(&temporary) {
                 Ok(lock) => {
                     // Without locks on this file system, other runs merely cannot tell this work from leftovers.
-                    let _ = rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive);
+                    let _ = crate::base::os::try_lock(&lock);
                     let target = target.to_path_buf();
                     return Ok(Self { temporary, target, lock, replaces: false, done: false });
                 }

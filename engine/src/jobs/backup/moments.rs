@@ -104,7 +104,7 @@ pub(super) fn verify(
 ) -> Result<Verification, Error> {
     let found = Survey { reading, reads: true, progress }.of(path)?;
     let mut verification = Verification::default();
-    let (is_sound, (mut states, mut failed)) = (found.is_sound(), (Some(0), Vec::new()));
+    let is_sound = found.is_sound();
     let files = format!(
         "{} and {}",
         counted(found.bases, "base", "bases"),
@@ -112,9 +112,12 @@ pub(super) fn verify(
     );
     verification.add("archive", format!("the checksums of {files}"), found.findings);
     found.spans.iter().for_each(|span| verification.add("moments", span.to_string(), Vec::new()));
-    // Damage that has a name would only be found again.
-    for run in runs(path, &reading.unpacking).map_err(of_archive(path))?.iter().filter(|_| is_sound)
-    {
+    // A replay would only report the same damage again.
+    if !is_sound {
+        return Ok(verification);
+    }
+    let (mut states, mut failed) = (Some(0), Vec::new());
+    for run in &runs(path, &reading.unpacking).map_err(of_archive(path))? {
         let starts = Start::all(run, reading).map_err(|error| refused(path, error))?;
         for (place, start) in starts.iter().enumerate() {
             let why = match replay(
@@ -139,16 +142,11 @@ pub(super) fn verify(
             }
         }
     }
-    if is_sound {
-        let unread = || "not replayed, because no identity was given".to_owned();
-        verification.add(
-            "replay",
-            states.map_or_else(unread, |states| {
-                format!("the entries after {}", counted(states, "base", "bases"))
-            }),
-            failed,
-        );
-    }
+    let detail = match states {
+        Some(states) => format!("the entries after {}", counted(states, "base", "bases")),
+        None => "not replayed, because no identity was given".to_owned(),
+    };
+    verification.add("replay", detail, failed);
     Ok(verification)
 }
 

@@ -85,16 +85,11 @@ struct Chooser<'c> {
 }
 
 impl Chooser<'_> {
-    fn time(&self) -> Option<Time> {
-        match self.goal.moment? {
-            Moment::At(time) | Moment::Before(time) => Some(time),
-            Moment::Revision(_) => None,
-        }
-    }
-
     /// Whether the caller named a revision or an entry. Each history has its own.
     fn is_numbered(&self) -> bool {
-        self.time().is_none() && (self.goal.index.is_some() || self.goal.moment.is_some())
+        self.goal
+            .moment
+            .map_or(self.goal.index.is_some(), |moment| matches!(moment, Moment::Revision(_)))
     }
 
     fn state(&self, remarks: &mut Vec<Finding>) -> Result<(Start, Opened, Archived), Error> {

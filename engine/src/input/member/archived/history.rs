@@ -19,7 +19,7 @@ use crate::{
     formats::pb::mvccpb::KeyValue,
     input::continuous::Run,
     input::member::{Error, Opened, Options},
-    keyspace::mvcc::{KeySpace, Record, View, has_prefix},
+    keyspace::mvcc::{KeySpace, Record, View, has_prefix, is_readable},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
@@ -175,7 +175,7 @@ impl Joiner<'_> {
             if key.tombstone {
                 self.live.remove(kv.key);
             } else if has_prefix(kv.key, self.prefix)
-                && !kv.key.is_empty()
+                && is_readable(kv.key)
                 && !self.live.contains(kv.key)
             {
                 self.live.insert(kv.key.to_vec());

@@ -94,7 +94,7 @@ impl Claim {
         Ok(next)
     }
 
-    /// What stays only costs a newcomer its wait.
+    /// Ignores errors: a leftover claim only makes the next writer wait.
     fn remove(&self, numbers: &[u64]) {
         let _ = numbers.iter().try_for_each(|number| self.stores.delete(&self.path(*number)));
     }

@@ -83,7 +83,7 @@ impl<'d> Dest<'d> {
                 .unwrap_or_else(PoisonError::into_inner)
                 .hold()
                 .map_err(of_archive(&self.path)),
-            // Pieces without their base, as below a file system that was unmounted, would only look like an archive.
+            // If the file system was unmounted, new pieces would land in a directory without their base.
             Place::Directory { .. } => Ok(fs::metadata(self.path.join(claim::NAME))
                 .map(drop)
                 .map_err(IoError::at("find the archive in", &self.path))?),

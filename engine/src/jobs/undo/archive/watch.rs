@@ -94,7 +94,7 @@ pub(super) fn run(archiver: &Archiver<'_>, marks: SyncSender<Mark>) {
         let read = read.map_err(|error| error.while_doing("it cannot prove that it is current"));
         let current = asking.check(archiver, status.and(read)).map(|()| before);
         let mark = Mark { asked, applied, answered, current };
-        // Either fails once the reader has ended, which has its own error.
+        // A full queue drops the mark. If the shipper has ended, it reports its own error.
         if is_last {
             let _ = marks.send(mark);
             return;
