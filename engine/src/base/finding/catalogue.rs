@@ -652,7 +652,7 @@ catalogue! {
     Transit("transit", Snapshot, [Damage, Warning],
         "The file has other line ends, text in front of it, or is only a part. etcd's tools refuse it. Nothing is lost if the message says that the digest proves every byte.",
         "Write the repaired snapshot. Copy files without a terminal in future, as kubectl cp and scp do.", [Convert]),
-    /// A continuous archive does not know a stretch of time exactly, or not at all.
+    /// A continuous archive lacks a stretch of time, or its exact times.
     ArchiveGap("archive-gap", Snapshot, [Warning],
         "The archiver did not run, its member was not current, or the cluster was restored. Entries that the WAL still had afterwards are stored with wide times. Others are missing.",
         "Choose the moment by its revision, or by a time outside the gap. Alert on the lag of the archiver.", [Info, History]),
@@ -660,7 +660,7 @@ catalogue! {
     ArchiveLost("archive-lost", Snapshot, [Damage, Warning],
         "A lost piece costs the moments from there to the next base. A lost base costs none, as long as an earlier one and the pieces since are sound.",
         "Copy the file from a replica of the store, or restore a moment before it.", [Verify]),
-    /// The entries of a continuous archive gave another HashKV than its member had.
+    /// A continuous archive gave another HashKV than its member had.
     ArchiveMismatch("archive-mismatch", Snapshot, [Damage, Warning],
         "The member's db is corrupt, or it applied an entry differently. The archiver took a snapshot from the member, so later moments have the member's keys.",
         "Compare the HashKV of all members. Compare the moments before and after that base to see which keys differ.", [Diff]),
