@@ -29,7 +29,7 @@ use crate::{
 pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let (values, format) = (args.values, context.global.format);
     let mut options = of_key::Options::default();
-    options.reading = input::options(context, &args.input.reading)?;
+    options.reading = input::options(context, &args.input.reading)?.keeping_open();
     options.key = args.key.as_bytes().to_vec();
     let path = &args.input.path;
     options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;

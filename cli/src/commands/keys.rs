@@ -74,7 +74,7 @@ fn run(
     parts: Parts,
 ) -> Result<Answer> {
     let mut options = Options::default();
-    options.reading = input::options(context, &input.reading)?;
+    options.reading = input::options(context, &input.reading)?.keeping_open();
     (options.which, options.limit) = (which, choosing.limit);
     let revision = (showing.rev, showing.at);
     options.revision = input::revision(context, &input.path, &mut options.reading, revision)?;

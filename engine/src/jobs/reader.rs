@@ -57,7 +57,7 @@ impl<'p> Reader<'p> {
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
-        let reading = Options { kept: Some(Default::default()), ..reading.clone() };
+        let reading = reading.keeping_open();
         ask(path.as_ref(), &reading.needing(Unpack::Records), progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }

@@ -65,14 +65,19 @@ impl Run {
 
     /// An upper bound of its revisions, because an entry makes at most one. It is 0 without a base.
     pub fn highest_revision(&self, unpacking: &Unpacking) -> Result<i64, Error> {
-        let Some(base) = self.contents(unpacking)?.bases.pop() else { return Ok(0) };
-        let last = self.last_piece(unpacking)?.map_or(0, |piece| piece.end.index);
+        let contents = self.contents(unpacking)?;
+        let Some(base) = contents.bases.last() else { return Ok(0) };
+        let last = self.last_piece(&contents, unpacking)?.map_or(0, |piece| piece.end.index);
         Ok(base.revision.saturating_add_unsigned(last.saturating_sub(base.index)))
     }
 
     /// The piece that reaches furthest.
-    pub fn last_piece(&self, unpacking: &Unpacking) -> Result<Option<Piece>, Error> {
-        for after in self.contents(unpacking)?.folders.into_iter().rev() {
+    pub fn last_piece(
+        &self,
+        contents: &Contents,
+        unpacking: &Unpacking,
+    ) -> Result<Option<Piece>, Error> {
+        for &after in contents.folders.iter().rev() {
             let last = pieces(&self.folder(after), unpacking)?
                 .into_iter()
                 .max_by_key(|piece| piece.end.reach());

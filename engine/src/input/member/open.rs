@@ -64,12 +64,12 @@ pub struct Options {
     pub(crate) values: Values,
     /// The chain to read instead of the path, which is its full snapshot.
     pub(crate) chain: Option<Arc<Chain>>,
-    /// The inputs that stay open between the questions of a [`Reader`](crate::Reader).
+    /// The inputs that stay open between jobs.
     pub(crate) kept: Option<Arc<Mutex<Vec<Kept>>>>,
 }
 
-/// An input that stays open, with what jobs vary in their options: its path, `no_wal`, and `wal_dir`.
-type Kept = ((PathBuf, bool, Option<PathBuf>), Arc<Opened>);
+/// An input that stays open, with what jobs vary in their options: its path, `no_wal` and `wal_dir`, and `depth`.
+type Kept = ((PathBuf, bool, Option<PathBuf>), Depth, Arc<Opened>);
 
 /// What a job needs of an archive.
 #[derive(Clone, Debug)]
@@ -109,6 +109,13 @@ impl Options {
             chain: None,
             kept: None,
         }
+    }
+
+    /// The same, but reading jobs leave their input open for the next job with these options. Unlike a
+    /// [`Reader`](crate::Reader), this opens nothing before a job needs it. Do not change the options about the log afterwards.
+    #[must_use]
+    pub fn keeping_open(&self) -> Self {
+        Self { kept: Some(Arc::default()), ..self.clone() }
     }
 
     /// The same access to files, without the options about a member's log.
@@ -164,6 +171,9 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         return chained::open(path, &chain, options, progress);
     } else if let Some(packed) = unpacking.member_in(path) {
         return open_packed(packed, options, progress);
+    } else if path.is_dir() && is_continuous(path, unpacking) {
+        // The search for a member would visit every folder of the archive.
+        return archived::open(path, options, progress);
     }
     let opened = match if archive::is_file(path) { Ok(Located::file(path)) } else { locate(path) } {
         Ok(located) if located.member.is_some() => return open_member(located, options, progress),

@@ -64,13 +64,15 @@ pub(crate) fn open_shared(
             && it.check().is_ok()
             && it.unpacked().is_none_or(|one| one.archive.check().is_ok())
     };
-    let known = kept().iter().find(|(own, _)| *own == key).map(|(_, opened)| Arc::clone(opened));
+    let known = kept()
+        .iter()
+        .find(|(own, depth, _)| *own == key && [Depth::All, options.depth].contains(depth))
+        .map(|(.., opened)| Arc::clone(opened));
     if let Some(opened) = known.filter(|opened| suits(opened) && is_current(opened)) {
         return Ok(opened);
     }
-    kept().retain(|(own, _)| *own != key);
-    // A later question may need all records.
-    let opened = Arc::new(open(path, &Options { depth: Depth::All, ..options.clone() }, progress)?);
-    kept().push((key, Arc::clone(&opened)));
+    kept().retain(|(own, ..)| *own != key);
+    let opened = Arc::new(open(path, options, progress)?);
+    kept().push((key, options.depth, Arc::clone(&opened)));
     Ok(opened)
 }

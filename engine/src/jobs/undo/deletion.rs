@@ -7,8 +7,9 @@ use crate::{
     error::Error,
     formats::pb::requestpb::KeyWrite,
     input::clock::{Bounds, Processes, writes},
-    input::member::{Options, WalFacts},
+    input::member::{Options, Unpack, WalFacts},
     jobs::{ask, keys::Which},
+    keyspace::snapshot::Depth,
 };
 
 /// A deletion of keys whose values the WAL still has.
@@ -35,7 +36,8 @@ pub fn deletion(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Deletion>, Error> {
-    let found = ask(path, reading, progress, |input| {
+    let reading = Options { depth: Depth::Small, ..reading.needing(Unpack::Records) };
+    let found = ask(path, &reading, progress, |input| {
         let Some((report, files)) = input.report().zip(input.raft_files()) else { return Ok(None) };
         let log = files.log();
         let (entries, mut last) = (log.unbroken_to(report.applied_to()), None);

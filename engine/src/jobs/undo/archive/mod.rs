@@ -140,9 +140,9 @@ pub fn archive(
     let (runs, mut stored) = (dest.runs()?, None);
     for run in runs.iter().rev() {
         dest.sweep(run);
-        if let Some(piece) = run.last_piece(unpacking).map_err(of_archive(&run.path))? {
-            let was_encrypted =
-                dest.contents(run)?.bases.last().is_some_and(|base| base.is_encrypted);
+        let contents = dest.contents(run)?;
+        if let Some(piece) = run.last_piece(&contents, unpacking).map_err(of_archive(&run.path))? {
+            let was_encrypted = contents.bases.last().is_some_and(|base| base.is_encrypted);
             if was_encrypted && options.recipients.is_none() {
                 return Err(refused(
                     &dest.path,
