@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Once};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     archive::Unpacking,
     jobs::{self, at::At as Found},
@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    args::{At, Global, Reading},
+    args::{At, Global, Reading, Sides},
     context::Context,
     exit::say,
     output::{escape, interval},
@@ -92,6 +92,22 @@ pub fn revision(
         Ok(job(path, reading, time, &context.ui)?.answer)
     };
     Ok(by_time(context, at, find)?.unwrap_or(revision))
+}
+
+/// Returns the options for two states.
+pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
+    let Sides { before, after, from, to, .. } = sides;
+    ensure!(
+        after.is_some() || from.is_some() || to.is_some(),
+        "give a second input, or two revisions with --from and --to"
+    );
+    let mut both = jobs::diff::Options::default();
+    both.reading = options(context, &sides.reading.reading())?;
+    both.moments = [*from, *to].map(|side| side?.1.moment());
+    let find = |path, moment| revision(context, path, &mut both.reading.clone(), moment);
+    both.from = from.map(|from| find(before, from)).transpose()?;
+    both.to = to.map(|to| find(after.as_ref().unwrap_or(before), to)).transpose()?;
+    Ok(both)
 }
 
 /// Prints the time zone that was assumed.

@@ -4,7 +4,7 @@ use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 
-use super::{At, File, Input, ReadingWhole};
+use super::{At, File, Input, ReadingWhole, Sides};
 
 /// Arguments of `keys`.
 #[derive(Debug, Args)]
@@ -109,7 +109,7 @@ pub struct History {
 /// Arguments of `log`.
 #[derive(Debug, Args)]
 pub struct Log {
-    /// A data dir, a member dir, a db file or a snapshot.
+    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
     pub path: PathBuf,
     /// Selects the state to read.
     #[command(flatten)]
@@ -134,21 +134,9 @@ pub struct Log {
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
 pub struct Diff {
-    /// The first input: a data dir, a member dir, a db file or a snapshot.
-    #[arg(value_name = "A")]
-    pub before: PathBuf,
-    /// The second input. Without it, diff compares two revisions of the first.
-    #[arg(value_name = "B")]
-    pub after: Option<PathBuf>,
-    /// Selects the state of data dirs to read.
+    /// The two states.
     #[command(flatten)]
-    pub reading: ReadingWhole,
-    /// Revision of the first input. [default: the latest]
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
-    pub from: Option<i64>,
-    /// Revision of the second input, or second revision of the only one. [default: the latest]
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
-    pub to: Option<i64>,
+    pub sides: Sides,
     /// Only keys with this prefix.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: OsString,

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, Format, Reading, ReadingWhole};
+use super::{At, Format, Reading, Sides};
 
 /// Questions about the Kubernetes objects in a file.
 #[derive(Debug, Subcommand)]
@@ -93,7 +93,7 @@ pub struct Up {
 /// The input of a `kube` command.
 #[derive(Debug, Args)]
 pub struct Input {
-    /// A data dir, a member dir, a db file or a snapshot.
+    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
     pub path: PathBuf,
     /// How objects are read.
     #[command(flatten)]
@@ -241,21 +241,9 @@ pub struct History {
 /// Arguments of `kube diff`.
 #[derive(Debug, Args)]
 pub struct Diff {
-    /// The first input: a data dir, a member dir, a db file or a snapshot.
-    #[arg(value_name = "A")]
-    pub before: PathBuf,
-    /// The second input. Without it, the command compares two revisions of the first.
-    #[arg(value_name = "B")]
-    pub after: Option<PathBuf>,
-    /// Which state of data dirs.
+    /// The two states.
     #[command(flatten)]
-    pub reading: ReadingWhole,
-    /// Revision of the first input, or a time as for --at, such as -2h. [default: the latest]
-    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
-    pub from: Option<(i64, At)>,
-    /// The same for the second input, or the second revision of the only one. [default: the latest]
-    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
-    pub to: Option<(i64, At)>,
+    pub sides: Sides,
     /// The API server's encryption configuration, to decrypt objects.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
@@ -397,13 +385,4 @@ pub struct Scope {
     /// The subresource, such as `log` of a pod.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     pub subresource: String,
-}
-
-/// Parses a revision or a time.
-fn moment(text: &str) -> Result<(i64, At), String> {
-    match text.parse() {
-        Ok(revision @ 1..) => Ok((revision, At::default())),
-        Ok(_) => Err("revisions begin at 1".to_owned()),
-        Err(_) => Ok((0, At { at: Some(super::time::time(text)?), before: None })),
-    }
 }

@@ -10,7 +10,7 @@ use super::{At, Reading, Until, Which, owner::owner};
 /// Arguments of `restore`: etcdutl's and additional ones.
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// A snapshot, or the data dir or db file of a stopped or crashed member.
+    /// A snapshot, a continuous archive, or the data dir or db file of a stopped or crashed member.
     pub path: PathBuf,
     /// Data dir to create; it must not exist or must be empty. [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]

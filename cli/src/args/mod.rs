@@ -36,7 +36,7 @@ pub use judging::{Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
 pub use owner::owner;
 pub use parse::parse;
-pub use reading::{File, Input, Inputs, Reading, ReadingWhole, Until, Which};
+pub use reading::{File, Input, Inputs, Reading, ReadingWhole, Sides, Until, Which};
 pub use recover::Recover;
 #[cfg(feature = "serve")]
 pub use serve::{Clients, Serve};

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use etcdsnap_engine::{member, source::Access};
 
+use super::At;
+
 /// One input.
 #[derive(Debug, Args)]
 pub struct Input {
-    /// A data dir, a member dir, a db file or a snapshot.
+    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
     pub path: PathBuf,
     /// Selects the state to read.
     #[command(flatten)]
@@ -136,5 +138,34 @@ impl From<Commit> for member::Commit {
             Commit::All => member::Commit::All,
             Commit::Known => member::Commit::Known,
         }
+    }
+}
+
+/// The two states that a command compares.
+#[derive(Debug, Args)]
+pub struct Sides {
+    /// The first input: a data dir, a member dir, a db file, a snapshot or a continuous archive.
+    #[arg(value_name = "A")]
+    pub before: PathBuf,
+    /// The second input. Without it, the command compares two revisions of the first.
+    #[arg(value_name = "B")]
+    pub after: Option<PathBuf>,
+    /// Which state of data dirs.
+    #[command(flatten)]
+    pub reading: ReadingWhole,
+    /// Revision of the first input, or a time as for --at, such as -2h. [default: the latest]
+    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    pub from: Option<(i64, At)>,
+    /// The same for the second input, or the second revision of the only one. [default: the latest]
+    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    pub to: Option<(i64, At)>,
+}
+
+/// Parses a revision or a time.
+fn moment(text: &str) -> Result<(i64, At), String> {
+    match text.parse() {
+        Ok(revision @ 1..) => Ok((revision, At::default())),
+        Ok(_) => Err("revisions begin at 1".to_owned()),
+        Err(_) => Ok((0, At { at: Some(super::time::time(text)?), before: None })),
     }
 }

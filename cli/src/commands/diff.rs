@@ -2,11 +2,11 @@
 
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use etcdsnap_engine::{
     jobs::{
         Record,
-        diff::{Difference, Head, Options, diff},
+        diff::{Difference, Head, diff},
     },
     mvcc::Change,
 };
@@ -23,12 +23,8 @@ const HEADERS: [&str; 5] = ["CHANGE", "KEY", "MOD REVISION", "VERSION", "VALUE B
 
 /// Compares the inputs and prints the differences.
 pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
-    if args.after.is_none() && args.from.is_none() && args.to.is_none() {
-        return Err(anyhow!("give a second input, or two revisions with --from and --to"));
-    }
-    let mut options = Options::default();
-    options.reading = input::options(context, &args.reading.reading())?;
-    (options.from, options.to, options.values) = (args.from, args.to, args.values);
+    let mut options = input::sides(context, &args.sides)?;
+    options.values = args.values;
     options.prefix = args.prefix.as_bytes().to_vec();
     let format = context.global.format;
     let render = |of: Difference| match format {
@@ -43,7 +39,14 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         Format::Table => LongText::table(&HEADERS, true),
         Format::Fields => LongText::after(counts(head)),
     };
-    let compared = diff(&args.before, args.after.as_deref(), &options, &context.ui, render, begin)?;
+    let compared = diff(
+        &args.sides.before,
+        args.sides.after.as_deref(),
+        &options,
+        &context.ui,
+        render,
+        begin,
+    )?;
     compared.states.iter().for_each(|state| context.say_state(state));
     let head = &compared.answer.head;
     let tail = match format {

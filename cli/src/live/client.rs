@@ -291,7 +291,7 @@ pub fn failure_of(status: &Status, needs: &str) -> anyhow::Error {
         .iter()
         .any(|end| message.ends_with(end))
     {
-        return anyhow!("{message}; {needs}: give --user");
+        return anyhow!("{message}; {needs}: name one with --user");
     }
     match status.code() {
         // Any change to users or roles outdates a token.

@@ -1,6 +1,6 @@
 //! `kube diff`: objects that were created, changed and deleted.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::kube_diff::{Became, Counts, Difference, Head, Options, diff},
@@ -21,19 +21,8 @@ const SHOWN: usize = 3;
 
 /// Compares objects and prints the differences.
 pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
-    if args.after.is_none() && args.from.is_none() && args.to.is_none() {
-        return Err(anyhow!(
-            "one input: name another one to compare it with, or revisions of it with --from and --to"
-        ));
-    }
     let mut options = Options::default();
-    options.inputs.reading = input::options(context, &args.reading.reading())?;
-    options.inputs.moments = [args.from, args.to].map(|side| side?.1.moment());
-    let revision =
-        |path, moment| input::revision(context, path, &mut options.inputs.reading.clone(), moment);
-    options.inputs.from = args.from.map(|from| revision(&args.before, from)).transpose()?;
-    let after = args.after.as_ref().unwrap_or(&args.before);
-    options.inputs.to = args.to.map(|to| revision(after, to)).transpose()?;
+    options.inputs = input::sides(context, &args.sides)?;
     options.prefix.clone_from(&args.etcd_prefix);
     options.namespace.clone_from(&args.namespace);
     options.encryption_config.clone_from(&args.encryption_config);
@@ -50,7 +39,14 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         Format::Table => LongText::table(&HEADERS, true),
         _ => LongText::lines(),
     };
-    let found = diff(&args.before, args.after.as_deref(), &options, &context.ui, render, begin)?;
+    let found = diff(
+        &args.sides.before,
+        args.sides.after.as_deref(),
+        &options,
+        &context.ui,
+        render,
+        begin,
+    )?;
     found.states.iter().for_each(|state| objects::say_state(context, state));
     let counts = &found.counts;
     say_left_out(context, args, counts);
