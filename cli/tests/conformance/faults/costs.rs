@@ -1,5 +1,7 @@
 //! Runs every command that reads a PATH on hostile inputs of at most 10 KB. Guards against a small file that takes more
 //! than 64 MiB of memory or a second of processor time, and against a crash in the text that a command prints.
+//!
+//! A short run gives each input a seeded quarter of the commands.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
@@ -17,6 +19,7 @@ use crate::{
         reading_commands::GROUPS,
     },
     support::{
+        dataset::seed,
         files::{entries, names},
         markdown::repository,
         ours,
@@ -118,12 +121,14 @@ fn commands() -> Vec<Vec<&'static str>> {
 
 fn measure_all(dir: &Path) -> Result<()> {
     let (inputs, input) = (names(&dir.join("inputs"))?, dir.join("shelf/input"));
-    let mut runs = Vec::new();
+    let (mut runs, mut random) = (Vec::new(), fastrand::Rng::with_seed(seed()));
+    let stride = if is_long() { 1 } else { 4 };
     for name in &inputs {
         fs::create_dir(dir.join("shelf"))?;
         fs::rename(dir.join("inputs").join(name), &input)?;
         ensure!(size(&input)? <= INPUT_BYTES, "{name} has {} bytes", size(&input)?);
-        for words in commands() {
+        let first = random.usize(..stride);
+        for words in commands().into_iter().skip(first).step_by(stride) {
             let what = format!("`{}` of {name}", words.join(" "));
             let mut cost = measure(dir, &words).context(what.clone())?;
             if cost.seconds > MOST_SECONDS {
