@@ -47,14 +47,14 @@ pub fn trials(suite: &mut Suite) {
 
 /// A private mount namespace. It lasts until the input of its process closes, so the kernel removes its mounts and
 /// frees its loop device even if the test is killed.
-struct Namespace {
+pub struct Namespace {
     holder: Child,
     /// The words of a command that runs another one inside.
-    launcher: Vec<String>,
+    pub launcher: Vec<String>,
 }
 
 impl Namespace {
-    fn new(dir: &Path) -> Result<Self> {
+    pub fn new(dir: &Path) -> Result<Self> {
         let mut command = Command::new("unshare");
         command.args(["--mount", "--propagation", "private", "sh", "-c", "echo; read line"]);
         let holder =
@@ -79,7 +79,7 @@ impl Namespace {
         Ok((namespace, prepared))
     }
 
-    fn ok(&self, script: &str) -> Result<()> {
+    pub fn ok(&self, script: &str) -> Result<()> {
         let ran = run(Command::new("env").args(&self.launcher).args(["sh", "-ec", script]))?;
         ensure!(ran.code == Some(0), "{ran}");
         Ok(())

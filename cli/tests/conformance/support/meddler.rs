@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::Result;
 
 /// A request with its whole body.
+#[derive(Clone)]
 pub struct Request {
     /// Such as `PUT /bucket/key?partNumber=1`.
     pub line: String,
@@ -25,6 +26,13 @@ impl Request {
     pub fn creates(&self) -> bool {
         (self.line.starts_with("PUT ") && !self.line.contains('?'))
             || (self.line.starts_with("POST ") && self.line.contains("uploadId="))
+    }
+
+    /// The same request without the header `name`, in lower case.
+    pub fn without(&self, name: &str) -> Self {
+        let mut request = self.clone();
+        request.headers.retain(|header| !header.to_lowercase().starts_with(name));
+        request
     }
 
     /// Returns the server's answer.

@@ -9,10 +9,13 @@ use serde_json::json;
 use super::{Archiver, caught_up, eventually, put, serve};
 use crate::support::{
     api_server::{Cluster, case},
+    authority::Authority,
     facts::keys_at,
     gateway::key,
     markdown::{Page, Part},
     peers::{Line, Needs},
+    server::{Member, Spec, free_url},
+    serving::etcdctl,
     suite::Suite,
     workdir::Desk,
 };
@@ -23,6 +26,11 @@ pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["zstd"]);
     suite.add("undo::a_namespace_comes_back_as_the_chapter_says", needs().and_kube(), namespace);
     suite.add("undo::a_prefix_comes_back_beside_a_writer", needs(), prefix);
+    suite.add(
+        "undo::the_sidecar_works_with_tls_and_users",
+        Needs::lines(&[Line::V36]).and_tools(&["openssl"]),
+        sidecar,
+    );
 }
 
 /// The blocks for the unit, a look, a prefix, a namespace and a restore, with the test's paths.
@@ -121,4 +129,58 @@ fn namespace(dir: &Path) -> Result<()> {
     shell(refused.stderr_text().split_once("next: ").with_context(|| refused.to_string())?.1)?;
     ensure!(state()? == before);
     archiver.stop().map(drop)
+}
+
+fn sidecar(dir: &Path) -> Result<()> {
+    let (desk, url) = (Desk::new(dir), free_url()?.replace("http:", "https:"));
+    desk.ok("mkdir pki")?;
+    Authority::new(dir)?.issue(&dir.join("pki"), &["127.0.0.1".to_owned()])?;
+    let mut spec = Spec::single(Line::V36, &dir.join("data"), &free_url()?);
+    for (flag, file) in [("cert", "server.crt"), ("key", "server.key"), ("trusted-ca", "ca.crt")] {
+        spec.extra.push(format!("--{flag}-file={}/pki/{file}", dir.display()));
+    }
+    spec.extra.push("--client-cert-auth".to_owned());
+    let _member = Member::spawn_at(spec, url.clone())?;
+    let command = Page::read(CHAPTER)?.parts.into_iter().find_map(|(_, part)| match part {
+        Part::Block { body, .. } => {
+            Some(body.split_once("[etcdsnap, archive,")?.1.split_once(']')?.0.to_owned())
+        }
+        _ => None,
+    });
+    let own = [
+        ("/var/lib/etcd", "data"),
+        ("/archive", "a"),
+        ("https://127.0.0.1:2379", &url),
+        ("/pki", "pki"),
+        ("healthcheck-client", "peer"),
+    ];
+    let words = command.context("a sidecar")?.replace([',', '"', '\n'], " ");
+    let words = own.iter().fold(words, |words, (theirs, own)| words.replace(theirs, own));
+    let flags =
+        format!("--endpoints={url} {}", words.split_once(&url).context("the test's endpoint")?.1);
+    let program = etcdctl(Line::V36, &url)?.get_program().display().to_string();
+    let ctl = |words: &str| desk.ok(&format!("{program} {flags} {words}"));
+    eventually(|| ctl("put k open"))?;
+    let archiver = Archiver::start(&desk, &format!("{words} --base-every 1s"))?;
+    archiver.says("stored a base")?;
+
+    // The name in the certificate is the user.
+    for user in ["root", "peer"] {
+        ctl(&format!("user add {user}:secret"))?;
+        ctl(&format!("user grant-role {user} root"))?;
+    }
+    for words in ["user add guest:secret", "auth enable", "put k guarded"] {
+        ctl(words)?;
+    }
+    // The log has this write, and the server refuses it when it applies the entry.
+    ensure!(ctl("--user guest:secret put k refused").is_err());
+    let time = caught_up(&desk, "a")?;
+    ctl("del k")?;
+    let back = format!("etcdsnap put-back a --prefix k --before {time} {flags}");
+    desk.expect(&format!("{back} --user guest:secret"), 2, &["permission denied"])?;
+    desk.expect(&format!("{back} --user root:secret"), 0, &["1 created"])?;
+    ensure!(ctl("get k")? == "k\nguarded\n");
+    archiver.says("its HashKV is the member's")?;
+    ensure!(!archiver.stop()?.contains("another HashKV"));
+    desk.expect("etcdsnap auth a", 0, &["guest"]).map(drop)
 }

@@ -11,13 +11,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Archiver, caught_up, put, serve, spans};
+use super::{Archiver, caught_up, now, put, serve, spans};
+use crate::faults::real_disks::Namespace;
 use crate::support::{
     gateway::{int, text},
     machine::Ability,
     meddler,
     peers::{Line, Needs},
-    store_servers::Store,
+    store_servers::{SECRET, Store},
     suite::{Suite, is_long},
     tracer::{CHANGES, Fault, Tracer},
     workdir::Desk,
@@ -30,7 +31,14 @@ pub fn trials(suite: &mut Suite) {
         needs().and_abilities(&[Ability::Tracing]),
         killed,
     );
-    let needs = Needs { stores: true, ..needs() }.and_tools(&["moto_server", "curl"]);
+    suite.add(
+        "undo::a_full_disk_loses_no_moment",
+        needs().and_abilities(&[Ability::Mounting]),
+        full,
+    );
+    let with = |tools| Needs { stores: true, ..needs() }.and_tools(tools);
+    suite.add("undo::azure_has_one_writer", with(&["azurite", "curl", "openssl"]), azure);
+    let needs = with(&["moto_server", "curl"]);
     suite.add("undo::a_failing_store_loses_no_moment_and_has_one_writer", needs, store);
 }
 
@@ -90,11 +98,11 @@ fn store(dir: &Path) -> Result<()> {
         true => request.refuse(501, "NotImplemented", ""),
         false => request.pass(),
     })?;
-    through(plain).expect(
-        "etcdsnap archive data s3://bucket/a $E",
-        2,
-        &["cannot exclude a second writer"],
-    )?;
+    let careless = meddler::start(&store.url, |request| request.without("if-none-match").pass())?;
+    for url in [plain, careless] {
+        let line = "timeout 60 \"$PROGRAM\" archive data s3://bucket/a $E";
+        through(url).expect(line, 2, &["cannot exclude a second writer"])?;
+    }
 
     let (count, is_full) = (AtomicUsize::new(0), Arc::new(AtomicBool::new(false)));
     let seen_full = Arc::clone(&is_full);
@@ -136,4 +144,44 @@ fn store(dir: &Path) -> Result<()> {
             == 15
     );
     Ok(())
+}
+
+fn full(dir: &Path) -> Result<()> {
+    let (mut desk, namespace) = (Desk::new(dir), Namespace::new(dir)?);
+    let member = serve(Line::V36, &mut desk, &[])?;
+    namespace.ok("mkdir out; mount -t tmpfs -o size=4m none out")?;
+    let archiver =
+        Archiver::start_with(&namespace.launcher, &desk, "data out/a $E --interval 100ms")?;
+    archiver.says("stored a base")?;
+    namespace.ok("! yes > out/ballast")?;
+    put(&member.gateway(), "k", "early")?;
+    archiver.says("is tried again")?;
+    std::thread::sleep(Duration::from_secs(3));
+    let between = now();
+    put(&member.gateway(), "k", "late")?;
+    namespace.ok("rm out/ballast")?;
+    archiver.stop()?;
+    namespace.ok("cp -r out/a a")?;
+    let get = "etcdsnap get a k --print-value-only";
+    let values = desk.ok(&format!("etcdsnap verify a >&2; {get} --before {between}; {get}"))?;
+    ensure!(values == "early\nlate\n" && spans(&desk, "a")?.len() == 1, "{values}");
+    Ok(())
+}
+
+fn azure(dir: &Path) -> Result<()> {
+    const KEY: &str = "YSBrZXkgb2YgYSB0ZXN0";
+    let (store, mut desk) = Store::azure(dir, KEY)?;
+    let connection = format!(
+        "DefaultEndpointsProtocol=http;AccountName={SECRET};AccountKey={KEY};BlobEndpoint={};",
+        store.url
+    );
+    desk.variables.push(("AZURE_STORAGE_CONNECTION_STRING", connection));
+    let (member, words) = (serve(Line::V36, &mut desk, &[])?, "data az://bucket/a $E");
+    let archiver = Archiver::start(&desk, words)?;
+    archiver.says("stored a base")?;
+    desk.expect(&format!("timeout 60 \"$PROGRAM\" archive {words}"), 2, &["another archiver"])?;
+    put(&member.gateway(), "k", "in-azure")?;
+    archiver.stop()?;
+    desk.expect("etcdsnap verify az://bucket/a; etcdsnap get az://bucket/a k", 0, &["in-azure"])
+        .map(drop)
 }

@@ -12,6 +12,7 @@ use crate::support::{
     gateway::{int, key},
     peers::{Line, Needs},
     server::Member,
+    serving::Serving,
     suite::Suite,
     workdir::Desk,
 };
@@ -22,6 +23,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("undo::a_public_key_is_enough_to_merge_resume_and_expire", needs(), encrypted);
     suite.add("undo::a_corrupt_member_raises_an_alert", needs(), mismatch);
     suite.add("undo::the_lag_of_a_member_without_quorum_rises", needs(), cut_off);
+    suite.add("undo::a_leaders_snapshot_is_a_gap_and_a_forced_cluster_is_none", needs(), overtaken);
     suite.add(
         "undo::format_1_opens_and_its_damage_is_named",
         Needs::default().and_tools(&["zstd"]),
@@ -45,6 +47,7 @@ fn breaks(dir: &Path) -> Result<()> {
     archiver.says("stored a base")?;
     desk.expect("etcdsnap archive data a $E", 2, &["another archiver"])?;
     put(&gateway, "gone", "first")?;
+    let early = now();
     archiver.stop()?;
     desk.expect("etcdsnap get a gone", 0, &["first"])?;
 
@@ -62,6 +65,11 @@ fn breaks(dir: &Path) -> Result<()> {
         &["first", "may be earlier", "an interval of"],
     )?;
     desk.expect(&format!("etcdsnap get a gone --at {paused}"), 0, &["second"])?;
+    desk.expect(
+        &format!("etcdsnap diff a --from {early} --to {paused} --prefix gone --values"),
+        1,
+        &["first", "second", "1 changed"],
+    )?;
     ensure!(spans(&desk, "a")?.len() == 1);
 
     gateway.call("kv/deleterange", &json!({"key": key(b"gone")}))?;
@@ -180,6 +188,35 @@ fn cut_off(dir: &Path) -> Result<()> {
     archiver.stop().map(drop)
 }
 
+fn overtaken(dir: &Path) -> Result<()> {
+    let flags = ["--snapshot-count=5", "--snapshot-catchup-entries=5"].map(str::to_owned);
+    let (desk, mut fleet) = (Desk::new(dir), Fleet::start(Line::V36, dir, 3, &flags)?);
+    let archiver = Archiver::start(&desk, &format!("n1 a --endpoints {}", fleet.client_urls[0]))?;
+    let write =
+        |fleet: &Fleet, member, value| eventually(|| put(&fleet.gateway(member), "k", value));
+    write(&fleet, 0, "before")?;
+    let before = caught_up(&desk, "a")?;
+    fleet.kill(0)?;
+    (0..300).try_for_each(|_| write(&fleet, 1, "missed").map(drop))?;
+    fleet.start_again(&[0])?;
+    let after = caught_up(&desk, "a")?;
+
+    fleet.kill_all()?;
+    fleet.specs[0].extra.push("--force-new-cluster".to_owned());
+    fleet.start_again(&[0])?;
+    write(&fleet, 0, "alone")?;
+    caught_up(&desk, "a")?;
+    archiver.stop()?;
+    let spans = spans(&desk, "a")?;
+    ensure!(spans.iter().map(|span| &span["history"]).eq(&[1, 1]), "{spans:?}");
+    let get = "etcdsnap get a k --print-value-only";
+    let values = desk.ok(&format!(
+        "etcdsnap verify a >&2; {get} --before {before}; {get} --before {after}; {get}"
+    ))?;
+    ensure!(values == "before\nmissed\nalone\n", "{values}");
+    Ok(())
+}
+
 /// Revision N of both archives has the value N, from 2 to 9. All but the last is compacted.
 fn stored(dir: &Path) -> Result<()> {
     let desk = case("archive-format-1", dir)?;
@@ -190,6 +227,12 @@ fn stored(dir: &Path) -> Result<()> {
     }
     desk.expect("etcdsnap diff plain --from 2 --to 9", 1, &["1 changed"])?;
     desk.expect("etcdsnap recover plain --rev 4 --all-members r", 0, &["revision 4 "])?;
+    let serving = Serving::start(&dir.join("plain"), &["--rev", "4"])?;
+    desk.expect(
+        &format!("etcdsnap save --endpoints {} s.db; etcdsnap get s.db k", serving.url),
+        0,
+        &["k\n4\n"],
+    )?;
     for file in desk.ok("cd plain; find . -type f -size +0")?.lines() {
         desk.ok("rm -rf a; cp -r plain a")?;
         desk.flip(&format!("a/{file}"), |len| len / 2)?;

@@ -95,9 +95,16 @@ struct Archiver {
 
 impl Archiver {
     fn start(desk: &Desk, words: &str) -> Result<Self> {
-        let mut command = tied(Path::new("bash"));
+        Self::start_with(&[], desk, words)
+    }
+
+    /// `launcher` is a command that replaces itself with its last arguments.
+    fn start_with(launcher: &[String], desk: &Desk, words: &str) -> Result<Self> {
+        let mut command = tied(Path::new("env"));
         command
+            .args(launcher)
             .args([
+                "bash",
                 "-c",
                 &format!("exec \"$0\" archive {words} --dial-timeout 10s 2>> archiver.log"),
             ])
