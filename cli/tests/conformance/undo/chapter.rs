@@ -176,6 +176,7 @@ fn sidecar(dir: &Path) -> Result<()> {
     ensure!(ctl("--user guest:secret put k refused").is_err());
     let time = caught_up(&desk, "a")?;
     ctl("del k")?;
+    caught_up(&desk, "a")?;
     let back = format!("etcdsnap put-back a --prefix k --before {time} {flags}");
     desk.expect(&format!("{back} --user guest:secret"), 2, &["permission denied"])?;
     desk.expect(&format!("{back} --user root:secret"), 0, &["1 created"])?;

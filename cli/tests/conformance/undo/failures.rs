@@ -154,8 +154,9 @@ fn full(dir: &Path) -> Result<()> {
         Archiver::start_with(&namespace.launcher, &desk, "data out/a $E --interval 100ms")?;
     archiver.says("stored a base")?;
     namespace.ok("! yes > out/ballast")?;
-    put(&member.gateway(), "k", "early")?;
+    put(&member.gateway(), "k", "unsent")?;
     archiver.says("is tried again")?;
+    put(&member.gateway(), "k", "early")?;
     std::thread::sleep(Duration::from_secs(3));
     let between = now();
     put(&member.gateway(), "k", "late")?;

@@ -3,13 +3,14 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
+use etcdsnap_engine::time::Time;
 use serde_json::json;
 
 use super::{Archiver, caught_up, eventually, now, put, serve, spans};
 use crate::support::{
     api_server::case,
     fleet::Fleet,
-    gateway::{int, key},
+    gateway::{int, key, text},
     peers::{Line, Needs},
     server::Member,
     serving::Serving,
@@ -181,7 +182,11 @@ fn cut_off(dir: &Path) -> Result<()> {
         })
     };
     [1, 2].into_iter().try_for_each(|other| fleet.kill(other))?;
-    lag("> 4")?;
+    let cut = now();
+    // By then, a read that began after the cut has failed.
+    lag("> 16")?;
+    let end = Time::parse(&text(&spans(&desk, "a")?[0]["to"]));
+    ensure!(end.is_some_and(|end| end <= cut), "{end:?} is after {cut}");
     archiver.says("cannot prove that it is current")?;
     fleet.start_again(&[1])?;
     lag("< 3")?;
