@@ -32,10 +32,6 @@ fn in_azure(dir: &Path) -> Result<()> {
     const KEY: &str = "YSBrZXkgb2YgYSB0ZXN0";
     let (store, mut desk) = Store::azure(dir, KEY)?;
     let (url, list) = (&store.url, "etcdsnap list az://bucket/shelf");
-    let connection = format!(
-        "DefaultEndpointsProtocol=http;AccountName={SECRET};AccountKey={KEY};BlobEndpoint={url};"
-    );
-    desk.variables.push(("AZURE_STORAGE_CONNECTION_STRING", connection));
     shelf(&desk, "az://bucket/shelf")?;
     desk.variables.pop();
     for variables in [

@@ -92,7 +92,8 @@ impl Store {
         )
     }
 
-    /// Starts Azurite with the account [`SECRET`], which has the key `key` in base64, and the container `bucket`.
+    /// Starts Azurite with the account [`SECRET`], which has the key `key` in base64, and the container `bucket`. The desk's last
+    /// variable is the connection string.
     pub fn azure(dir: &Path, key: &str) -> Result<(Self, Desk)> {
         let url = free_url()?;
         let words = format!(
@@ -105,7 +106,12 @@ impl Store {
             dir,
             format!("{url}/{SECRET}"),
         )?;
-        let desk = shut_in(dir, "AZURE")?;
+        let mut desk = shut_in(dir, "AZURE")?;
+        let connection = format!(
+            "DefaultEndpointsProtocol=http;AccountName={SECRET};AccountKey={key};BlobEndpoint={};",
+            store.url
+        );
+        desk.variables.push(("AZURE_STORAGE_CONNECTION_STRING", connection));
         // Source: "Authorize with Shared Key" in the documentation of Azure Storage.
         desk.ok(&format!(
             r#"date=$(LC_ALL=C date -u '+%a, %d %b %Y %T GMT')

@@ -18,7 +18,7 @@ use crate::support::{
     machine::Ability,
     meddler,
     peers::{Line, Needs},
-    store_servers::{SECRET, Store},
+    store_servers::Store,
     suite::{Suite, is_long},
     tracer::{CHANGES, Fault, Tracer},
     workdir::Desk,
@@ -170,13 +170,7 @@ fn full(dir: &Path) -> Result<()> {
 }
 
 fn azure(dir: &Path) -> Result<()> {
-    const KEY: &str = "YSBrZXkgb2YgYSB0ZXN0";
-    let (store, mut desk) = Store::azure(dir, KEY)?;
-    let connection = format!(
-        "DefaultEndpointsProtocol=http;AccountName={SECRET};AccountKey={KEY};BlobEndpoint={};",
-        store.url
-    );
-    desk.variables.push(("AZURE_STORAGE_CONNECTION_STRING", connection));
+    let (_store, mut desk) = Store::azure(dir, "YSBrZXkgb2YgYSB0ZXN0")?;
     let (member, words) = (serve(Line::V36, &mut desk, &[])?, "data az://bucket/a $E");
     let archiver = Archiver::start(&desk, words)?;
     archiver.says("stored a base")?;

@@ -49,6 +49,8 @@ fn breaks(dir: &Path) -> Result<()> {
     desk.expect("etcdsnap archive data a $E", 2, &["another archiver"])?;
     put(&gateway, "gone", "first")?;
     let early = now();
+    // The archive counts whole milliseconds, and must end after this time.
+    std::thread::sleep(Duration::from_millis(2));
     archiver.stop()?;
     desk.expect("etcdsnap get a gone", 0, &["first"])?;
 

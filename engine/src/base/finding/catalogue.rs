@@ -652,7 +652,7 @@ catalogue! {
     Transit("transit", Snapshot, [Damage, Warning],
         "The file has other line ends, text in front of it, or is only a part. etcd's tools refuse it. Nothing is lost if the message says that the digest proves every byte.",
         "Write the repaired snapshot. Copy files without a terminal in future, as kubectl cp and scp do.", [Convert]),
-    /// A continuous archive lacks a stretch of time, or its exact times.
+    /// A continuous archive lacks some entries, or their exact times.
     ArchiveGap("archive-gap", Snapshot, [Warning],
         "The archiver did not run, its member was not current, or the cluster was restored. Entries that the WAL still had afterwards are stored with wide times. Others are missing.",
         "Choose the moment by its revision, or by a time outside the gap. Alert on the lag of the archiver.", [Info, History]),
