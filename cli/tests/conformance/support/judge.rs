@@ -16,6 +16,7 @@ use crate::{
         boot::{self, compare_content},
         facts::{self, Content, MemberFact, content},
         files::{copy_tree, traces},
+        logged::has_pending_password,
         ours,
         peers::{self, HashKv, Line},
         restore_flags::RestoreFlags,
@@ -41,6 +42,8 @@ pub struct Verdict {
     pub members: Vec<MemberFact>,
     pub auth: bool,
     buckets: Buckets,
+    /// Whether each replay gives other hashes of passwords.
+    has_new_salts: bool,
 }
 
 /// Restarts the server of `spec` on a copy of `spec.data_dir`, and queries everything.
@@ -56,13 +59,15 @@ pub fn judge(spec: &Spec, place: &Path) -> Result<Verdict> {
     let (_, members) = facts::members(&gateway)?;
     let line = spec.line;
     member.sigterm()?;
-    let buckets = buckets(&copy.join("member/snap/db"), line)?;
+    let has_new_salts =
+        line == Line::V34 || has_pending_password(&spec.data_dir).is_ok_and(|has| has);
+    let buckets = buckets(&copy.join("member/snap/db"), has_new_salts)?;
     fs::remove_dir_all(&copy)?;
-    Ok(Verdict { line, content, hash, members, auth, buckets })
+    Ok(Verdict { line, content, hash, members, auth, buckets, has_new_salts })
 }
 
-/// Reads the [`BUCKETS`] of a db. Omits the fields of users that 3.4 generates again with every replay.
-fn buckets(db: &Path, line: Line) -> Result<Buckets> {
+/// Reads the [`BUCKETS`] of a db.
+fn buckets(db: &Path, has_new_salts: bool) -> Result<Buckets> {
     let bytes = fs::read(db).with_context(|| format!("reading {}", db.display()))?;
     let db = Db::from_bytes(&bytes, Limits::default())?;
     let mut all = Buckets::new();
@@ -75,8 +80,8 @@ fn buckets(db: &Path, line: Line) -> Result<Buckets> {
         let mut pairs = BTreeMap::new();
         for pair in Bucket::from_item(db, &named)?.items() {
             let pair = pair?;
-            let value = match (name.as_str(), line) {
-                ("authUsers", Line::V34) => without_password(pair.value)?,
+            let value = match name.as_str() {
+                "authUsers" if has_new_salts => without_password(pair.value)?,
                 _ => pair.value.to_vec(),
             };
             pairs.insert(pair.key.to_vec(), value);
@@ -100,7 +105,7 @@ pub fn agrees(data_dir: &Path, verdict: &Verdict, place: &Path, more: &[&str]) -
     let before = traces(data_dir)?;
     let saved = place.join("saved.db");
     done(ours::save(data_dir, &saved, more)?)?;
-    let buckets = buckets(&saved, verdict.line)?;
+    let buckets = buckets(&saved, verdict.has_new_salts)?;
     let hash = ours::hashkv(data_dir, 0, more)?;
     ensure!(
         hash == verdict.hash,
@@ -130,7 +135,7 @@ fn same_small_buckets(buckets: &Buckets, verdict: &Verdict) -> Result<()> {
 pub fn small_buckets_agree(data_dir: &Path, verdict: &Verdict, place: &Path) -> Result<bool> {
     let saved = place.join("saved.db");
     done(ours::save(data_dir, &saved, &[])?)?;
-    Ok(same_small_buckets(&buckets(&saved, verdict.line)?, verdict).is_ok())
+    Ok(same_small_buckets(&buckets(&saved, verdict.has_new_salts)?, verdict).is_ok())
 }
 
 /// Returns the first record that differs between two key spaces, ignoring records that a compaction may have removed.

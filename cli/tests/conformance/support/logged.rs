@@ -9,8 +9,10 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::bolt::Db;
 use etcdsnap_engine::limits::Limits;
+use etcdsnap_engine::pb::requestpb::InternalRaftRequest;
 use etcdsnap_engine::schema::{MetaRecords, Store};
 use etcdsnap_engine::wal::{Log, Segment, SegmentName};
+use prost::Message as _;
 
 use crate::support::peers::Line;
 
@@ -108,8 +110,18 @@ pub fn consistent_index(data_dir: &Path) -> Result<u64> {
     Ok(meta.consistent_index.unwrap_or_default())
 }
 
-/// Counts the entries in a data dir's log that its db does not contain.
-pub fn pending(data_dir: &Path) -> Result<Kinds> {
+/// Returns whether a restart hashes a password, with a random salt. Only 3.4 logs passwords, but a later release may apply them.
+pub fn has_pending_password(data_dir: &Path) -> Result<bool> {
+    let entries = unapplied(data_dir)?.into_values();
+    let mut requests = entries.filter_map(|(_, data)| InternalRaftRequest::decode(&*data).ok());
+    Ok(requests.any(|request| {
+        request.auth_user_add.is_some_and(|it| !it.password.is_empty())
+            || request.auth_user_change_password.is_some_and(|it| !it.password.is_empty())
+    }))
+}
+
+/// Returns the type and data of the entries in a data dir's log that its db does not contain, by index.
+fn unapplied(data_dir: &Path) -> Result<BTreeMap<u64, (i32, Vec<u8>)>> {
     let applied = consistent_index(data_dir)?;
     let wal = data_dir.join("member/wal");
     let mut files = Vec::new();
@@ -123,19 +135,25 @@ pub fn pending(data_dir: &Path) -> Result<Kinds> {
     let log = Log::read(&segments);
     let mut last = BTreeMap::new();
     for logged in log.entries.iter().filter(|logged| logged.entry.index > applied) {
-        last.insert(logged.entry.index, logged.entry);
+        let entry = logged.entry;
+        last.insert(entry.index, (entry.r#type.unwrap_or_default(), entry.data.to_vec()));
     }
+    Ok(last)
+}
+
+/// Counts the entries in a data dir's log that its db does not contain.
+pub fn pending(data_dir: &Path) -> Result<Kinds> {
     let mut kinds = Kinds::default();
-    for (index, entry) in last {
-        let of_entry = match entry.r#type.unwrap_or_default() {
-            0 if entry.data.is_empty() => vec![EMPTY.0],
+    for (index, (entry_type, data)) in unapplied(data_dir)? {
+        let of_entry = match entry_type {
+            0 if data.is_empty() => vec![EMPTY.0],
             0 => {
-                let fields = fields(entry.data).with_context(|| format!("entry {index}"))?;
+                let fields = fields(&data).with_context(|| format!("entry {index}"))?;
                 request(fields.iter().map(|(field, _)| *field))
             }
             // ConfChange.type, which is absent or zero for an added member.
             _ => {
-                let fields = fields(entry.data).with_context(|| format!("entry {index}"))?;
+                let fields = fields(&data).with_context(|| format!("entry {index}"))?;
                 let kind = fields.iter().find(|(field, _)| *field == 2);
                 vec![CONF_CHANGE + kind.map_or(0, |(_, value)| *value)]
             }
