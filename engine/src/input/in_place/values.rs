@@ -1,6 +1,6 @@
 //! Gets the values of records, whether or not they come from an outline.
 
-use std::{borrow::Cow, io, ops::Range};
+use std::{borrow::Cow, io, iter::successors, ops::Range};
 
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -121,7 +121,12 @@ impl<'o> Values<'o> {
                 Err(Error::Value { reason: "a chunk no longer matches its checksum".into() })
             }
             Err(archive::Error::Interrupted(interrupted)) => Err(interrupted.into()),
-            Err(error) => Err(Error::Value { reason: error.to_string() }),
+            Err(error) => {
+                let causes = successors(Some(&error as &dyn std::error::Error), |it| it.source());
+                Err(Error::Value {
+                    reason: Vec::from_iter(causes.map(ToString::to_string)).join(": "),
+                })
+            }
         }
     }
 

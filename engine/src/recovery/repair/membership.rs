@@ -246,10 +246,13 @@ impl Plan {
         let unread = |source| member::Error::Open { path: from.to_path_buf(), source };
         let source = self.whole.open_beside(from, self.access).map_err(unread)?;
         let mut file = create(to)?;
-        file.write_all(source.bytes())
-            .and_then(|()| file.sync_all())
-            .map_err(IoError::at("write", to))?;
-        Ok(source.check().map_err(unread)?)
+        let written = file.write_all(source.bytes()).and_then(|()| file.sync_all());
+        if written.is_err() {
+            // An unreadable page of the source also fails the write, but only our own access records it.
+            std::hint::black_box(source.bytes().iter().step_by(4096).max());
+        }
+        source.check().map_err(unread)?;
+        Ok(written.map_err(IoError::at("write", to))?)
     }
 }
 
