@@ -489,3 +489,18 @@ fn a_snapshot_in_a_tar_archive_is_no_damaged_snapshot() {
         }
     }
 }
+
+#[test]
+fn a_database_without_its_metas_is_sent_to_salvage() {
+    let dir = unpack("clean-36");
+    let mut bytes = fs::read(dir.path().join("data/member/snap/db")).unwrap();
+    let file = dir.path().join("headless.db");
+    for (overwritten, has_pages) in [(8192, true), (bytes.len(), false)] {
+        bytes[..overwritten].fill(0xa5);
+        fs::write(&file, &bytes).unwrap();
+        for command in ["doctor", "keys"] {
+            let (code, error) = said(&etcdsnap(&[command, text(&file)]));
+            assert_eq!((code, error.contains("etcdsnap salvage")), (Some(2), has_pages), "{error}");
+        }
+    }
+}

@@ -9,6 +9,7 @@ use crate::{
     base::source::Source,
     base::staging::Staged,
     error::{Cause, Error, ErrorKind, Hint},
+    formats::bolt::salvage::{Pages, Sizing},
     formats::bolt::{
         self, Db, Passes, ReadError,
         check::{Regular, check_during},
@@ -375,8 +376,15 @@ impl Input {
             let error = Error::new(error).at(path);
             return hint.into_iter().fold(error, Error::hint);
         }
-        let known = self.not_a_database();
-        known.unwrap_or_else(|| Error::new(error).at(path).while_doing("not an etcd database"))
+        self.not_a_database().unwrap_or_else(|| {
+            let error = Error::new(error).at(path);
+            match Pages::open(self.bytes()).sizing() {
+                Sizing::Voted => {
+                    error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
+                }
+                _ => error.while_doing("not an etcd database"),
+            }
+        })
     }
 
     /// Says what the file is instead of a database, if that is known.
