@@ -41,7 +41,7 @@ pub fn said(hint: Hint) -> String {
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),
         Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
         Hint::Plaintext => "give the program more memory, or leave out --no-plaintext-temp and set TMPDIR to a directory that you trust".to_owned(),
-Hint::Identity => "give its key with --identity FILE".to_owned(),
+        Hint::Identity => "give its key with --identity FILE".to_owned(),
         Hint::Stores => "`cargo install --path cli --features stores` adds it".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
     }

@@ -67,7 +67,7 @@ pub struct Restore {
 /// Selects the parts of a state that go into new data dirs.
 #[derive(Debug, Args)]
 pub struct Parts {
-    /// Restore the key space at this revision; 0 is the latest. Leases, users and alarms have no history and stay as they are.
+    /// Restore the key space at this revision; 0 is the latest. Leases, users and alarms stay as they are, except in a continuous archive.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub rev: Option<i64>,
     /// Selects the revision by time.

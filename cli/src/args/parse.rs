@@ -21,7 +21,7 @@ const MEANT: [(&[&str], &[&str]); 11] = [
     (&["diagnose", "health"], &["doctor"]),
     (&["validate", "fsck", "test"], &["verify"]),
     (&["import", "load", "rollback"], &["restore"]),
-    (&["undelete"], &["carve", "deleted"]),
+    (&["undelete", "undo"], &["put-back", "carve", "deleted"]),
     (&["defrag", "defragment", "shrink"], &["compact"]),
     (&["compress", "decompress", "encrypt", "decrypt", "unpack"], &["convert"]),
     (&["inspect", "describe", "show"], &["info", "get"]),

@@ -153,7 +153,7 @@ pub struct Sides {
     /// Which state of data dirs.
     #[command(flatten)]
     pub reading: ReadingWhole,
-    /// Revision of the first input, or a time as for --at, such as -2h. [default: the latest]
+    /// Revision of the first input, or a time, such as -2h or '2026-11-23 21:25'. [default: the latest]
     #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
     pub from: Option<(i64, At)>,
     /// The same for the second input, or the second revision of the only one. [default: the latest]

@@ -44,6 +44,7 @@ struct Json<'j, T> {
 pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     context.judge_logs_itself();
     let mut options = doctor::options(context, &args.evidence)?;
+    options.only_data_dirs = args.output.is_none();
     let manifests: Vec<PathBuf> = args.manifest.iter().chain(&args.plan_from).cloned().collect();
     let mut cluster = cluster(args)?;
     if !manifests.is_empty() {
@@ -52,16 +53,18 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         let quota = described.nodes.iter().filter_map(|node| node.quota_bytes).min();
         options.quota_bytes = options.quota_bytes.or(quota);
     }
-    // Beside other inputs, an archive counts with its newest moment.
-    if let ([path], Some(moment)) = (
-        &*args.evidence.paths,
-        args.parts.at.moment().or(cluster.contents.revision.map(Moment::Revision)),
-    ) && is_continuous(path, &context.unpacking)
+    let paths = &args.evidence.paths;
+    if let Some(moment) = args.parts.at.moment().or(cluster.contents.revision.map(Moment::Revision))
+        && paths.iter().any(|path| is_continuous(path, &context.unpacking))
     {
-        input::say_understood(context, args.parts.at);
-        options.reading.moment = Some(moment);
+        if paths.len() == 1 {
+            input::say_understood(context, args.parts.at);
+            options.reading.moment = Some(moment);
+        } else {
+            context.warn("warning: beside other inputs, an archive counts only with its newest moment: to go back, give it alone");
+        }
     }
-    let found = find(&args.evidence.paths, &options, &context.ui, &Told(context))?;
+    let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
         let text = doctor::render(context.global.format, &found.answer, args.evidence.verbose)?;

@@ -79,6 +79,7 @@ fn a_word_for_a_task_suggests_its_command() {
         ("kube backup", "exists: 'export'\n"),
         ("defrag", "exists: 'compact'\n"),
         ("fix", "exist: 'doctor', 'recover', 'salvage'\n"),
+        ("undo", "'put-back'"),
         ("docter", "'doctor'"),
     ] {
         let (code, stdout, stderr) = run(words, "100");

@@ -154,7 +154,7 @@ fn simple(restored: &Restored, end: &str) -> String {
     text += &format!("owner: {}\n", owner(restored));
     text += &applied(&restored.state, restored.committed);
     let removed = &restored.removed;
-    let records = if removed.keys == 0 { " of other revisions" } else { ", history included" };
+    let records = if removed.keys == 0 { " of the history" } else { ", history included" };
     for (count, one, several, more) in [
         (removed.records, "record", "records", records),
         (removed.keys, "key", "keys", ""),

@@ -156,6 +156,5 @@ fn localised(command: &str) -> String {
         let is_path = word.starts_with('/') && !KEPT.iter().any(|kept| word.starts_with(kept));
         [if is_path { "." } else { "" }, word]
     });
-    // The example's own key is not in the file.
-    words.collect::<String>().replace("/app/key", "/registry/namespaces/shop")
+    words.collect()
 }

@@ -207,7 +207,14 @@ fn in_place(dir: &Path) -> Result<()> {
     Desk::new(dir).ok(&format!(
         "etcdsnap bench --make s.db --size 4GiB --keys 30 --value-size 1-1400000; etcdsnap convert s.db s.zst
         test $(stat -c %s s.db) -gt 70000000; ulimit -f 65000
-        for s in db zst; do etcdsnap restore s.$s --data-dir $s {BUMP}; done; cmp {{db,zst}}/member/snap/db"
+        for s in db zst; do etcdsnap restore s.$s --data-dir $s {BUMP}; done; cmp {{db,zst}}/member/snap/db
+        for flags in '' '--quota-backend-bytes 99999' '--rev 500'; do
+            for s in db zst; do
+                rm -r $s; etcdsnap recover s.$s --data-dir new $flags -w json > json; mv new $s
+                sed -E 's/s[.](db|zst)//g; s/available.: ?[0-9]+//' json > $s/json
+            done
+            diff -r db zst >&2
+        done"
     )).map(drop)
 }
 

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::time::Time;
 use serde_json::json;
 
@@ -40,6 +40,19 @@ fn meanwhile(member: Member, desk: &Desk, script: &str) -> Result<Member> {
     member.wait_until_healthy().map(|()| member)
 }
 
+/// Follows the warning of a restore that goes back to `moment`, with a bump that is too small.
+fn the_advised_bump_is_enough(desk: &Desk, moment: &str) -> Result<()> {
+    let restore =
+        format!("restore a {moment} --data-dir r --dry-run --mark-compacted --bump-revision");
+    let findings = desk.json(&format!("{restore} 20"))?["findings"].to_string();
+    let advice = findings.split_once("raise the revision by ").context("no warning")?.1;
+    let restored =
+        desk.json(&format!("{restore} {}", advice.split(' ').next().unwrap_or_default()))?;
+    ensure!(int(&restored["revision"])? > int(&desk.json("status a")?["revision"])?, "{restored}");
+    ensure!(!restored.to_string().contains("revision-lower"), "{restored}");
+    Ok(())
+}
+
 fn breaks(dir: &Path) -> Result<()> {
     let mut desk = Desk::new(dir);
     let member = serve(Line::V36, &mut desk, &["--snapshot-count=5"])?;
@@ -74,6 +87,8 @@ fn breaks(dir: &Path) -> Result<()> {
         &["first", "second", "1 changed"],
     )?;
     ensure!(spans(&desk, "a")?.len() == 1);
+    the_advised_bump_is_enough(&desk, &format!("--before {paused}"))?;
+    the_advised_bump_is_enough(&desk, "--rev 3")?;
 
     gateway.call("kv/deleterange", &json!({"key": key(b"gone")}))?;
     let revision = fill_segment()?;
@@ -108,6 +123,11 @@ fn breaks(dir: &Path) -> Result<()> {
     archiver.stop()?;
     let again = desk.json(&format!("recover a --before {paused} --all-members again"))?;
     ensure!(int(&again["revision"])? > 2_000_000_000, "{again}");
+    desk.expect(
+        "etcdsnap save a s.db; etcdsnap recover a s.db --rev 3 --data-dir r",
+        2,
+        &["give it alone"],
+    )?;
     let spans = spans(&desk, "a")?;
     ensure!(spans.iter().map(|span| span["history"].as_u64()).eq([1, 1, 2].map(Some)), "{spans:?}");
     ensure!(

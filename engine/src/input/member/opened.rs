@@ -264,11 +264,12 @@ impl Opened {
 
     /// The size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
-        let unpacked = self.outline().map(|outline| outline.container.plain_bytes());
-        self.located
-            .db
-            .metadata()
-            .map_or(unpacked.unwrap_or(self.bytes().len() as u64), |file| file.len())
+        self.located.db.metadata().map_or(self.plain_bytes(), |file| file.len())
+    }
+
+    /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
+    pub(crate) fn plain_bytes(&self) -> u64 {
+        self.outline().map_or(self.bytes().len() as u64, |outline| outline.container.plain_bytes())
     }
 
     /// The database, whatever happened to the log.

@@ -31,6 +31,9 @@ pub struct Options {
     pub restored_with_bump: Option<u64>,
     /// The quota of the servers; `None` for etcd's default.
     pub quota_bytes: Option<u64>,
+    /// Whether a recovery writes only data dirs. It then reads a compressed snapshot in place if that is the only input, and checks
+    /// its digest while it writes.
+    pub only_data_dirs: bool,
 }
 
 /// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the

@@ -24,7 +24,7 @@ use crate::{
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
-    recovery::restore::{self, Member, Plan, Target, warnings},
+    recovery::restore::{self, Member, Plan, Target, warnings_with_highest},
 };
 
 /// What to restore, and which data dirs to create.
@@ -155,6 +155,8 @@ pub(crate) struct Known<'k> {
     /// The old members, with the names and URLs that other inputs add.
     pub members: Option<&'k [members::Member]>,
     pub quota_bytes: Option<u64>,
+    /// The highest revision that other inputs may have.
+    pub highest_revision: i64,
 }
 
 pub(crate) fn restore_input(
@@ -183,8 +185,9 @@ pub(crate) fn restore_input(
         .map(|_| input.located().path.as_path())
         .filter(|dir| dir.is_dir());
     let other_owner = plan.other_owner(&parent.into_iter().chain(old_dir).collect::<Vec<_>>());
-    let (outcome, verification, mut findings) =
-        restoring.run(|outcome| Ok(warnings(&store, plan, outcome, origin)?))?;
+    let highest = known.highest_revision.max(input.archived.as_ref().map_or(0, |it| it.highest));
+    let (outcome, verification, mut findings) = restoring
+        .run(|outcome| Ok(warnings_with_highest(&store, plan, outcome, origin, highest)?))?;
     let (dropped, old_cluster) = restore::dropped_members(plan, &old).unzip();
     findings.splice(0..0, dropped.into_iter().chain(other_owner));
     let start = restore::start_with_quota(

@@ -30,7 +30,11 @@ mod v2store;
 mod warnings;
 
 pub(crate) use self::{
-    db::raised, execute::Draft, place::obstacle, start::start_with_quota, warnings::dropped_members,
+    db::raised,
+    execute::Draft,
+    place::obstacle,
+    start::start_with_quota,
+    warnings::{dropped_members, warnings_with_highest},
 };
 pub use self::{
     execute::Written,

@@ -31,9 +31,20 @@ pub fn warnings(
     outcome: &Outcome,
     origin: Option<ClusterId>,
 ) -> Result<Vec<Finding>, bolt::Error> {
+    warnings_with_highest(store, plan, outcome, origin, outcome.source_revision)
+}
+
+/// The same for a state that is not the newest: the old cluster may have reached the revision `highest`.
+pub(crate) fn warnings_with_highest(
+    store: &Store<'_>,
+    plan: &Plan,
+    outcome: &Outcome,
+    origin: Option<ClusterId>,
+    highest: i64,
+) -> Result<Vec<Finding>, bolt::Error> {
     let (mut meta, _) = MetaRecords::read(store)?;
     let mut found = Vec::new();
-    found.extend(lower_revision(outcome));
+    found.extend(lower_revision(plan, outcome, highest));
     if outcome.source_revision <= 1 {
         found.push(Finding::warning(
             Code::EmptyStore,
@@ -112,13 +123,15 @@ pub(crate) fn dropped_members(plan: &Plan, old: &[members::Member]) -> Option<(F
 }
 
 /// Warns if the revision becomes lower, because clients then treat the store as corrupt.
-fn lower_revision(outcome: &Outcome) -> Option<Finding> {
+fn lower_revision(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Finding> {
     let Outcome { revision, source_revision, .. } = *outcome;
-    (revision < source_revision).then(|| {
+    let bound = if highest > source_revision { "up to " } else { "" };
+    let highest = highest.max(source_revision);
+    (revision < highest).then(|| {
         let message = format!(
-            "the revision goes back from {source_revision} to {revision}: restart all clients that saw a newer one (API servers, \
+            "the revision goes back from {bound}{highest} to {revision}: restart all clients that saw a newer one (API servers, \
              controllers, watches), or raise the revision by {} and mark it as compacted",
-            source_revision.saturating_sub(revision).saturating_add(1)
+            highest.abs_diff(revision).saturating_add(plan.bump_revision).saturating_add(1)
         );
         Finding::warning(Code::RevisionLower, Place::File, message)
     })

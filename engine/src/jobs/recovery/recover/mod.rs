@@ -87,7 +87,13 @@ pub fn find(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Found, Error> {
-    let (paths, readings) = readings(paths, options, progress)?;
+    let (paths, mut readings) = readings(paths, options, progress)?;
+    // Several inputs are compared value by value, and a log changes pages.
+    if let [only] = &mut *readings
+        && options.only_data_dirs
+    {
+        *only = only.needing(member::Unpack::RecordsOrPages(None));
+    }
     let mut examiner = Examiner::new(&paths, &readings, progress, words).without_times();
     let (mut examined, recovered) =
         examiner.recovered((options.restored_with_bump, options.quota_bytes))?;
@@ -225,7 +231,7 @@ impl Found {
     /// that restore without a bump of their own.
     ///
     /// # Errors
-    /// If there is no state to recover, and as [`save::save`].
+    /// If there is no state to recover, if [`Options::only_data_dirs`] has left it compressed, and as [`save::save`].
     pub fn snapshot(
         &self,
         out: &Path,
@@ -234,6 +240,12 @@ impl Found {
         progress: &dyn Progress,
     ) -> Result<Saved, Error> {
         let (state, recovery) = self.state()?;
+        if state.outline().is_some() {
+            return Err(Cause::Option(
+                "the state was read for data dirs only: find it again for a snapshot".into(),
+            )
+            .into());
+        }
         let order = Order::new(&self.sources(), out, options, progress)?;
         let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
         if bump == 0 {
@@ -283,18 +295,11 @@ impl Found {
             verification: self.verification.as_ref(),
             members: Some(&self.members),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
+            highest_revision: recovery.highest_revision,
         };
         let mut restored = restore::restore_input(state, &plan, options, &known, progress)
             .map_err(|error| state.root_cause(error))?;
         restored.entries_replayed = recovery.entries_applied;
-        let highest = recovery.highest_revision;
-        if restored.source_revision <= restored.revision && restored.revision < highest {
-            let message = format!(
-                "an input shows revision {highest}, and the new cluster begins at {}: clients that saw a later one miss changes",
-                restored.revision
-            );
-            restored.findings.push(Finding::warning(Code::RevisionLower, Place::File, message));
-        }
         Ok(restored)
     }
 }

@@ -316,7 +316,7 @@ pub(super) fn state(
     Ok(StateFacts {
         applied: applied.filter(|_| opened.files().is_some()),
         term: meta.term,
-        bytes: opened.bytes().len() as u64,
+        bytes: opened.plain_bytes(),
         contained: meta.consistent_index.unwrap_or_default(),
         revision: space.current_revision(),
         written: clock.written(space.current_revision()),
