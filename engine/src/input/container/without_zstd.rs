@@ -2,10 +2,12 @@
 
 use std::io;
 
-pub use compress as compress_with_checksum;
-
 fn unsupported<T>() -> io::Result<T> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "this build has no support for zstd"))
+}
+
+pub fn compress_with_checksum(_: &[u8], _: i32, _: Vec<u8>) -> io::Result<Vec<u8>> {
+    unsupported()
 }
 
 pub fn compress(_: &[u8], _: i32) -> io::Result<Vec<u8>> {

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Write},
-    sync::mpsc::{SyncSender, sync_channel},
+    sync::mpsc::{Receiver, SyncSender, sync_channel},
 };
 
 use rayon::prelude::*;
@@ -67,8 +67,10 @@ pub fn write(
 ) -> io::Result<Written> {
     let wave = (WAVE * rayon::current_num_threads()).min(LARGEST_WAVE);
     let (frames, waiting) = sync_channel::<Vec<u8>>(wave);
+    let (done, spare) = sync_channel(2 * wave);
     let mut writer = Writer {
         frames,
+        spare,
         wave,
         level,
         page_size: facts.page_size.max(1) as usize,
@@ -77,7 +79,14 @@ pub fn write(
         chunk_sums: Vec::new(),
     };
     std::thread::scope(|scope| {
-        let output = scope.spawn(|| waiting.into_iter().try_for_each(|one| out.write_all(&one)));
+        let output = scope.spawn(|| {
+            waiting.into_iter().try_for_each(|frame| {
+                out.write_all(&frame)?;
+                // If the writer has enough spare frames, this one is freed.
+                let _ = done.try_send(frame);
+                Ok(())
+            })
+        });
         let written = writer.all(contents, facts, keys, progress);
         drop(writer);
         // If the output failed, its error is the reason why the writer stopped.
@@ -87,6 +96,8 @@ pub fn write(
 
 struct Writer {
     frames: SyncSender<Vec<u8>>,
+    /// Frames that were written. An allocator may return their pages to the kernel, and each new frame would fault them in again.
+    spare: Receiver<Vec<u8>>,
     /// Number of frames that are compressed together.
     wave: usize,
     level: i32,
@@ -153,12 +164,14 @@ impl Writer {
 
     fn chunks(&mut self, wave: &[u8], chunk_bytes: usize) -> io::Result<()> {
         let sum = |bytes: &[u8]| crc32fast::hash(bytes).to_le_bytes();
-        let compress = |chunk: &[u8]| {
+        let compress = |(chunk, spare): (&[u8], Vec<u8>)| {
             let page_sums: Vec<u8> = chunk.chunks(self.page_size).flat_map(sum).collect();
-            let frame = zstd::compress_with_checksum(chunk, self.level)?;
+            let frame = zstd::compress_with_checksum(chunk, self.level, spare)?;
             Ok((sum(&frame), frame, chunk.len(), page_sums))
         };
-        let chunks: io::Result<Vec<_>> = wave.par_chunks(chunk_bytes).map(compress).collect();
+        let with_spare = |chunk| (chunk, self.spare.try_recv().unwrap_or_default());
+        let chunks: Vec<_> = wave.chunks(chunk_bytes).map(with_spare).collect();
+        let chunks: io::Result<Vec<_>> = chunks.into_par_iter().map(compress).collect();
         for (sum, frame, plain, page_sums) in chunks? {
             self.page_sums.extend(page_sums);
             self.chunk_sums.extend(sum);

@@ -5,11 +5,14 @@ use std::io::{self, BufRead, Read};
 pub use zstd::bulk::{compress, decompress, decompress_to_buffer};
 use zstd::{Decoder, bulk::Compressor, zstd_safe};
 
-/// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too.
-pub fn compress_with_checksum(bytes: &[u8], level: i32) -> io::Result<Vec<u8>> {
+/// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too. It reuses the memory of `frame`.
+pub fn compress_with_checksum(bytes: &[u8], level: i32, mut frame: Vec<u8>) -> io::Result<Vec<u8>> {
     let mut compressor = Compressor::new(level)?;
     compressor.include_checksum(true)?;
-    compressor.compress(bytes)
+    frame.clear();
+    frame.reserve(zstd_safe::compress_bound(bytes.len()));
+    compressor.compress_to_buffer(bytes, &mut frame)?;
+    Ok(frame)
 }
 
 /// How many bytes the first frame holds, if its header says so.

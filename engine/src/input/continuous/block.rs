@@ -76,7 +76,7 @@ pub fn seal(
             end.index
         )));
     }
-    let mut body = zstd::compress_with_checksum(&plain, DEFAULT_LEVEL)?;
+    let mut body = zstd::compress_with_checksum(&plain, DEFAULT_LEVEL, Vec::new())?;
     if let Some(recipients) = recipients {
         let compressed = std::mem::take(&mut body);
         recipients.encrypt(&mut body, |out| out.write_all(&compressed))?;
