@@ -44,20 +44,39 @@ impl Context {
 
     /// Reports which WAL entries the state contains, and whether a running server may change it.
     pub fn say_state(&self, state: &StateRead) {
+        self.say_state_as(state, str::to_owned);
+    }
+
+    /// Reports the states of a comparison. If they come from different inputs, each line names its own.
+    pub fn say_states(&self, states: &[StateRead]) {
+        for state in states {
+            let is_alone = states.iter().all(|other| other.path == state.path);
+            let name = output::escape(&state.path.display().to_string());
+            self.say_state_as(state, |line| match line.split_once(": ") {
+                Some((severity, text)) if !is_alone => format!("{severity}: {name}: {text}"),
+                _ => line.to_owned(),
+            });
+        }
+    }
+
+    fn say_state_as(&self, state: &StateRead, named: impl Fn(&str) -> String) {
         if state.running {
             self.warn(&format!("warning: {}: {}", state.path.display(), diagnose::RUNNING));
         }
-        output::replayed(state).iter().for_each(|line| self.warn(line));
+        output::replayed(state).iter().for_each(|line| self.warn(&named(line)));
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
         let uncertain = output::uncertain(state, !judges_logs);
-        uncertain.iter().for_each(|line| say(&output::for_terminal(line.as_bytes())));
-        let mut is_damaged = say_findings(&state.archive_damage) == Exit::Damage;
+        uncertain.iter().for_each(|line| say(&named(&output::for_terminal(line.as_bytes()))));
+        state.archive_damage.iter().for_each(|damage| say(&named(&output::finding(damage))));
+        let mut is_damaged = !state.archive_damage.is_empty();
         // A command that judges its inputs has the remarks among its findings.
         for remark in state.remarks.iter().filter(|_| !judges_logs) {
             is_damaged |= remark.severity == Severity::Damage;
             match remark.severity {
-                Severity::Note => self.warn(&format!("note: {}", output::escape(&remark.message))),
-                _ => say(&output::finding(remark)),
+                Severity::Note => {
+                    self.warn(&named(&format!("note: {}", output::escape(&remark.message))))
+                }
+                _ => say(&named(&output::finding(remark))),
             }
         }
         if is_damaged || (state.lacking.is_some() && !judges_logs) {

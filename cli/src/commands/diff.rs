@@ -47,7 +47,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         render,
         begin,
     )?;
-    compared.states.iter().for_each(|state| context.say_state(state));
+    context.say_states(&compared.states);
     let head = &compared.answer.head;
     let tail = match format {
         Format::Simple => format!(

@@ -391,6 +391,8 @@ fn a_data_dir_is_read_with_its_wal_by_default() {
     assert_eq!(output.status.code(), Some(1));
     let diff: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&diff["before"]["revision"], &diff["after"]["revision"]), (&without, &with));
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(said.contains(&format!("note: {}: applied ", text(&data))), "{said}");
     let same = etcdsnap(&["diff", text(&db), text(&data), "--no-wal"]);
     assert_eq!(same.status.code(), Some(0));
 }

@@ -47,7 +47,8 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         render,
         begin,
     )?;
-    found.states.iter().for_each(|state| objects::say_state(context, state));
+    context.say_states(&found.states);
+    found.states.iter().for_each(|state| objects::say_coverage(context, state));
     let counts = &found.counts;
     say_left_out(context, args, counts);
     let tail = match format {

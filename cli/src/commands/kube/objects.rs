@@ -36,6 +36,11 @@ pub fn told<T>(context: &Context, answered: Answered<T>) -> Answered<T> {
 /// Prints notes on the state that a job read, and on the stored objects that it did not read.
 pub fn say_state(context: &Context, state: &StateRead) {
     context.say_state(state);
+    say_coverage(context, state);
+}
+
+/// Prints notes on the stored objects that a job did not read.
+pub fn say_coverage(context: &Context, state: &StateRead) {
     let (path, seen) = (escape(&state.path.display().to_string()), &state.kube);
     if seen.clusters.len() > 1 {
         let prefixes = some(&seen.clusters, PREFIXES);
