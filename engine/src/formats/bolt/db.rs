@@ -171,6 +171,7 @@ impl<'a> Db<'a> {
     /// # Errors
     /// If it is out of bounds, beyond the end of the file, has another page's id, has flags that bbolt does not know,
     /// or extends beyond the high water mark.
+    #[inline]
     pub fn page(&self, id: PageId) -> Result<Page<'a>, Error> {
         let header = self.header(id)?;
         if header.id != id.0 {

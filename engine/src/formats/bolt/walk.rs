@@ -40,6 +40,7 @@ pub(super) struct Reference<'a> {
 
 impl<'a> Reference<'a> {
     /// Returns the reference to child `index` of `branch`, which must be this page.
+    #[inline]
     pub(super) fn child(&self, branch: &Branch<'a>, index: usize) -> Result<Self, Error> {
         let child = branch.child(index)?;
         let next = (index + 1 < branch.count()).then(|| branch.child(index + 1)).transpose()?;
@@ -228,6 +229,8 @@ pub struct Items<'a> {
 impl<'a> Iterator for Items<'a> {
     type Item = Result<Item<'a>, Error>;
 
+    // Without the hint, the split into codegen units decides, and a call for each record costs a scan up to 10%.
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some((leaf, index)) = &mut self.leaf {

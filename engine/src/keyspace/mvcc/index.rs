@@ -88,6 +88,7 @@ impl RecordRef {
         Record::decode(&self.item(bucket)?)
     }
 
+    #[inline]
     fn item<'a>(self, bucket: &Bucket<'a>) -> Result<Item<'a>, Error> {
         let leaf = match bucket.root() {
             Root::Inline(leaf) => leaf,

@@ -42,6 +42,7 @@ impl<'a> Record<'a> {
     ///
     /// # Errors
     /// If it is not a revision.
+    #[inline]
     pub fn key_of(item: &Item<'_>) -> Result<RecordKey, Error> {
         RecordKey::parse(item.key)
             .map_err(|error| Error::Record { place: place(item), error: error.into() })
