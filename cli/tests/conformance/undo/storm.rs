@@ -70,6 +70,11 @@ fn step(line: Line, url: &str, random: &mut fastrand::Rng) -> Result<Seen> {
             }
             _ => ("kv/put", put),
         };
+        // A restarted 3.4 repeats the entries since its last write to a key. A put that it refused for a missing lease would then
+        // find this one, and the members would differ.
+        if line == Line::V34 && path == "lease/grant" {
+            super::put(&gateway, "/before-grant", "")?;
+        }
         gateway.send(path, &request)?;
     }
     // A request that timed out can still be applied. The state before the last write must equal that after it.
