@@ -47,7 +47,7 @@ impl Context {
         self.say_state_as(state, str::to_owned);
     }
 
-    /// Reports the states of a comparison. If they come from different inputs, each line names its own.
+    /// Reports the states of a comparison. If they come from different inputs, each line names its input.
     pub fn say_states(&self, states: &[StateRead]) {
         for state in states {
             let is_alone = states.iter().all(|other| other.path == state.path);

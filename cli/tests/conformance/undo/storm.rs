@@ -71,7 +71,7 @@ fn step(line: Line, url: &str, random: &mut fastrand::Rng) -> Result<Seen> {
             _ => ("kv/put", put),
         };
         // A restarted 3.4 repeats the entries since its last write to a key. A put that it refused for a missing lease would then
-        // find this one, and the members would differ.
+        // find this lease, and the members would differ.
         if line == Line::V34 && path == "lease/grant" {
             super::put(&gateway, "/before-grant", "")?;
         }

@@ -229,7 +229,7 @@ pub struct Items<'a> {
 impl<'a> Iterator for Items<'a> {
     type Item = Result<Item<'a>, Error>;
 
-    // Without the hint, the split into codegen units decides, and a call for each record costs a scan up to 10%.
+    // Without the hint, inlining depends on the codegen units. A call for each record slows a scan by up to 10%.
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         loop {
