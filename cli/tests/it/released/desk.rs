@@ -34,7 +34,7 @@ impl Desk {
     /// Provides the input that `word` names, if it names one.
     ///
     /// `zeroed/OFFSET+LENGTH/FILE` is a copy of the input FILE with these bytes set to zero. `shelf/COMMIT` is a
-    /// directory with the backups that this release wrote.
+    /// directory with the backups that this release wrote, and `archives/COMMIT/NAME` one of its continuous archives.
     pub fn provide(&self, word: &str) {
         match word.splitn(3, '/').collect::<Vec<_>>()[..] {
             ["zeroed", range, file] => {
@@ -44,6 +44,15 @@ impl Desk {
                 let copy = File::options().write(true).open(self.path().join(word)).unwrap();
                 let zeros = vec![0; length.parse().unwrap()];
                 copy.write_all_at(&zeros, offset.parse().unwrap()).unwrap();
+            }
+            ["archives", release, name] if !self.path().join(word).exists() => {
+                let dir = self.path().join("archives").join(release);
+                fs::create_dir_all(&dir).unwrap();
+                untar(
+                    &testdata().join("released").join(release).join("archives.tar.zst"),
+                    name,
+                    &dir,
+                );
             }
             ["shelf", release] => {
                 copy(

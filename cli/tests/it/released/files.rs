@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     desk::{Desk, untar},
-    record::{Program, Release, recorded_by_running},
+    record::{Program, Release, recorded_by_running, with_archives},
 };
 
 /// Where the backups were when the state file was written, and their modification time.
@@ -144,6 +144,36 @@ fn a_restored_data_dir_opens_whole() {
         stored.assert_has_all_keys("restored");
         assert_eq!(stored.run(0, "doctor restored")["verdict"], "healthy");
     });
+}
+
+#[test]
+fn a_continuous_archive_gives_each_moment_as_the_server_had_it() {
+    for release in with_archives() {
+        let stored = Stored::of(release);
+        untar(&release.path("archives.tar.zst"), "", stored.0.path());
+        let moments = stored.read_json("moments.json");
+        assert!(moments.as_array().unwrap().len() > 3);
+        for input in ["plain", "encrypted --identity identity.txt"] {
+            assert_eq!(stored.run(0, &format!("verify {input}"))["sound"], true);
+            for moment in moments.as_array().unwrap() {
+                let time = format!("--before {}", moment["time"].as_str().unwrap());
+                for flag in [&time, &format!("--rev {}", moment["revision"])] {
+                    assert_holds(
+                        &stored.run(0, &format!("keys {input} {flag}"))["kvs"],
+                        &moment["kvs"],
+                    );
+                }
+                for (command, list) in [("auth", "users"), ("leases", "leases")] {
+                    let found = stored.run(0, &format!("{command} {input} {time}"));
+                    assert_eq!(
+                        found[list].as_array().unwrap().len(),
+                        moment[list],
+                        "{list} {time}"
+                    );
+                }
+            }
+        }
+    }
 }
 
 #[test]

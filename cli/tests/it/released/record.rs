@@ -21,11 +21,16 @@ pub fn testdata() -> PathBuf {
 pub struct Release(pub &'static str);
 
 /// Every release, the oldest first.
-pub const RELEASES: [Release; 2] = [Release("865084c"), Release("7475492")];
+pub const RELEASES: [Release; 3] = [Release("865084c"), Release("7475492"), Release("68d30ab")];
 
 /// The releases whose programs were run for their records. The JSON fields of the first are among those of the second.
 pub fn recorded_by_running() -> &'static [Release] {
     &RELEASES[1..]
+}
+
+/// The releases that have `archive` and `put-back`.
+pub fn with_archives() -> &'static [Release] {
+    &RELEASES[2..]
 }
 
 impl Release {

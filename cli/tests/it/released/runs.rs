@@ -50,15 +50,17 @@ fn every_released_exit_code_and_json_field_stays() {
 
 #[test]
 fn every_released_command_has_a_run() {
-    // `served.rs` runs `serve`. The others print no JSON, or only lead to their subcommands.
+    // `served.rs` runs `serve` and `put-back`. The others print no JSON, or only lead to their subcommands.
     let others = [
         "",
+        "archive",
         "completion",
         "demo",
         "help",
         "kube",
         "kube help",
         "kube up",
+        "put-back",
         "serve",
         "snapshot",
         "snapshot help",

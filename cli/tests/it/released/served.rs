@@ -106,6 +106,15 @@ fn fields(program: &Program) -> Fields {
             fields.add(&format!("save --endpoints{group}"), &ran.stdout).unwrap();
         }
     });
+    serve(program, &desk, &["--scratch"], |url| {
+        desk.provide("inputs/rare/data");
+        let mut put_back = program.command(desk.path());
+        put_back.args(["put-back", "inputs/rare/data", "--prefix", "", "--rev", "5", "-w", "json"]);
+        let ran = put_back.args(["--endpoints", url]).output().unwrap();
+        // The lease of one key has ended.
+        assert_eq!(ran.status.code(), Some(1), "{}", String::from_utf8_lossy(&ran.stderr));
+        fields.add("put-back", &ran.stdout).unwrap();
+    });
     let (first, last) = printed.split_once('\n').unwrap();
     fields.add("serve", first.as_bytes()).unwrap();
     fields.add("serve --save", last.as_bytes()).unwrap();
