@@ -6,13 +6,13 @@ use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     archive::Unpacking,
     jobs::{self, at::At as Found},
-    member::{Options, is_continuous},
+    member::Options,
     source::{Access, FaultGuard},
     time::Time,
 };
 
 use crate::{
-    args::{At, Global, Reading, Sides},
+    args::{At, Global, InputAt, Reading, Sides, When},
     context::Context,
     exit::say,
     output::{escape, interval},
@@ -74,24 +74,28 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     Ok(options)
 }
 
-/// Returns the revision that a command uses: `revision`, or the one that `at` selects, which it prints. A continuous archive
-/// is opened at that time instead, so `reading` gets it.
+/// Returns the options for a job that follows their moment by itself.
+pub fn at_moment(context: &Context, args: &InputAt) -> Result<Options> {
+    say_understood(context, args.when.at);
+    let mut options = options(context, &args.input.reading)?;
+    options.moment = args.when.moment();
+    Ok(options)
+}
+
+/// Gives `reading` the moment that the flags select, and returns the revision for the job. Prints what became of a time.
 pub fn revision(
     context: &Context,
     path: &Path,
     reading: &mut Options,
-    (revision, at): (i64, At),
+    (rev, at): (i64, At),
 ) -> Result<i64> {
-    reading.moment = at.moment();
-    if reading.moment.is_some() && is_continuous(path, &reading.unpacking) {
-        say_understood(context, at);
-        return Ok(revision);
-    }
-    let find = |time, is_before| {
-        let job = if is_before { jobs::at::before } else { jobs::at::at };
-        Ok(job(path, reading, time, &context.ui)?.answer)
-    };
-    Ok(by_time(context, at, find)?.unwrap_or(revision))
+    let Some(moment) = (When { rev, at }).moment() else { return Ok(0) };
+    // This comes first, because a wrong zone explains why no revision is found.
+    say_understood(context, at);
+    let selected = jobs::at::select(path, reading, moment, &context.ui)?;
+    say_chosen(context, at, selected.at, LEFT_OUT);
+    *reading = selected.reading;
+    Ok(selected.revision)
 }
 
 /// Returns the options for two states.
@@ -103,10 +107,15 @@ pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
     );
     let mut both = jobs::diff::Options::default();
     both.reading = options(context, &sides.reading.reading())?;
-    both.moments = [*from, *to].map(|side| side?.1.moment());
-    let find = |path, moment| revision(context, path, &mut both.reading.clone(), moment);
-    both.from = from.map(|from| find(before, from)).transpose()?;
-    both.to = to.map(|to| find(after.as_ref().unwrap_or(before), to)).transpose()?;
+    // A change that may lie between the two times must be listed, so the first state is certainly earlier.
+    let from = from.map(|from| When { at: At { at: None, before: from.at.at }, ..from });
+    let sides = [from, *to].map(Option::unwrap_or_default);
+    sides.iter().for_each(|side| say_understood(context, side.at));
+    let found =
+        both.select(before, after.as_deref(), sides.map(|side| side.moment()), &context.ui)?;
+    for (side, found) in sides.iter().zip(found) {
+        say_chosen(context, side.at, found, "uncertain, but compared");
+    }
     Ok(both)
 }
 
@@ -115,25 +124,19 @@ pub fn say_understood(context: &Context, at: At) {
     at.at.or(at.before).and_then(|moment| moment.understood).inspect(|line| context.warn(line));
 }
 
-/// If `at` has a time, prints how it was understood and which revision stands for it, and returns that revision. `find`
-/// gets the time, and whether the revision must certainly be older.
-pub fn by_time(
-    context: &Context,
-    at: At,
-    find: impl FnOnce(Time, bool) -> Result<Found>,
-) -> Result<Option<i64>> {
-    let Some(moment) = at.at.or(at.before) else { return Ok(None) };
-    // This comes first, because a wrong zone explains why no revision is found.
-    say_understood(context, at);
-    let found = find(moment.time, at.before.is_some())?;
+/// What a command does with the uncertain revisions after the chosen one.
+pub const LEFT_OUT: &str = "left out";
+
+/// Prints which revision stands for the time of `at`. `fate` is that of the later revisions that may be earlier than the time.
+pub fn say_chosen(context: &Context, at: At, found: Option<Found>, fate: &str) {
+    let (Some(moment), Some(found)) = (at.at.or(at.before), found) else { return };
     let word = if at.before.is_some() { "before" } else { "at" };
-    describe(&found, word, moment.time).iter().for_each(|line| context.warn(line));
-    Ok(Some(found.revision))
+    describe(&found, (word, fate), moment.time).iter().for_each(|line| context.warn(line));
 }
 
 /// Describes the chosen revision and the next one with their times, and which revisions may be earlier or later than
 /// `time`.
-fn describe(found: &Found, word: &str, time: Time) -> Vec<String> {
+fn describe(found: &Found, (word, fate): (&str, &str), time: Time) -> Vec<String> {
     let Found { revision, written, certain, possible, next, .. } = *found;
     let mut lines =
         vec![format!("{word} {time}: revision {revision}, written {}", interval(&written))];
@@ -147,8 +150,8 @@ fn describe(found: &Found, word: &str, time: Time) -> Vec<String> {
     };
     lines.extend(match certain {
         Some(certain) if certain == possible => None,
-        Some(certain) if certain == revision => {
-            Some(format!("left out: {} may have been written earlier too", after(certain)))
+        _ if revision < possible => {
+            Some(format!("{fate}: {} may have been written earlier too", after(revision)))
         }
         Some(certain) => Some(format!(
             "uncertain: {} may have been written later; revision {certain} was not",

@@ -4,8 +4,8 @@ use clap::{Parser, Subcommand};
 
 use super::{
     Archive, Bench, Carve, Compact, Connection, Convert, Diff, Evidence, Explain, File, Get,
-    Global, HashKv, History, Input, Keys, List, Log, Page, Prune, PutBack, Recover, Redact,
-    RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    Global, HashKv, History, Input, InputAt, Keys, List, Log, Page, Prune, PutBack, Recover,
+    Redact, RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
     kube::Kube,
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
@@ -105,7 +105,7 @@ pub enum Command {
     Save(Save),
     /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`.
     #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
-    Status(Input),
+    Status(InputAt),
     /// Verify everything that can be checked without a restore: digest, page tree, key space, records, members.
     #[command(after_help = "Example:\n  etcdsnap verify backups/*.db")]
     Verify(Verify),
@@ -140,7 +140,7 @@ pub enum Command {
     Check(File),
     /// Describe a file or data dir: kind, revisions, raft position, versions.
     #[command(after_help = "Example:\n  etcdsnap info /var/lib/etcd")]
-    Info(Input),
+    Info(InputAt),
     /// List keys in order; -w json prints what etcdctl prints, with values.
     #[command(after_help = "Example:\n  etcdsnap keys /var/lib/etcd /registry/secrets/")]
     Keys(Keys),
@@ -178,16 +178,16 @@ pub enum Command {
     Top(Top),
     /// List the leases and the keys attached to them.
     #[command(after_help = "Example:\n  etcdsnap leases backup.db")]
-    Leases(Input),
+    Leases(InputAt),
     /// Show whether auth is enabled, users with their roles, and roles with their permissions.
     #[command(after_help = "Example:\n  etcdsnap auth backup.db")]
-    Auth(Input),
+    Auth(InputAt),
     /// List the active alarms.
     #[command(after_help = "Example:\n  etcdsnap alarms backup.db")]
-    Alarms(Input),
+    Alarms(InputAt),
     /// List the members in the database, and raft's conf state.
     #[command(after_help = "Example:\n  etcdsnap members backup.db")]
-    Members(Input),
+    Members(InputAt),
     /// List the records of a member's WAL with their requests.
     #[command(
         after_help = "Record types: metadata, entry, state, crc, snapshot. Entry types: put, delete-range, txn, range, compaction, lease-grant, lease-revoke, lease-checkpoint, alarm, auth-…, cluster-…, downgrade-…, conf-change, v2, empty.\n\nExample:\n  etcdsnap wal /var/lib/etcd --type put,txn --key-prefix /registry/secrets/ -w json"
@@ -295,7 +295,7 @@ pub enum Snapshot {
     Save(Save),
     /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`.
     #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
-    Status(Input),
+    Status(InputAt),
     /// Restore a new data dir for one member, or for every member of a new cluster.
     #[command(after_help = RESTORE_HELP)]
     Restore(Box<Restore>),

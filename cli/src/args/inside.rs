@@ -4,7 +4,7 @@ use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 
-use super::{At, File, Input, ReadingWhole, Sides};
+use super::{At, File, Input, ReadingWhole, Sides, When};
 
 /// Arguments of `keys`.
 #[derive(Debug, Args)]
@@ -121,8 +121,11 @@ pub struct Log {
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
     pub from: Option<i64>,
     /// Last revision to list.
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
+    #[arg(long, value_name = "R", conflicts_with_all = ["rev", "at", "before"], value_parser = clap::value_parser!(i64).range(1..))]
     pub to: Option<i64>,
+    /// Selects the moment to read.
+    #[command(flatten)]
+    pub when: When,
     /// Print events for another program, one per line. Without --values they have no values; values of Secrets are always omitted.
     #[arg(short, long, value_enum, value_name = "PROGRAM")]
     pub output: Option<Events>,

@@ -36,11 +36,11 @@ pub use judging::{Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
 pub use owner::owner;
 pub use parse::parse;
-pub use reading::{File, Input, Inputs, Reading, ReadingWhole, Sides, Until, Which};
+pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Sides, Until, Which};
 pub use recover::Recover;
 #[cfg(feature = "serve")]
 pub use serve::{Clients, Serve};
 pub use shelf::{List, Prune};
 pub use snapshots::{Compact, Convert, Packing, Redact, Save};
-pub use time::At;
+pub use time::{At, When};
 pub use undo::{Archive, PutBack};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use etcdsnap_engine::{member, source::Access};
 
-use super::At;
+use super::{At, When};
 
 /// One input.
 #[derive(Debug, Args)]
@@ -15,6 +15,17 @@ pub struct Input {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+}
+
+/// One input at one moment.
+#[derive(Debug, Args)]
+pub struct InputAt {
+    /// The input.
+    #[command(flatten)]
+    pub input: Input,
+    /// Selects the moment to read.
+    #[command(flatten)]
+    pub when: When,
 }
 
 /// Several inputs.
@@ -153,19 +164,19 @@ pub struct Sides {
     /// Which state of data dirs.
     #[command(flatten)]
     pub reading: ReadingWhole,
-    /// Revision of the first input, or a time, such as -2h or '2026-11-23 21:25'. [default: the latest]
+    /// Revision of the first input, or a time, such as -2h or '2026-11-23 21:25'. Every change that may be later than that time is listed. [default: the latest]
     #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
-    pub from: Option<(i64, At)>,
-    /// The same for the second input, or the second revision of the only one. [default: the latest]
+    pub from: Option<When>,
+    /// Revision of the second input or the second revision of the only one, or a time. Every change that may be earlier is listed. [default: the latest]
     #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
-    pub to: Option<(i64, At)>,
+    pub to: Option<When>,
 }
 
 /// Parses a revision or a time.
-fn moment(text: &str) -> Result<(i64, At), String> {
+fn moment(text: &str) -> Result<When, String> {
     match text.parse() {
-        Ok(revision @ 1..) => Ok((revision, At::default())),
+        Ok(rev @ 1..) => Ok(When { rev, at: At::default() }),
         Ok(_) => Err("revisions begin at 1".to_owned()),
-        Err(_) => Ok((0, At { at: Some(super::time::time(text)?), before: None })),
+        Err(_) => Ok(When { rev: 0, at: At { at: Some(super::time::time(text)?), before: None } }),
     }
 }

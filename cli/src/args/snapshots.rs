@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::Reading;
+use super::{Reading, When};
 
 /// Arguments of `save`.
 #[derive(Debug, Default, Args)]
@@ -43,6 +43,9 @@ pub struct Save {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+    /// Selects the moment to read.
+    #[command(flatten)]
+    pub when: When,
 }
 
 impl Save {
@@ -121,6 +124,9 @@ pub struct Compact {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+    /// Selects the moment to read.
+    #[command(flatten)]
+    pub when: When,
 }
 
 /// Arguments of `redact`.

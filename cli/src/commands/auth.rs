@@ -5,16 +5,16 @@ use etcdsnap_engine::jobs::auth::{Auth, Permission, Role, User, auth};
 
 use super::{Context, say_findings};
 use crate::{
-    args::{Format, Input},
+    args::{Format, InputAt},
     exit::Answer,
     input,
     output::{self, Table, escape},
 };
 
 /// Shows authentication settings, users and roles, without passwords.
-pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.reading)?;
-    let answered = context.told(auth(&args.path, &reading, &context.ui)?);
+pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
+    let reading = input::at_moment(context, args)?;
+    let answered = context.told(auth(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let auth = &answered.answer;
     let text = match context.global.format {

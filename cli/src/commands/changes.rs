@@ -68,7 +68,9 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     let (values, mut format) = (args.values, context.global.format);
     let mut options = of_all::Options::default();
     options.reading = input::options(context, &args.reading.reading())?;
-    options.span = Span { from: args.from, to: args.to };
+    let last = (args.to.unwrap_or(args.when.rev), args.when.at);
+    let last = input::revision(context, &args.path, &mut options.reading, last)?;
+    options.span = Span { from: args.from, to: (last > 0).then_some(last) };
     options.prefix = args.prefix.as_bytes().to_vec();
     options.no_values = without_values(format, values);
     let timeless = AtomicU64::new(0);

@@ -18,6 +18,7 @@ use crate::{
 pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
+    input::revision(context, &args.path, &mut options.reading, (args.when.rev, args.when.at))?;
     options.revision = args.compaction;
     options.read_back = args.read_back;
     options.dry_run = args.dry_run;

@@ -8,9 +8,8 @@ use std::{
 
 use etcdsnap_engine::{
     Cause, Error,
-    finding::Code,
     jobs::{Change, StateRead, deletion::deletion, keys::Which},
-    member::Options,
+    member::{Moment, Options},
     mvcc, shell,
 };
 
@@ -33,7 +32,7 @@ impl Lost<'_> {
     pub fn after_nothing(&self, state: &StateRead) {
         if state.report.is_some() {
             self.search();
-        } else if is_archive(state) {
+        } else if state.is_continuous() {
             self.context.warn("note: `etcdsnap history` and `etcdsnap log` show a deletion, however far back it lies in the archive");
         }
     }
@@ -50,7 +49,8 @@ impl Lost<'_> {
         match changes {
             // With a time, the revision may be one of an earlier history.
             [.., _, Change { record: None, revision, .. }]
-                if is_archive(state) && self.reading.moment.is_none() =>
+                if state.is_continuous()
+                    && matches!(self.reading.moment, None | Some(Moment::Revision(_))) =>
             {
                 self.say_command(self.which, &["--rev", &(revision - 1).to_string()]);
             }
@@ -100,10 +100,6 @@ impl Lost<'_> {
             ));
         }
     }
-}
-
-fn is_archive(state: &StateRead) -> bool {
-    state.remarks.iter().any(|remark| remark.code == Code::ArchiveMoment)
 }
 
 /// The flags with which another command opens the same input.

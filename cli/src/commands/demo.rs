@@ -4,7 +4,7 @@ use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
 
 use super::{Context, doctor, info, put_back, restore, save, verify};
 use crate::{
-    args::{Evidence, Input, Inputs, PutBack, Reading, Restore, Save, Verify},
+    args::{Evidence, Input, InputAt, Inputs, PutBack, Reading, Restore, Save, Verify, When},
     exit::Answer,
 };
 use anyhow::{Context as _, Result};
@@ -51,7 +51,10 @@ fn tour(context: &Context, work: &Path) -> Result<String> {
     let mut text = String::new();
     let (data, backup) = (data_dir.display(), snapshot.display());
     let now = Reading::default;
-    let input = || Input { path: data_dir.clone(), reading: now() };
+    let input = || InputAt {
+        input: Input { path: data_dir.clone(), reading: now() },
+        when: When::default(),
+    };
     let inputs = |path: &Path| Verify {
         inputs: Inputs { paths: vec![path.to_path_buf()], reading: now() },
         ..Verify::default()

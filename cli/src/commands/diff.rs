@@ -54,6 +54,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
             "{} added, {} changed, {} removed, {} equal\n",
             head.added, head.changed, head.removed, head.equal
         ),
+        Format::Json => output::json_about(&(), &compared.states)?,
         _ => String::new(),
     };
     let exit = if head.is_empty() { Exit::Sound } else { Exit::Damage };

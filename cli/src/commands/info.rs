@@ -3,6 +3,7 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     clock::Start,
+    jobs::Answered,
     jobs::info::{Info, Server, info},
     jobs::moments::{Moments, moments},
     member::is_continuous,
@@ -10,22 +11,33 @@ use etcdsnap_engine::{
 
 use super::Context;
 use crate::{
-    args::{Format, Input},
+    args::{Format, InputAt},
     exit::{Answer, Exit, say},
     input,
     output::{self, Table, escape, or_dash},
 };
 
 /// Prints the description, and any damage that was found.
-pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.reading)?;
-    if reading.to.is_none() && is_continuous(&args.path, &reading.unpacking) {
-        return of_archive(context, &moments(&args.path, &reading, &context.ui)?);
+pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
+    let reading = input::at_moment(context, args)?;
+    let path = &args.input.path;
+    let names_state = reading.to.is_some() || reading.moment.is_some() || reading.wal_dir.is_some();
+    let all_moments = || of_archive(context, &moments(path, &reading, &context.ui)?);
+    if !names_state && is_continuous(path, &reading.unpacking) {
+        return all_moments();
     }
-    let info = context.told(info(&args.path, &reading, &context.ui)?).answer;
+    let answered = info(path, &reading, &context.ui)?;
+    if !names_state && answered.state.is_continuous() {
+        return all_moments();
+    }
+    let Answered { answer: info, state, .. } = context.told(answered);
     info.findings.iter().for_each(|finding| say(&output::finding(finding)));
     let exit = if info.is_sound() { Exit::Sound } else { Exit::Damage };
-    Ok(Answer::new(render(context.global.format, &info)?, exit))
+    let text = match context.global.format {
+        Format::Json => output::json_about(&info, [&state])?,
+        format => render(format, &info)?,
+    };
+    Ok(Answer::new(text, exit))
 }
 
 /// Lists the server versions that start, such as "3.5.35, 3.6.16; not 3.4.23 (the cluster version is 3.5.0)".

@@ -115,9 +115,10 @@ fn run(
     }
     let (Head { more, count, .. }, committed) = (answered.answer.head, answered.committed);
     let tail = match format {
-        Format::Json => {
-            output::json(&End { more, count: (count > 0).then_some(count), committed })?
-        }
+        Format::Json => output::json_about(
+            &End { more, count: (count > 0).then_some(count), committed },
+            [&answered.state],
+        )?,
         Format::Simple if choosing.count_only => format!("{count}\n"),
         Format::Fields => output::fields(&[("Count", count.to_string())]),
         Format::Simple | Format::Table => String::new(),

@@ -5,16 +5,16 @@ use etcdsnap_engine::jobs::leases::{Lease, leases};
 
 use super::{Context, say_findings};
 use crate::{
-    args::{Format, Input},
+    args::{Format, InputAt},
     exit::Answer,
     input,
     output::{self, Table},
 };
 
 /// Lists the leases, ascending by id.
-pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.reading)?;
-    let answered = context.told(leases(&args.path, &reading, &context.ui)?);
+pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
+    let reading = input::at_moment(context, args)?;
+    let answered = context.told(leases(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let leases = &answered.answer.leases;
     let text = match context.global.format {

@@ -8,16 +8,16 @@ use etcdsnap_engine::{
 
 use super::{Context, say_findings};
 use crate::{
-    args::{Format, Input},
+    args::{Format, InputAt},
     exit::Answer,
     input,
     output::{self, Table, escape},
 };
 
 /// Prints members, removed members and raft's conf state.
-pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.reading)?;
-    let answered = context.told(members(&args.path, &reading, &context.ui)?);
+pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
+    let reading = input::at_moment(context, args)?;
+    let answered = context.told(members(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let listed = &answered.answer.members;
     if context.global.format != Format::Json {

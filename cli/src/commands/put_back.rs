@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use etcdsnap_engine::{
     finding::counted,
     jobs::{
+        StateRead,
         keys::Which,
         put_back::{Done, Options, Outcome, Taken, Target, take},
     },
@@ -102,7 +103,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         skipped,
         keys: &keys,
     };
-    Ok(Answer::new(render(context.global.format, &summary)?, exit))
+    Ok(Answer::new(render(context.global.format, &summary, &answered.state)?, exit))
 }
 
 /// Names the way through the API server, if the keys hold objects.
@@ -171,7 +172,7 @@ fn words(done: &Done) -> (&'static str, &'static str) {
     }
 }
 
-fn render(format: Format, summary: &Summary<'_>) -> Result<String> {
+fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<String> {
     let Summary { created, replaced, kept, skipped, .. } = summary;
     let rows = summary.keys.iter().map(|done| (words(done), shown_key(&done.key.0, false)));
     let end = format!(
@@ -179,7 +180,7 @@ fn render(format: Format, summary: &Summary<'_>) -> Result<String> {
         if summary.dry_run { DRY_RUN } else { "" }
     );
     Ok(match format {
-        Format::Json => output::json(summary)?,
+        Format::Json => output::json_about(summary, [state])?,
         Format::Fields => {
             let counts = [
                 ("Created", created),

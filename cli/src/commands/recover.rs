@@ -11,7 +11,6 @@ use etcdsnap_engine::{
         restore::Restored,
         save::Options,
     },
-    member::{Moment, is_continuous},
 };
 use serde::Serialize;
 
@@ -54,35 +53,26 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         options.quota_bytes = options.quota_bytes.or(quota);
     }
     let paths = &args.evidence.paths;
-    if let Some(moment) = args.parts.at.moment().or(cluster.contents.revision.map(Moment::Revision))
-        && paths.iter().any(|path| is_continuous(path, &context.unpacking))
-    {
-        if paths.len() == 1 {
-            input::say_understood(context, args.parts.at);
-            options.reading.moment = Some(moment);
-        } else {
-            context.warn("warning: beside other inputs, an archive counts only with its newest moment: to go back, give it alone");
-        }
-    }
+    options.reading.moment =
+        args::When { rev: args.parts.rev.unwrap_or_default(), at: args.parts.at }.moment();
+    input::say_understood(context, args.parts.at);
     let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
         let text = doctor::render(context.global.format, &found.answer, args.evidence.verbose)?;
         return Ok(Answer::new(text, Exit::Damage));
     };
-    let find = |time, is_before| {
-        Ok(if is_before {
-            found.before(time, &context.ui)?
-        } else {
-            found.at(time, &context.ui)?
-        })
-    };
-    if options.reading.moment.is_none()
-        && let Some(revision) = input::by_time(context, args.parts.at, find)?
-    {
-        cluster.contents.revision = Some(revision);
+    let mut warnings = found.warnings(args.evidence.verbose);
+    let at = args.parts.at;
+    if let Some(time) = at.at.or(at.before).map(|it| it.time).filter(|_| !found.is_at_moment()) {
+        let chosen =
+            if at.before.is_some() { Found::before } else { Found::at }(&found, time, &context.ui)?;
+        input::say_chosen(context, at, Some(chosen), input::LEFT_OUT);
+        cluster.contents.revision = Some(chosen.revision);
+        warnings.extend(
+            chosen.findings(time).into_iter().filter(|_| context.global.format == Format::Json),
+        );
     }
-    let warnings = found.warnings(args.evidence.verbose);
     let recovering = Recovering { context, args, found: &found, recovery, warnings };
     let mut answer = match &args.output {
         Some(out) => recovering.snapshot(out)?,

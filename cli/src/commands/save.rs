@@ -47,9 +47,11 @@ pub fn run(
         options.packing = packing;
         match (path, connection) {
             (Some(path), _) => {
+                input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
                 let saved = kept.insert(save(path, out, &options, &context.ui)?);
                 answer(context, saved, output::json(saved)?, &applied(&saved.state, saved.committed))
             }
+            (None, Some(_)) if args.when.moment().is_some() => bail!("a running member sends only its newest state: save that, then give the file to `save` with --rev, --at or --before"),
             #[cfg(feature = "live")]
             (None, Some(connection)) => crate::live::save(context, args, connection, &options, |saved, json, source| {
                 answer(context, kept.insert(saved), json, source)

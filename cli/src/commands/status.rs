@@ -11,16 +11,17 @@ use etcdsnap_engine::{
 
 use super::Context;
 use crate::{
-    args::{Format, Input},
+    args::{Format, InputAt},
     exit::{Answer, Exit, say},
     input,
     output::{self, Table},
 };
 
 /// Checks the page tree and prints the statistics. Like etcdutl, fails if the tree is damaged.
-pub fn run(context: &Context, args: &Input) -> Result<Answer> {
-    let reading = input::options(context, &args.reading)?;
-    let answered = context.told(status(&args.path, &reading, &context.ui)?);
+pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
+    let mut reading = input::options(context, &args.input.reading)?;
+    input::revision(context, &args.input.path, &mut reading, (args.when.rev, args.when.at))?;
+    let answered = context.told(status(&args.input.path, &reading, &context.ui)?);
     let Answered { answer: Checked { findings, status, .. }, committed, state } = answered;
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage).count();
     if damage > 0 {

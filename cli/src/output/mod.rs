@@ -20,11 +20,31 @@ pub use times::{interval, short_interval};
 pub use wrap::{error_line, finding_line, wrapped};
 
 use anyhow::Result;
+use etcdsnap_engine::{finding::Finding, jobs::StateRead};
 use serde::Serialize;
 
 /// Formats one JSON document on one line.
 pub fn json(value: &impl Serialize) -> Result<String> {
     Ok(serde_json::to_string(value)? + "\n")
+}
+
+/// Like [`json`], for an object that lacks the findings about the `states` that were read.
+pub fn json_about<'s>(
+    value: &impl Serialize,
+    states: impl IntoIterator<Item = &'s StateRead>,
+) -> Result<String> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct About<T> {
+        #[serde(flatten)]
+        value: T,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        input_findings: Vec<Finding>,
+    }
+    json(&About {
+        value,
+        input_findings: states.into_iter().flat_map(StateRead::findings).collect(),
+    })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.

@@ -11,13 +11,15 @@ fn a_time_selects_the_printed_revision() {
     let data = dir.path().join("data");
     for time in ["2026-11-23T21:25:10Z", "2026-11-23T22:25:10+01:00"] {
         let output = etcdsnap(&["hashkv", text(&data), "--at", time, "-w", "json"]);
-        let by_time: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let mut by_time: Value = serde_json::from_slice(&output.stdout).unwrap();
         let revision = by_time["hashRevision"].to_string();
         let said = String::from_utf8(output.stderr).unwrap();
         let named = format!("at 2026-11-23T21:25:10Z: revision {revision}, written between 2026-");
         assert!(said.contains(&named) && said.contains("\nnext revision: "), "{said}");
         assert!(said.contains("\nuncertain: revisions "), "{said}");
         let by_revision = json(&["hashkv", text(&data), "--rev", &revision, "-w", "json"]);
+        let doubts = by_time.as_object_mut().unwrap().remove("inputFindings").unwrap();
+        assert_eq!(doubts[0]["code"], "moment-uncertain");
         assert_eq!(by_time, by_revision);
         assert!((300..700).contains(&revision.parse().unwrap()), "{revision}");
     }

@@ -32,9 +32,11 @@ mod layering;
 mod lent;
 mod looks;
 mod mending;
+mod moments;
 mod odd_dirs;
 mod outputs;
 mod packed;
+mod parts;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
 mod placed;

@@ -27,11 +27,29 @@ pub struct At {
 }
 
 impl At {
-    /// The moment of a continuous archive that the flags select.
+    /// The moment that the flags select.
     pub fn moment(&self) -> Option<member::Moment> {
         self.at
             .map(|at| member::Moment::At(at.time))
             .or(self.before.map(|at| member::Moment::Before(at.time)))
+    }
+}
+
+/// Selects a moment by its revision or its time.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct When {
+    /// Use the store as it was at this revision; 0 is the latest.
+    #[arg(long, default_value_t = 0, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    pub rev: i64,
+    /// Selects the revision by time.
+    #[command(flatten)]
+    pub at: At,
+}
+
+impl When {
+    /// The moment that the flags select.
+    pub fn moment(&self) -> Option<member::Moment> {
+        self.at.moment().or((self.rev != 0).then_some(member::Moment::Revision(self.rev)))
     }
 }
 

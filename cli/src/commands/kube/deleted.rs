@@ -55,7 +55,11 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     let (summary, text) = (answered.answer.head, answered.answer.sink);
     let exit = say(context, args, &summary);
     let tail = End { summary, committed: answered.committed };
-    let tail = if form == Form::Table && is_json { output::json(&tail)? } else { String::new() };
+    let tail = if form == Form::Table && is_json {
+        output::json_about(&tail, [&answered.state])?
+    } else {
+        String::new()
+    };
     Ok(Answer::long(text.finish(&tail)?, exit))
 }
 

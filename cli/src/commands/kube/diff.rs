@@ -52,7 +52,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     let counts = &found.counts;
     say_left_out(context, args, counts);
     let tail = match format {
-        Format::Json => output::json(counts)?,
+        Format::Json => output::json_about(counts, &found.states)?,
         Format::Simple => format!(
             "{} created, {} changed, {} deleted\n",
             counts.created, counts.changed, counts.deleted

@@ -7,6 +7,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf};
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Cause, Error,
+    finding::Finding,
     finding::counted,
     jobs::restore::{DataDir, Options, Restored, restore},
     mvcc::{LeaseOrphans, Orphan, Prefixes},
@@ -32,9 +33,12 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading())?;
     options.plan = plan(args)?;
-    if let found @ 1.. =
-        input::revision(context, &args.path, &mut options.reading, (0, args.parts.at))?
-    {
+    if let found @ 1.. = input::revision(
+        context,
+        &args.path,
+        &mut options.reading,
+        (args.parts.rev.unwrap_or_default(), args.parts.at),
+    )? {
         options.plan.contents.revision = Some(found);
     }
     options.skip_hash_check = args.skip_hash_check;
@@ -57,7 +61,7 @@ pub(super) fn answer(
     context.say_source(&[], &restored.state);
     if context.global.format != Format::Simple {
         left_out(&restored.v2).lines().for_each(|line| context.warn(line));
-        restored.findings.iter().for_each(|finding| context.warn(&output::finding(finding)));
+        untold(restored).for_each(|finding| context.warn(&output::finding(finding)));
         old_members(restored).lines().for_each(|line| context.warn(line));
     }
     let fields = restored.restored.iter().map(|data_dir| fields(restored, data_dir));
@@ -67,6 +71,12 @@ pub(super) fn answer(
         Format::Table => Table::of_fields(fields.flatten()).render(),
         Format::Simple => simple(restored, end),
     }))
+}
+
+/// The findings about the new cluster. Those about the input are on standard error already.
+fn untold(restored: &Restored) -> impl Iterator<Item = &Finding> {
+    let told = restored.state.findings();
+    restored.findings.iter().filter(move |finding| !told.contains(finding))
 }
 
 /// Converts the arguments to the engine's options.
@@ -166,7 +176,7 @@ fn simple(restored: &Restored, end: &str) -> String {
         }
     }
     text += &left_out(&restored.v2);
-    for finding in &restored.findings {
+    for finding in untold(restored) {
         let message = output::coded(&finding.message, finding.code);
         text += &finding_line("", &format!("{}: {message}", finding.severity));
     }

@@ -123,7 +123,7 @@ fn chain(line: Line, dir: &Path) -> Result<()> {
     desk.expect(
         "tar cf main.tar main; etcdsnap status main.tar --entry $(ls main/v2/Full*.gz)",
         0,
-        &["5 deltas"],
+        &["not applied: main.tar/main"],
     )?;
     if cfg!(feature = "stores") {
         ensure!(

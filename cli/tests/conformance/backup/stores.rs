@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use anyhow::{Result, ensure};
 
 use crate::support::{
+    api_server::case,
     peers::Needs,
     proxy,
     store_servers::{SECRET, Store, s3_servers},
@@ -16,6 +17,11 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for (name, needs) in s3_servers() {
+        suite.add(
+            format!("stores::chunks_and_tags_of_gardener_in_{name}"),
+            needs.clone(),
+            move |dir| chunks(name, dir),
+        );
         suite.add(format!("stores::a_shelf_in_{name}"), needs, move |dir| in_server(name, dir));
     }
     let needs =
@@ -76,6 +82,25 @@ fn in_server(name: &str, dir: &Path) -> Result<()> {
     served(&desk)?;
     let unfinished = desk.ok(&store.curl("bucket?uploads="))?;
     ensure!(!unfinished.contains("refused.zst"), "the parts of a failed upload stay: {unfinished}");
+    Ok(())
+}
+
+/// Only a bucket can have an object and a prefix of the same name.
+fn chunks(name: &str, dir: &Path) -> Result<()> {
+    let (store, desk) = Store::s3(name, dir, false)?;
+    case("gardener-chunks", dir)?;
+    for file in std::fs::read_dir(dir.join("objects"))? {
+        let file = file?.file_name().display().to_string();
+        let upload = store.curl(&format!("bucket/main/v2/{}", file.replace('%', "/")));
+        desk.ok(&format!("{upload} -T objects/{file}"))?;
+    }
+    desk.expect("etcdsnap verify s3://bucket/main/", 0, &["the chunks of an upload", "to 31"])?;
+    let status = desk.json("status s3://bucket/main")?;
+    let findings = &status["inputFindings"];
+    ensure!(
+        status["revision"] == 31 && findings[0]["code"] == "tags-unread" && findings[1].is_null(),
+        "{status}"
+    );
     Ok(())
 }
 

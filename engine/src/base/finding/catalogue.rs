@@ -668,4 +668,24 @@ catalogue! {
     ArchiveMoment("archive-moment", Snapshot, [Note],
         "The state is a base snapshot with the committed entries up to that moment, including leases and users.",
         "Check that the time of the last entry is before the mistake.", [Info]),
+    /// A continuous archive has an earlier history than the one that was read.
+    ArchiveHistory("archive-history", Snapshot, [Warning, Note],
+        "The cluster was restored, or it lost its data and started empty. As a warning: the earlier history ends with keys that the state lacks or has in an older version, or it was not compared.",
+        "If the cluster did not go back on purpose, give the folder that the message names, or a time before the new history.", [Info, Diff]),
+    /// A part of the input may hold data, and was not applied.
+    PartLeftOut("part-left-out", Snapshot, [Warning],
+        "The folder or the archive has more than the backup that was read. The state may lack the writes of that part.",
+        "Read that part on its own and compare the two, or give both to a recovery.", [Diff, Recover]),
+    /// The input does not reach the moment that was asked for.
+    MomentNotReached("moment-not-reached", Snapshot, [Warning],
+        "The state is the nearest one that the input has. Nothing shows that the store was the same at that moment.",
+        "Give a later backup or the WAL of a member, or choose the moment by its revision.", [Info, History]),
+    /// Some revisions may lie on either side of the time that was asked for.
+    MomentUncertain("moment-uncertain", Snapshot, [Warning],
+        "etcd stores no times, so a file only shows an interval for each revision. The message names the revisions whose intervals include that time.",
+        "Look at the changes of these revisions, and choose one by its number.", [History]),
+    /// The tags of the objects of etcd-backup-restore were not read.
+    TagsUnread("tags-unread", Snapshot, [Warning],
+        "That program skips an object whose tag x-etcd-snapshot-exclude is true. Here, such an object is read like any other.",
+        "If an object has that tag, give the last delta or full snapshot before it instead of the prefix.", []),
 }

@@ -7,9 +7,10 @@ use std::{
 };
 
 use super::{
-    Error, Plaintext, Spool, Unpacking,
+    Error, Plaintext, Spool, Unapplied, Unpacking,
     bounds::{Bounds, db_bytes},
-    names::{self, MemberFile},
+    names::{self, MemberFile, SeriesFile},
+    series::SeriesFiles,
     stream::{Cursor, STEP, is_database, is_delta},
     transit::Transit,
     walk::{self, Walk},
@@ -20,7 +21,7 @@ use crate::{
     base::progress::Progress,
     base::source::{Access, Pieces},
     input::container::{Checked, ReadAt},
-    input::datadir::foreign,
+    input::datadir::{foreign, is_blank},
     keyspace::schema::{Program, program},
     keyspace::snapshot::{Digest, Image, TRAILER},
 };
@@ -29,12 +30,15 @@ use crate::{
 const KEPT: usize = 3;
 /// Maximum number of backups, and of files in one member, to remember.
 const MOST: usize = 10_000;
+/// Maximum length of the names of all files in series, in bytes. That is enough for some 400,000 pieces.
+const NAME_BYTES: usize = 64 << 20;
 
 /// A backup in temporary files.
 pub(super) enum Kept {
     File(Spool),
     /// The name of a member dir, and its files by their paths in it.
     Member(String, BTreeMap<String, Spool>),
+    Series(SeriesFiles),
 }
 
 /// What a file holds.
@@ -42,19 +46,41 @@ pub(super) struct Contents {
     pub kept: Kept,
     pub checked: Checked,
     pub remarks: Vec<Finding>,
+    /// The paths are the names of the entries.
+    pub unapplied: Vec<Unapplied>,
 }
 
-/// A file or a member that may be the backup.
+impl Contents {
+    pub fn plain(file: Spool, checked: Checked) -> Self {
+        Self { kept: Kept::File(file), checked, remarks: Vec::new(), unapplied: Vec::new() }
+    }
+}
+
+/// A file, a member or a series that may be the backup.
 #[derive(Default)]
 struct Candidate {
     /// A single file has the empty name. The content is `None` if it was not kept.
     files: BTreeMap<String, Option<Spool>>,
     transit: Vec<Transit>,
+    /// How many files of a series there are, and their content if it was kept.
+    series: (usize, Option<SeriesFiles>),
 }
 
 impl Candidate {
     fn has_db(&self) -> bool {
-        self.files.contains_key("") || self.files.contains_key(MemberFile::DB)
+        self.files.contains_key("") || self.files.contains_key(MemberFile::DB) || self.series.0 > 0
+    }
+
+    fn is_kept(&self) -> bool {
+        self.files.values().all(Option::is_some) && matches!(self.series, (0, _) | (_, Some(_)))
+    }
+
+    fn what(&self) -> &'static str {
+        match self.series {
+            (0, _) if self.files.contains_key("") => "entry",
+            (0, _) => "data dir",
+            _ => "folder",
+        }
     }
 
     fn has_log(&self) -> bool {
@@ -77,22 +103,25 @@ struct Search<'s> {
     wanted: Option<&'s str>,
     directory: Option<&'s Path>,
     plaintext: &'s Plaintext,
-    /// By the name of the file or the member dir.
-    candidates: BTreeMap<String, Candidate>,
+    /// By the name of the file or the folder, and whether it is a series.
+    candidates: BTreeMap<(String, bool), Candidate>,
     /// The number of other files, and what the first of them are.
     others: (u64, Vec<String>),
-    deltas: u64,
+    unapplied: Vec<Unapplied>,
+    name_bytes: usize,
 }
 
 /// Unpacks the backup in `file`, if possible in `directory`.
 pub(super) fn unpack(
     file: &dyn ReadAt,
-    unpacking: &Unpacking,
+    (unpacking, keeps_series): (&Unpacking, bool),
     (directory, access): (Option<&Path>, Access),
     progress: &dyn Progress,
 ) -> Result<Contents, Error> {
     progress.begin("unpack", file.size());
-    let walk = &Walk::new(file.size(), unpacking, progress);
+    let mut walk = Walk::new(file.size(), unpacking, progress);
+    walk.keeps_series = keeps_series;
+    let walk = &walk;
     let (wanted, candidates) = (unpacking.entry.as_deref(), BTreeMap::new());
     let mut search = Search {
         walk,
@@ -101,10 +130,20 @@ pub(super) fn unpack(
         plaintext: &unpacking.plaintext,
         candidates,
         others: (0, Vec::new()),
-        deltas: 0,
+        unapplied: Vec::new(),
+        name_bytes: 0,
     };
     walk.run(file, &mut |place, head, rest| search.visit(place, head, rest))?;
     let (name, candidate) = search.choose(access)?;
+    // A full snapshot without deltas is a file like any other, which can be converted.
+    if candidate.series.0 == 1
+        && wanted.is_none()
+        && walk.damage.borrow().is_empty()
+        && !walk.is_open_ended.get()
+        && candidate.series.1.as_ref().is_some_and(SeriesFiles::has_full_snapshot)
+    {
+        return unpack(file, (unpacking, false), (directory, access), progress);
+    }
     search.contents(name, candidate, access)
 }
 
@@ -122,11 +161,7 @@ pub(super) fn join(
     }
     let remarks = vec![undone(&[Transit::Split(parts)], true)];
     let is_proven = end_at_digest(&spool, access)?;
-    Ok(is_proven.then(|| Contents {
-        kept: Kept::File(spool),
-        checked: Checked::default(),
-        remarks,
-    }))
+    Ok(is_proven.then(|| Contents { remarks, ..Contents::plain(spool, Checked::default()) }))
 }
 
 impl Search<'_> {
@@ -136,6 +171,9 @@ impl Search<'_> {
         head: &[u8],
         rest: &mut dyn Read,
     ) -> Result<bool, Error> {
+        if let Some(file) = self.walk.series_file(&place.name) {
+            return self.visit_series(&file, head.chain(rest));
+        }
         let (name, file) = match MemberFile::of(&place.name) {
             Some(MemberFile { member, file }) => (member, file),
             None if is_database(head) => (&*place.name, String::new()),
@@ -144,25 +182,63 @@ impl Search<'_> {
                 return Ok(false);
             }
         };
-        let is_kept = match (self.candidates.get(name), self.wanted) {
-            (Some(known), _) if known.files.len() >= MOST => return Err(Error::TooMany(MOST)),
-            (Some(known), _) => known.files.values().all(Option::is_some),
-            (None, _) if self.candidates.len() >= MOST => return Err(Error::TooMany(MOST)),
-            (None, Some(wanted)) if !place.name.is_empty() => names::is_meant(name, wanted),
-            (None, _) => self.candidates.values().filter(|one| one.has_db()).count() < KEPT,
-        };
+        let key = (name.to_owned(), false);
+        let is_kept = self.keeps(&key)? || place.name.is_empty();
         let directory = self.directory.filter(|_| file.is_empty());
         let spool = is_kept.then(|| self.plaintext.spool(directory)).transpose()?;
         let kept = spool.map(|spool| keep(head, rest, spool, self.walk.bounds)).transpose()?;
-        let candidate = self.candidates.entry(name.to_owned()).or_default();
+        let candidate = self.candidates.entry(key).or_default();
         candidate.transit.clone_from(&place.transit);
         candidate.files.insert(file, kept);
         Ok(is_kept)
     }
 
+    fn visit_series(&mut self, file: &SeriesFile<'_>, content: impl Read) -> Result<bool, Error> {
+        let key = (file.series.to_owned(), true);
+        let is_kept = self.keeps(&key)?;
+        let (count, kept) = &mut self.candidates.entry(key).or_default().series;
+        self.name_bytes += file.file.len().max(128);
+        if self.name_bytes > NAME_BYTES {
+            return Err(Error::TooMany(*count));
+        }
+        *count += 1;
+        if is_kept {
+            let files =
+                kept.take().map_or_else(|| self.plaintext.spool(None).map(SeriesFiles::new), Ok)?;
+            kept.insert(files).add(file.file, content)?;
+        }
+        Ok(is_kept)
+    }
+
+    /// Whether to keep the next file of a candidate.
+    fn keeps(&self, key: &(String, bool)) -> Result<bool, Error> {
+        Ok(match (self.candidates.get(key), self.wanted) {
+            (Some(known), _) if known.files.len() >= MOST => return Err(Error::TooMany(MOST)),
+            (Some(known), _) => known.is_kept(),
+            (None, _) if self.candidates.len() >= MOST => return Err(Error::TooMany(MOST)),
+            (None, Some(wanted)) => names::is_meant(&key.0, wanted),
+            (None, None) => self.candidates.values().filter(|one| one.has_db()).count() < KEPT,
+        })
+    }
+
     fn pass_over(&mut self, name: &str, head: &[u8]) {
         const NAMED: usize = 5;
-        self.deltas += u64::from(is_delta(head));
+        // The tar of macOS stores the attributes of a file under its name, with `._` in front.
+        let file =
+            name.rsplit('/').next().filter(|file| !file.starts_with("._")).unwrap_or_default();
+        let why = match file.rsplit_once('.') {
+            _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
+            Some((_, "piece")) => {
+                Some("a piece without the folder of its run, whose name it needs")
+            }
+            Some((_, "db")) if !head.is_empty() && (is_blank(head) || foreign(head).is_none()) => {
+                Some("an entry with the name of a backup, but without a meta page")
+            }
+            _ => None,
+        };
+        if let Some(why) = why.filter(|_| self.unapplied.len() < MOST) {
+            self.unapplied.push(Unapplied::unknown(name, why));
+        }
         self.others.0 += 1;
         if self.others.1.len() < NAMED {
             let what = foreign(head).filter(|_| name.is_empty() || head.is_empty());
@@ -176,7 +252,9 @@ impl Search<'_> {
     }
 
     fn choose(&mut self, access: Access) -> Result<(String, Candidate), Error> {
-        let mut all = Vec::from_iter(std::mem::take(&mut self.candidates));
+        let mut all = Vec::from_iter(
+            std::mem::take(&mut self.candidates).into_iter().map(|((name, _), one)| (name, one)),
+        );
         all.retain(|(_, one)| one.has_db() || one.has_log());
         if all.len() > 1 && self.wanted.is_none() {
             all.retain(|(_, one)| !one.is_of_other_program(access));
@@ -199,12 +277,15 @@ impl Search<'_> {
             let whole = names::joined("", wanted.as_bytes());
             let is_whole = |name: &str| name == whole || names::data_dir(name).0 == whole;
             let has_whole = all.iter().any(|(name, _)| is_whole(name));
-            all.retain(
-                |(name, _)| if has_whole { is_whole(name) } else { names::is_meant(name, wanted) },
-            );
+            let is_meant =
+                |name: &str| if has_whole { is_whole(name) } else { names::is_meant(name, wanted) };
+            for (name, _) in all.extract_if(.., |(name, _)| !is_meant(name)) {
+                let why = "another backup in the same archive, which may be newer";
+                self.unapplied.push(Unapplied::unknown(names::data_dir(&name).0, why));
+            }
         }
         match (all.pop(), all.is_empty()) {
-            (Some(only), true) if only.1.files.values().all(Option::is_some) => Ok(only),
+            (Some(only), true) if only.1.is_kept() => Ok(only),
             (None, _) => Err(Error::NoSuchEntry {
                 wanted: self.wanted.unwrap_or_default().to_owned(),
                 names,
@@ -233,17 +314,19 @@ impl Search<'_> {
     }
 
     fn contents(
-        &self,
+        mut self,
         name: String,
         candidate: Candidate,
         access: Access,
     ) -> Result<Contents, Error> {
-        let Candidate { files, transit } = candidate;
+        let what = candidate.what();
+        let Candidate { files, transit, series } = candidate;
         let mut files: BTreeMap<_, _> =
             files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
-        let (what, entry, kept) = match files.remove("") {
-            Some(file) => ("entry", name.as_str(), Kept::File(file)),
-            None => ("data dir", names::data_dir(&name).0, Kept::Member(name.clone(), files)),
+        let (entry, kept) = match (files.remove(""), series.1) {
+            (Some(file), _) => (name.as_str(), Kept::File(file)),
+            (None, Some(series)) => (names::data_dir(&name).0, Kept::Series(series)),
+            (None, None) => (names::data_dir(&name).0, Kept::Member(name.clone(), files)),
         };
         let mut checked = self.damage(&name, &kept, access)?;
         let mut remarks = Vec::new();
@@ -254,12 +337,15 @@ impl Search<'_> {
                 format!("read the {what} {entry} in the archive"),
             ));
         }
-        if self.deltas > 0 {
-            let deltas = counted(self.deltas, "delta", "deltas");
-            let message = format!(
-                "the archive also has {deltas} with writes that are left out: unpack it, and give the folder"
-            );
-            remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
+        if !checked.has_loss && !checked.findings.is_empty() {
+            self.unapplied.push(Unapplied::unknown(
+                "",
+                "the damaged part of the archive, which may hold more",
+            ));
+        }
+        if let Some(error) = self.walk.closed.take() {
+            self.unapplied
+                .push(Unapplied::unknown("", format!("an entry that cannot be opened ({error})")));
         }
         if !transit.is_empty() {
             let is_proven = matches!(&kept, Kept::File(file) if end_at_digest(file, access)?);
@@ -274,21 +360,23 @@ impl Search<'_> {
                 };
             }
         }
-        Ok(Contents { kept, checked, remarks })
+        Ok(Contents { kept, checked, remarks, unapplied: self.unapplied })
     }
 
     /// The first damage in a layer around the backup, or in one of its files.
     fn damage(&self, name: &str, kept: &Kept, access: Access) -> Result<Checked, Error> {
         let is_member = matches!(kept, Kept::Member(..));
+        let is_series = matches!(kept, Kept::Series(_));
         let damage = self.walk.damage.borrow();
         let matters = |layer: &str| {
             let is_own =
                 |file: MemberFile<'_>| file.member == name || file.file.starts_with("wal/");
             names::is_within(name, layer)
                 || (is_member && MemberFile::of(layer).is_some_and(is_own))
+                || (is_series && names::is_within(layer, name))
         };
-        let open_end =
-            (is_member && self.walk.is_open_ended.get()).then_some("the tar archive has no end");
+        let open_end = ((is_member || is_series) && self.walk.is_open_ended.get())
+            .then_some("the tar archive has no end");
         let why = damage.iter().find(|(layer, _)| matters(layer)).map(|(_, why)| why.as_str());
         let Some(why) = why.or(open_end) else { return Ok(Checked::default()) };
         // In an archive, the damage may belong to another entry.
@@ -303,11 +391,14 @@ impl Search<'_> {
                     counted(file.file.metadata().map_or(0, |file| file.len()), "byte", "bytes");
                 format!("decompression fails after {done} of the snapshot: {why}")
             }
+            Kept::Series(_) => format!(
+                "files of the folder are cut, changed or missing, so it may have gone further: {why}"
+            ),
             Kept::Member(..) => format!("files of the data dir are cut, changed or missing: {why}"),
         };
         Ok(Checked {
             findings: vec![Finding::damage(Code::ArchiveCut, Place::File, message)],
-            has_loss: !is_complete,
+            has_loss: !is_complete && !is_series,
         })
     }
 }

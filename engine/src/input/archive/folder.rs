@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Error, Stored, Unpacking};
+use super::{Error, Stored, Unpacking, series};
 
 /// What lies directly in a folder, each kind sorted by name.
 #[derive(Debug, Default)]
@@ -19,6 +19,9 @@ pub(crate) struct Folder {
 impl Unpacking {
     /// Lists `dir`. Its folders cost another request to an object store, so they are only listed there `with_folders`.
     pub(crate) fn folder(&self, dir: &Path, with_folders: bool) -> Result<Folder, Error> {
+        if let Some(folder) = self.series_folder(dir) {
+            return Ok(folder);
+        }
         let mut folder = match self.stores_for(dir)? {
             Some(stores) => {
                 let folders = if with_folders { stores.folders(dir)? } else { Vec::new() };
@@ -34,6 +37,9 @@ impl Unpacking {
 
     /// Describes a file or an object, or returns `None` if there is none at `path`.
     pub(crate) fn stored(&self, path: &Path) -> Result<Option<Stored>, Error> {
+        if let Some(file) = self.series_file(path) {
+            return Ok(Some(series::stored(path.to_owned(), file.size())));
+        }
         Ok(self.stores_for(path)?.map_or_else(|| local_file(path), |stores| stores.find(path))?)
     }
 }

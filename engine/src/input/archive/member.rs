@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Archive, Error, Spool, Unpacked, Unpacking,
+    Archive, Error, Spool, Unapplied, Unpacked, Unpacking,
     names::{self, MemberFile},
 };
 use crate::{
@@ -35,6 +35,7 @@ pub(crate) struct PackedMember {
     files: BTreeMap<PathBuf, Spool>,
     checked: Checked,
     remarks: Vec<Finding>,
+    unapplied: Vec<Unapplied>,
 }
 
 impl PackedMember {
@@ -42,13 +43,14 @@ impl PackedMember {
     pub(super) fn new(
         archive: Archive,
         (name, files): (&str, BTreeMap<String, Spool>),
-        (checked, remarks): (Checked, Vec<Finding>),
+        (checked, remarks, unapplied): (Checked, Vec<Finding>, Vec<Unapplied>),
         unpacking: &Unpacking,
     ) -> Arc<Self> {
         let (dir, (_, kind)) = (archive.path().join(name), names::data_dir(name));
         let files = files.into_iter().map(|(file, spool)| (dir.join(file), spool)).collect();
         let wanted = unpacking.entry.clone();
-        let member = Arc::new(Self { archive, wanted, kind, dir, files, checked, remarks });
+        let member =
+            Arc::new(Self { archive, wanted, kind, dir, files, checked, remarks, unapplied });
         let mut members = unpacking.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.retain(|member| member.strong_count() > 0);
         members.push(Arc::downgrade(&member));
@@ -70,6 +72,7 @@ impl PackedMember {
         Unpacked {
             checked: self.checked.clone(),
             remarks: self.remarks.clone(),
+            unapplied: self.unapplied.clone(),
             member: Some(self),
             ..plain
         }

@@ -43,6 +43,56 @@ impl<'n> MemberFile<'n> {
     }
 }
 
+/// An entry that has the name of a file in a continuous archive, or in a folder of etcd-backup-restore.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct SeriesFile<'n> {
+    /// The folder of the series, or of the run if the caller means that.
+    pub series: &'n str,
+    /// The path in the folder of the series.
+    pub file: &'n str,
+}
+
+impl<'n> SeriesFile<'n> {
+    /// A file that is `wanted` by its own name is read alone.
+    pub fn of(name: &'n str, wanted: Option<&str>) -> Option<Self> {
+        let is_wanted = |name: &str| wanted.is_some_and(|wanted| is_meant(name, wanted));
+        let parts = Vec::from_iter(name.split('/'));
+        let length =
+            |count: usize| parts.iter().take(count).map(|part| part.len() + 1).sum::<usize>();
+        let outer = |count: usize| name.get(..length(count).saturating_sub(1));
+        let (named, skipped) = match parts.split_last()?.1.iter().rposition(|part| is_run(part)) {
+            Some(run) => (run + usize::from(is_wanted(outer(run + 1)?)), run),
+            None => {
+                let link = parts.iter().position(|part| is_link(part))?;
+                let is_layout =
+                    |part: &str| matches!(part, "v1" | "v2") || part.starts_with("Backup-");
+                let is_top = |count: &usize| {
+                    !is_layout(parts[count - 1]) || outer(*count).is_some_and(is_wanted)
+                };
+                let top = (1..=link).rfind(is_top).unwrap_or(0);
+                (top, top)
+            }
+        };
+        Some(Self { series: outer(named)?, file: name.get(length(skipped)..)? })
+            .filter(|_| !is_wanted(name))
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    text.parse::<u64>().is_ok()
+}
+
+/// The modules above read these names. Here it is enough to keep the files together.
+fn is_run(name: &str) -> bool {
+    let format = name.strip_prefix("etcdsnap").and_then(|rest| rest.split_once("-run"));
+    format.is_some_and(|(format, rest)| is_number(format) && !rest.contains('.'))
+}
+
+fn is_link(name: &str) -> bool {
+    let fields = Vec::from_iter(name.split('.').next().unwrap_or_default().split('-'));
+    matches!(fields[..], ["Full" | "Incr", first, last, time] if [first, last, time].into_iter().all(is_number))
+}
+
 /// The directory that people name for the member dir `member`, and its kind.
 pub(super) fn data_dir(member: &str) -> (&str, Kind) {
     let (name, kind) = match member.strip_suffix("/member") {

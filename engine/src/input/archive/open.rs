@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    Error, HEAD, PackedMember, Plaintext, Spool, Unpacking,
+    Error, HEAD, PackedMember, PackedSeries, Plaintext, Spool, Unapplied, Unpacking,
     bounds::{Bounds, db_bytes},
     contents::{self, Contents, Kept},
     hashing::Hashing,
@@ -83,6 +83,10 @@ pub struct Unpacked {
     pub(crate) remarks: Vec<Finding>,
     /// All files, if the archive holds a member.
     pub(crate) member: Option<Arc<PackedMember>>,
+    /// All files, if the archive holds a series.
+    pub(crate) series: Option<Arc<PackedSeries>>,
+    /// The other entries that may hold data.
+    pub(crate) unapplied: Vec<Unapplied>,
 }
 
 impl Unpacked {
@@ -97,6 +101,8 @@ impl Unpacked {
             hashed,
             remarks,
             member: None,
+            series: None,
+            unapplied: Vec::new(),
         }
     }
 
@@ -195,7 +201,8 @@ impl Archive {
     }
 
     /// Unpacks the backup to a temporary file, if possible in `directory`. Of a member, it returns the db alone, which is empty
-    /// if there is none. Returns `None` for a local file that has nothing to unpack.
+    /// if there is none. A continuous archive or a folder with deltas gives no bytes either: `member::open` builds their state.
+    /// Returns `None` for a local file that has nothing to unpack.
     ///
     /// # Errors
     /// If the file cannot be read or decrypted, changes meanwhile, expands too far or does not hold exactly one backup, or if
@@ -213,10 +220,10 @@ impl Archive {
             _ => head_unless_whole(content)?,
         };
         container.take_if(|_| Transit::of(&head).is_some());
-        let plain =
-            |spool, checked| Contents { kept: Kept::File(spool), checked, remarks: Vec::new() };
+        let plain = Contents::plain;
         let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
-        let Contents { kept, checked, remarks } = if let Some(container) = &container {
+        let Contents { kept, checked, remarks, mut unapplied } = if let Some(container) = &container
+        {
             let (spool, checked);
             (spool, checked, hashed) = decompress(container, &self.plaintext, directory, progress)?;
             plain(spool, checked)
@@ -226,9 +233,10 @@ impl Archive {
             contents
         } else {
             kind = kind.filter(|_| self.decrypted.is_some());
-            if kind.is_none() && is_local(&self.path) {
+            let is_plain_file = kind.is_none() && unpacking.series_file(&self.path).is_none();
+            if is_plain_file && is_local(&self.path) {
                 return Ok(None);
-            } else if kind.is_none() && !is_url(&self.path) {
+            } else if is_plain_file && !is_url(&self.path) {
                 // Standard input is already in a temporary file.
                 plain(unpacking.standard_input(progress)?.try_clone()?, Checked::default())
             } else {
@@ -239,6 +247,12 @@ impl Archive {
             }
         };
         self.check()?;
+        for part in &mut unapplied {
+            part.path = match part.path.as_os_str().is_empty() {
+                true => self.path.clone(),
+                false => self.path.join(&part.path),
+            };
+        }
         Ok(Some(match kept {
             Kept::File(spool) => {
                 let source = spool.source(&self.path, access)?;
@@ -252,12 +266,25 @@ impl Archive {
                         linkable,
                         hashed,
                         remarks,
+                        unapplied,
                         ..Unpacked::of(self, kind)
                     },
                 )
             }
+            Kept::Series(files) => {
+                // Each file has its own checksums, so the state up to the damage is still right.
+                let remarks = [remarks, checked.findings].concat();
+                let series =
+                    Some(PackedSeries::new(self.clone(), files, (remarks, unapplied), unpacking)?);
+                (Source::from_bytes(Vec::new()), Unpacked { series, ..Unpacked::of(self, kind) })
+            }
             Kept::Member(name, files) => {
-                let member = PackedMember::new(self, (&name, files), (checked, remarks), unpacking);
+                let member = PackedMember::new(
+                    self,
+                    (&name, files),
+                    (checked, remarks, unapplied),
+                    unpacking,
+                );
                 let db = member.source(&member.located().db, access).transpose()?;
                 (db.unwrap_or_else(|| Source::from_bytes(Vec::new())), member.unpacked())
             }
@@ -274,7 +301,9 @@ impl Archive {
     ) -> Result<Option<Contents>, Error> {
         let content = &**self.content();
         if has_layer(head) {
-            return contents::unpack(content, unpacking, to, progress).map(Some);
+            // A series in a file of a series could nest without end.
+            let keeps_series = unpacking.series_file(&self.path).is_none();
+            return contents::unpack(content, (unpacking, keeps_series), to, progress).map(Some);
         }
         let is_part =
             !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());

@@ -11,6 +11,7 @@ use super::{
     bounds::Bounds,
     is_url,
     member::Members,
+    series::AllSeries,
     stores::ReadAhead,
     stream::{StandardInput, copy, is_armoured},
 };
@@ -30,6 +31,7 @@ pub struct Unpacking {
     most_bytes: Option<u64>,
     /// Clones share the members, so that a job can open one again.
     pub(super) members: Members,
+    pub(super) series: AllSeries,
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
     bad_block: BadBlock,
@@ -148,6 +150,9 @@ impl Unpacking {
     /// # Errors
     /// If it cannot be opened.
     pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
+        if let Some(file) = self.series_file(path) {
+            return Ok(file);
+        }
         Ok(match self.stores_for(path)? {
             Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),
             None if is_local(path) => Arc::new(Pieces::open(path)?),

@@ -14,7 +14,7 @@ use super::{
     Error, Unpacking,
     bounds::Bounds,
     compression::Compression,
-    names::MemberFile,
+    names::{MemberFile, SeriesFile},
     stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
     transit::{LineFeeds, Transit},
 };
@@ -96,10 +96,12 @@ pub(super) struct Walk<'w> {
     error: RefCell<Option<Error>>,
     /// The name of each damaged layer, and what is wrong with it.
     pub damage: RefCell<Vec<(String, String)>>,
-    /// Why an entry could not be opened. This only matters if no other entry is a backup.
+    /// Why an entry could not be opened.
     pub closed: RefCell<Option<Error>>,
     /// Whether a tar archive has no mark at its end, so that whole entries may be missing.
     pub is_open_ended: Cell<bool>,
+    /// Whether the visitor gets the files of a series as they are stored. Their names have checksums of these bytes.
+    pub keeps_series: bool,
 }
 
 impl<'w> Walk<'w> {
@@ -115,6 +117,7 @@ impl<'w> Walk<'w> {
             damage: RefCell::default(),
             closed: RefCell::default(),
             is_open_ended: Cell::new(false),
+            keeps_series: false,
         }
     }
 
@@ -122,6 +125,11 @@ impl<'w> Walk<'w> {
     pub fn run(&self, file: &dyn ReadAt, visit: &mut Visit<'_>) -> Result<(), Error> {
         let walked = self.file(file, (&Place::default(), self.progress), visit);
         self.error.take().map_or(walked.map(drop), Err)
+    }
+
+    /// The place of the entry `name` in its series, if this walk keeps it.
+    pub fn series_file<'n>(&self, name: &'n str) -> Option<SeriesFile<'n>> {
+        SeriesFile::of(name, self.unpacking.entry.as_deref()).filter(|_| self.keeps_series)
     }
 
     /// Ends the pass early.
@@ -206,7 +214,9 @@ impl<'w> Walk<'w> {
     ) -> Result<bool, Error> {
         let mut head = Vec::new();
         input.take(STEP as u64).read_to_end(&mut head)?;
-        let is_plain = place.depth >= DEEPEST || MemberFile::of(&place.name).is_some();
+        let is_plain = place.depth >= DEEPEST
+            || MemberFile::of(&place.name).is_some()
+            || self.series_file(&place.name).is_some();
         let Some(layer) = Layer::of(&head).filter(|_| !is_plain) else {
             return visit(place, &head, input);
         };

@@ -16,6 +16,7 @@ pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
 
 fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error> {
     let mut folders = match unpacking.stores_for(path)? {
+        _ if unpacking.series_in(path).is_some() => unpacking.folder(path, true)?.folders,
         None if !path.is_dir() => Vec::new(),
         _ if Run::format_of(path).is_some() => vec![path.to_owned()],
         Some(stores) => stores.folders(path)?,

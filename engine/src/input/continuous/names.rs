@@ -62,7 +62,7 @@ impl Run {
         self.path.join(format!("log-{after:012}"))
     }
 
-    pub(super) fn parse_folder(path: &Path) -> Option<u64> {
+    pub fn parse_folder(path: &Path) -> Option<u64> {
         path.file_name()?.to_str()?.strip_prefix("log-")?.parse().ok()
     }
 }
@@ -110,7 +110,7 @@ impl Base {
         run.path.join(format!("base-{index:012}-{revision}-{time}-{made}-{crc:08x}.db.zst{age}"))
     }
 
-    pub(super) fn parse(path: &Path) -> Option<Self> {
+    pub fn parse(path: &Path) -> Option<Self> {
         let plain = fields(path, ".db.zst");
         let ["base", index, revision, written, made, crc] =
             plain.or_else(|| fields(path, ".db.zst.age"))?

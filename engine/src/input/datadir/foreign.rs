@@ -50,7 +50,7 @@ impl Foreign {
     }
 
     /// Whether the engine opens files of this kind, if it has all its features.
-    pub(super) fn is_opened(&self) -> bool {
+    pub(crate) fn is_opened(&self) -> bool {
         let words = ["gzip", "zip", "zstd", "xz", "bzip2", "zlib", "age", "tar"];
         self.name.split([' ', '-']).any(|word| words.contains(&word))
     }

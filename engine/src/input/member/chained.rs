@@ -1,6 +1,6 @@
 //! Opens a full snapshot of gardener's etcd-backup-restore with its deltas.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{
     Commit, Error, Opened, Options, Unpack,
@@ -10,27 +10,113 @@ use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::progress::Progress,
-    input::archive::{Stored, Unpacked, Unpacking},
+    input::archive::{Stored, Unapplied, Unpacked, Unpacking, is_url},
     input::datadir::Located,
     input::replay::Deltas,
     input::shelf::{Chain, Link, chains},
     keyspace::snapshot::Image,
 };
 
-/// The newest chain in the folder `dir`, or below it in `v2` or `v1/Backup-TIME`, where that program stores them.
-pub(super) fn newest(dir: &Path, unpacking: &Unpacking) -> Option<Chain> {
-    let within = |dir: &Path| chains(&unpacking.folder(dir, false).ok()?.files).0.pop();
-    let of_v1 = |dir: &Path| {
-        let folders = unpacking.folder(dir, true).ok()?.folders;
-        let is_chain = |folder: &&std::path::PathBuf| {
-            folder.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"Backup-"))
+/// The files of that program in a folder, and below it in `v2` or `v1/Backup-TIME`.
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    /// In the order of their revisions.
+    pub chains: Vec<Chain>,
+    orphans: Vec<Stored>,
+    chunks: Vec<PathBuf>,
+}
+
+impl Links {
+    /// Returns `None` if there is no full snapshot. `unapplied::within` names a folder that cannot be listed.
+    pub(super) fn below(dir: &Path, unpacking: &Unpacking) -> Option<Self> {
+        let (mut files, mut chunks) = (Vec::new(), Vec::new());
+        let mut pending =
+            vec![(dir.join("v1"), true), (dir.join("v2"), false), (dir.to_owned(), true)];
+        while let Some((dir, may_be_v1)) = pending.pop() {
+            let Ok(folder) = unpacking.folder(&dir, true) else { continue };
+            files.extend(folder.files);
+            let linked = folder.others.iter().filter(|path| Link::of(path).is_some());
+            files.extend(linked.filter_map(|path| unpacking.stored(path).ok()?));
+            for below in folder.folders {
+                let name = below.file_name().unwrap_or_default().as_encoded_bytes();
+                if may_be_v1 && name.starts_with(b"Backup-") {
+                    pending.push((below, false));
+                } else if Link::of_chunks(&below).is_some() {
+                    chunks.push(below);
+                }
+            }
+        }
+        let (chains, orphans) = chains(&files);
+        (!chains.is_empty()).then_some(Self { chains, orphans, chunks })
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &Stored> {
+        self.chains.iter().flat_map(Chain::files).chain(&self.orphans)
+    }
+
+    /// The files outside `own` that its state at `revision` may lack.
+    fn beyond(&self, own: &Chain, revision: i64) -> Vec<Unapplied> {
+        let mut parts = Vec::new();
+        for chain in self.chains.iter().filter(|chain| chain.full != own.full) {
+            let is_later = chain.history > own.history;
+            let why = match is_later {
+                true => {
+                    "written later, after the revisions had gone back: to read that history, give its last file"
+                }
+                false => "another chain, with later revisions",
+            };
+            parts.extend(
+                chain
+                    .files()
+                    .filter(|file| is_later || last(file) > revision)
+                    .map(|file| part(file, why)),
+            );
+        }
+        let is_later = |file: &Stored| {
+            Link::of(&file.path).is_some_and(|link| {
+                link.created > own.time.seconds() && link.last < *own.revisions().start()
+            })
         };
-        folders.iter().rev().filter(is_chain).find_map(|folder| within(folder))
-    };
-    within(dir)
-        .or_else(|| within(&dir.join("v2")))
-        .or_else(|| of_v1(&dir.join("v1")))
-        .or_else(|| of_v1(dir))
+        let orphans = self.orphans.iter().filter(|file| last(file) > revision || is_later(file));
+        parts.extend(orphans.map(|file| part(file, "a delta without its full snapshot")));
+        for dir in &self.chunks {
+            let last_revision = Link::of_chunks(dir).map(|link| link.last);
+            if last_revision > Some(revision.max(*own.revisions().end())) {
+                let why = "the chunks of an upload that was not finished".to_owned();
+                parts.push(Unapplied { path: dir.clone(), last_revision, why });
+            }
+        }
+        parts
+    }
+}
+
+fn part(file: &Stored, why: &str) -> Unapplied {
+    Unapplied { path: file.path.clone(), last_revision: Some(last(file)), why: why.to_owned() }
+}
+
+/// Opens the chain that reaches furthest, or the one of its history that has the revision [`Options::to`].
+pub(super) fn open_folder(
+    path: &Path,
+    links: &Links,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let history = links.chains.last().map(|chain| chain.history);
+    let mut own = links.chains.iter().filter(|chain| Some(chain.history) == history);
+    let chain = own.rfind(|chain| *chain.revisions().start() <= end(options)).ok_or_else(|| {
+        let why = format!("every full snapshot is later than revision {}", end(options));
+        Error::NoMoment { path: path.to_owned(), why }
+    })?;
+    let mut opened = open(path, chain, options, progress)?;
+    let revision =
+        opened.known_revisions().map_or(*chain.revisions().start(), |(revision, _)| revision);
+    opened.leave_out(links.beyond(chain, if options.to.is_some() { i64::MAX } else { revision }));
+    Ok(opened)
+}
+
+/// The last revision to apply.
+fn end(options: &Options) -> i64 {
+    options.to.map_or(i64::MAX, |to| to.try_into().unwrap_or(i64::MAX))
 }
 
 /// The chain of the delta at `path`, up to that delta.
@@ -45,21 +131,38 @@ pub(super) fn up_to(path: &Path, unpacking: &Unpacking) -> Option<Chain> {
     })
 }
 
-/// A warning if the file at `path` is a full snapshot, and deltas continue it.
-pub(super) fn left_out(path: &Path, opened: &Opened, unpacking: &Unpacking) -> Option<Finding> {
-    Link::of(path).filter(|link| link.is_full)?;
+/// If the caller has named one file of a chain, records the deltas after it.
+pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking) -> Option<()> {
+    let what = if Link::of(path)?.is_full { "full snapshot" } else { "delta" };
     let (chains, _) = chains(&unpacking.folder(path.parent()?, false).ok()?.files);
-    let chain = chains.into_iter().find(|chain| chain.full.path.file_name() == path.file_name())?;
-    let (revision, _) = opened.known_revisions()?;
-    let later: Vec<i64> = chain.deltas.iter().map(last).filter(|last| *last > revision).collect();
+    let is_named = |file: &Stored| file.path.file_name() == path.file_name();
+    let own = chains.iter().find(|chain| chain.files().any(is_named))?;
+    let revision = opened.known_revisions()?.0.max(Link::of(path)?.last);
+    let deltas =
+        chains.iter().filter(|chain| chain.history == own.history).flat_map(|chain| &chain.deltas);
+    let later = Vec::from_iter(deltas.filter(|delta| last(delta) > revision));
     let message = format!(
-        "{} beside this full snapshot, with the revisions {} to {}: to apply them, give the last one, {}",
+        "{} beside this {what}, with the revisions {} to {}: to apply them, give the last one, {}",
         counted(later.len() as u64, "delta lies", "deltas lie"),
-        revision + 1,
-        later.last()?,
-        chain.deltas.last()?.path.display()
+        revision.saturating_add(1),
+        last(later.last()?),
+        later.last()?.path.display()
     );
-    Some(Finding::warning(Code::DeltasLeftOut, Place::File, message))
+    opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
+    opened.unapplied.extend(
+        later.into_iter().map(|delta| part(delta, "a delta after the file that was given")),
+    );
+    Some(())
+}
+
+/// A warning for objects, which can have the tag. A copy in a file system has lost it.
+fn unread_tags(chain: &Chain, unpacking: &Unpacking, path: &Path) -> Option<Finding> {
+    let is_object = is_url(&chain.full.path)
+        && !path.starts_with("file://")
+        && unpacking.series_in(path).is_none();
+    let message =
+        "the tag x-etcd-snapshot-exclude was not read: the state includes objects that have it";
+    is_object.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
 fn last(delta: &Stored) -> i64 {
@@ -68,6 +171,36 @@ fn last(delta: &Stored) -> i64 {
 
 /// Opens `chain`, which the caller named by `path`. [`Options::to`] is the last revision to apply.
 pub(super) fn open(
+    path: &Path,
+    chain: &Chain,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let mut opened = apply(path, chain, options, progress)?;
+    opened.remarks.extend(unread_tags(chain, &options.unpacking, path));
+    let (revision, to) = (opened.known_revisions().map(|(revision, _)| revision), end(options));
+    if revision < Some(to) {
+        // The damage that has stopped them has its own finding.
+        let later = chain.deltas.iter().filter(|delta| Some(last(delta)) > revision);
+        opened
+            .unapplied
+            .extend(later.map(|delta| part(delta, "a delta that damage or a gap has cut off")));
+    }
+    if let Some(revision) = revision.filter(|revision| options.to.is_some() && *revision != to) {
+        let message = format!("the chain gives revision {revision}, not {to}");
+        opened.remarks.push(Finding::warning(Code::MomentNotReached, Place::File, message));
+    }
+    let is_rival = |(one, next): &(&Stored, &Stored)| {
+        let links = Link::of(&one.path).zip(Link::of(&next.path));
+        links.is_some_and(|(one, next)| one != next && next.first <= one.last.min(to))
+    };
+    let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
+    let why = "the revisions that the delta before it has too, which were not compared";
+    opened.leave_out(rivals.map(|(_, next)| part(next, why)).collect());
+    Ok(opened)
+}
+
+fn apply(
     path: &Path,
     chain: &Chain,
     options: &Options,
@@ -90,8 +223,7 @@ pub(super) fn open(
     let failed = |source| Error::Deltas { path: chain.full.path.clone(), source: Box::new(source) };
     let mut deltas = Deltas::new(Image::without_trailer(source.bytes()).db(Limits::default())?)
         .map_err(failed)?;
-    let (first, to) =
-        (deltas.revision, options.to.map_or(i64::MAX, |to| to.try_into().unwrap_or(i64::MAX)));
+    let (first, to) = (deltas.revision, end(options));
     let (mut applied, mut lost) = (0, None);
     progress.begin("unpack", chain.deltas.iter().map(|delta| delta.bytes).sum());
     for delta in chain.deltas.iter().filter(|delta| last(delta) > first) {

@@ -34,7 +34,10 @@ impl Opened {
             };
         }
         let revision_committed = self.known_revisions().map(|(current, _)| current);
-        Committed { entries_uncommitted: 0, revision_committed }
+        let of_whole = self.whole.as_ref().map(|whole| whole.committed());
+        of_whole
+            .filter(|whole| revision_committed.is_some_and(|revision| whole.lacks(revision)))
+            .unwrap_or(Committed { entries_uncommitted: 0, revision_committed })
     }
 
     /// The current and the compacted revision, if the key space can be opened. They are read only once.

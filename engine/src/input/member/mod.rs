@@ -1,5 +1,7 @@
 //! Opens a path as a server would: reads the db and applies the log.
 //!
+//! `kind` decides what a path is, and `unapplied` names the parts of it that the state may lack.
+//!
 //! [`open`] finds the files, maps or reads them, and uses the db that a leader sent if a server would. It then checks
 //! the pages and applies the log. If the db is missing or damaged and the log has all entries since the first, the
 //! state is created from the log alone, as a server does if it has no db.
@@ -14,6 +16,7 @@ mod chained;
 mod committed;
 mod error;
 mod foreign_files;
+mod kind;
 mod mended;
 mod open;
 mod opened;
@@ -21,18 +24,21 @@ mod received;
 mod restored;
 mod retry;
 mod strays;
+mod unapplied;
 mod v2;
 
 pub use archived::Moment;
 pub(crate) use archived::{Archived, Goal, Start};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
+pub(crate) use kind::{InputKind, LogClaim};
 pub use open::{Options, open};
 pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;
 pub use retry::with;
 pub(crate) use retry::{open_shared, still, until_still};
 pub use strays::{Stray, StrayKind};
+pub(crate) use unapplied::may_be_continued;
 
 // What options and reports are made of.
 pub use crate::{

@@ -1,17 +1,18 @@
 //! Opens a path and applies the log.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock},
 };
 
 use super::{
-    DbState, Error, Moment, NotReplayed, Opened, WalFacts, archived, chained,
+    DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts, archived, chained,
     foreign_files::foreign_files,
-    is_continuous,
     mended::{Values, with_values},
     opened::{DbCheck, Raft, State},
     restored::if_restored,
+    unapplied,
 };
 use crate::{
     base::finding::{self, Finding, Purpose},
@@ -20,7 +21,7 @@ use crate::{
     base::source::{self, Access, Source},
     formats::{bolt, wal::Log},
     input::archive::{self, Archive, PackedMember, Unpacked, Unpacking},
-    input::datadir::{self, Located, MemberFiles, is_blank, is_tar, locate},
+    input::datadir::{Located, MemberFiles, is_blank, is_tar},
     input::in_place::Outline,
     input::replay::{
         self, Base, Boot, BootError, Commit, RaftFiles, ReadSnapfile, Until, empty_db,
@@ -54,8 +55,11 @@ pub struct Options {
     pub depth: Depth,
     /// Accept bbolt files of any program, to show their pages and buckets.
     pub any_program: bool,
-    /// The moment to read if the input is a continuous archive; `None` for the job's revision, or else the newest.
+    /// The moment to read; `None` for the job's revision, or else the newest. [`open`] follows it in a continuous archive.
+    /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
+    /// What was uncertain when a time became the revision of `moment`.
+    pub(crate) doubts: Vec<Finding>,
     /// For a continuous archive: the job needs the changes since this revision of the keys with this prefix.
     pub(crate) changes: Option<(i64, Vec<u8>)>,
     /// What the job needs of an archive.
@@ -103,6 +107,7 @@ impl Options {
             depth: Depth::All,
             any_program: false,
             moment: None,
+            doubts: Vec::new(),
             changes: None,
             unpack: Unpack::Pages(None),
             values: Values::new(),
@@ -164,45 +169,71 @@ impl Options {
 /// If there are no etcd files, the database belongs to another program, a file cannot be opened, or the work was
 /// interrupted. A damaged db or log is not an error: [`Opened`] reports what happened to it.
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
-    let unpacking = &options.unpacking;
-    if let Some(chain) = &options.chain {
-        return chained::open(path, chain, options, progress);
-    } else if let Some(chain) = chained::up_to(path, unpacking) {
-        return chained::open(path, &chain, options, progress);
-    } else if let Some(packed) = unpacking.member_in(path) {
-        return open_packed(packed, options, progress);
-    } else if path.is_dir() && is_continuous(path, unpacking) {
-        // The search for a member would visit every folder of the archive.
-        return archived::open(path, options, progress);
-    }
-    let opened = match if archive::is_file(path) { Ok(Located::file(path)) } else { locate(path) } {
-        Ok(located) if located.member.is_some() => return open_member(located, options, progress),
-        Ok(located) => open_file(located, options, progress),
-        Err(error) => Err(error.into()),
-    };
-    match opened {
-        Ok(mut opened) => {
-            opened.remarks.extend(chained::left_out(path, &opened, unpacking));
-            Ok(opened)
-        }
-        Err(error) if is_folder(&error) && is_continuous(path, unpacking) => {
-            archived::open(path, options, progress)
-        }
-        Err(error) if is_folder(&error) => match chained::newest(path, unpacking) {
-            Some(chain) => chained::open(path, &chain, options, progress),
-            None => Err(error),
-        },
-        Err(error) => Err(error),
-    }
+    // The kind of a packed series only lasts as long as something holds it.
+    let _held = options.unpacking.series_in(path);
+    let kind = InputKind::presumed(path, options).map_err(unapplied::name_archives)?;
+    Ok(Opened { doubts: options.doubts.clone(), ..open_as(kind, path, options, progress)? })
 }
 
-/// Whether the path is no file and no member, but may have files below it.
-fn is_folder(error: &Error) -> bool {
-    match error {
-        Error::Locate(error) => matches!(error, datadir::Error::NoDatabase { .. }),
-        Error::Archive { source, .. } => source.is_missing(),
-        _ => false,
+fn open_as(
+    kind: InputKind,
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let unpacking = &options.unpacking;
+    let mut opened = match kind {
+        InputKind::Member(located) => return open_member(located, options, progress),
+        InputKind::PackedMember(packed) => return open_packed(packed, options, progress),
+        InputKind::Continuous => {
+            let opened = archived::open(path, options, progress)?;
+            let runs = opened.archived.iter().flat_map(|archived| archived.runs.iter());
+            let own = runs.map(|run| run.path.clone()).collect();
+            return in_folder(opened, &own, unpacking, progress);
+        }
+        InputKind::Chains(links) => {
+            let own = links.files().map(|file| file.path.clone()).collect();
+            return in_folder(
+                chained::open_folder(path, &links, options, progress)?,
+                &own,
+                unpacking,
+                progress,
+            );
+        }
+        InputKind::Chain(chain) => chained::open(path, &chain, options, progress)?,
+        InputKind::File => match open_file(Located::file(path), options, progress) {
+            Err(Error::Archive { path: missing, source }) if source.is_missing() => {
+                let kind = InputKind::of_folder(path, unpacking)
+                    .ok_or(Error::Archive { path: missing, source })?;
+                return open_as(kind, path, options, progress);
+            }
+            opened => opened?,
+        },
+    };
+    // On a shelf, the later files have their own turn.
+    if options.chain.is_none() && options.to.is_none() {
+        chained::name_later(path, &mut opened, unpacking);
+        opened.leave_out(unapplied::after_base(path, unpacking));
     }
+    Ok(opened)
+}
+
+/// Adds what lies around the `own` files of a backup that is a folder.
+fn in_folder(
+    mut opened: Opened,
+    own: &BTreeSet<PathBuf>,
+    unpacking: &Unpacking,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let path = &opened.located.path;
+    let mut others = unapplied::within(path, |path| own.contains(path), unpacking, progress)?;
+    opened.series = unpacking.series_in(path);
+    if let Some(series) = &opened.series {
+        opened.remarks.splice(0..0, series.remarks.iter().cloned());
+        others.extend_from_slice(&series.unapplied);
+    }
+    opened.leave_out(others);
+    Ok(opened)
 }
 
 fn open_member(
@@ -250,6 +281,14 @@ pub(super) fn open_file(
         drop(opened);
         return open_packed(packed, options, progress);
     }
+    if opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some()) {
+        return open_as(
+            InputKind::of_series(&located.db, &options.unpacking)?,
+            &located.db,
+            options,
+            progress,
+        );
+    }
     let wal_dir = options.wal_dir.as_deref().filter(|_| !options.no_wal);
     if wal_dir.is_none() && options.asks_for_log() {
         return Err(Error::NoMember { path: located.path });
@@ -262,7 +301,12 @@ pub(super) fn open_file(
     let source = without_digest(&located.db, opened.source)?;
     let continued =
         if_restored(on_file(located, source, wal_dir, options, progress)?, options, progress)?;
-    Ok(Opened { unpacked: opened.unpacked, remarks: opened.remarks, ..continued })
+    Ok(Opened {
+        unpacked: opened.unpacked,
+        remarks: opened.remarks,
+        unapplied: opened.unapplied,
+        ..continued
+    })
 }
 
 /// Opens the content of an archive. Returns `None` if the file is not one.
@@ -337,7 +381,22 @@ impl Opened {
         self.check()?;
         let located = Located { member: None, ..self.located };
         let continued = on_file(located, self.source, wal_dir, options, progress)?;
-        Ok(Self { unpacked: self.unpacked, remarks: self.remarks, ..continued })
+        let Self { unpacked, remarks, archived, unapplied, series, doubts, .. } = self;
+        Ok(Self { unpacked, remarks, archived, unapplied, series, doubts, ..continued })
+    }
+
+    /// The state that its log gives alone, up to the entry `to`. `options` must be those that it was opened with.
+    pub(crate) fn log_alone(
+        &self,
+        to: u64,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let options = &Options { from_wal: true, to: Some(to), ..options.clone() };
+        match (&self.located.member, self.files()) {
+            (None, Some(files)) => self.extended(&files.wal_dir, options, progress),
+            _ => open(&self.located.path, options, progress),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
 };
 
 use super::{Archived, Error, Lacking, NotReplayed};
@@ -14,7 +14,7 @@ use crate::{
     formats::bolt::{self, Db, patch::Patched},
     formats::pb::etcdserverpb::Metadata,
     formats::wal::{LogEnd, Oversized, Summary},
-    input::archive::{self, Unpacked},
+    input::archive::{self, PackedSeries, Unapplied, Unpacked},
     input::datadir::{Kind, Located, MemberFiles},
     input::in_place::{Outline, Values},
     input::replay::{Base, RaftFiles, Report, Requests},
@@ -44,8 +44,17 @@ pub struct Opened {
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a piece is lost: the last revision that those after it can have.
     pub(crate) deltas_lost_to: Option<i64>,
-    /// Set for a moment of a continuous archive.
+    /// Set for a moment of a continuous archive. If a WAL continues it, this describes the state before that WAL.
     pub(crate) archived: Option<Archived>,
+    /// The parts of the input that may hold data, and were not read or not applied. Companions are not among them, nor what the
+    /// caller's moment leaves out, nor the runs of `archived`.
+    pub(crate) unapplied: Vec<Unapplied>,
+    /// Keeps the files of a series in a tar or zip archive readable.
+    pub(super) series: Option<Arc<PackedSeries>>,
+    /// What was uncertain when the caller's time became a revision.
+    pub(crate) doubts: Vec<Finding>,
+    /// If this is a copy without the later revisions of an input: that input.
+    pub(crate) whole: Option<Arc<Opened>>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -176,12 +185,30 @@ impl Opened {
             remarks: Vec::new(),
             deltas_lost_to: None,
             archived: None,
+            unapplied: Vec::new(),
+            series: None,
+            doubts: Vec::new(),
+            whole: None,
         }
     }
 
     /// Records the archive that this input was unpacked from.
     pub(super) fn out_of(self, mut unpacked: Unpacked) -> Self {
-        Self { remarks: std::mem::take(&mut unpacked.remarks), unpacked: Some(unpacked), ..self }
+        let (remarks, unapplied) =
+            (std::mem::take(&mut unpacked.remarks), std::mem::take(&mut unpacked.unapplied));
+        let mut opened = Self { remarks, unpacked: Some(unpacked), ..self };
+        opened.leave_out(unapplied);
+        opened
+    }
+
+    /// The copy `source` of an earlier revision of `whole`. `remark` says what it still has of later ones.
+    pub(crate) fn earlier(whole: &Arc<Self>, source: Source, remark: Finding) -> Self {
+        let remarks = whole.remarks.iter().cloned().chain([remark]).collect();
+        Self {
+            remarks,
+            whole: Some(Arc::clone(whole)),
+            ..Self::alone(Located::file(&whole.located.path), source)
+        }
     }
 
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.

@@ -73,8 +73,8 @@ pub struct Compacted {
     /// Findings in the input that do not prevent a server from using it.
     #[serde(skip)]
     pub findings: Vec<Finding>,
-    /// Which state was read.
-    #[serde(skip)]
+    /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
+    #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
 }
 
@@ -120,6 +120,7 @@ fn compact_input(
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
     input.require_sound(&options.reading, progress)?;
+    let input = &input.at_moment(&options.reading, progress)?;
     if !input.is_snapshot() {
         let file = target.require_file();
         file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;

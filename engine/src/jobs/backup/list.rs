@@ -96,7 +96,7 @@ pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Ve
 pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Listed, Error> {
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
-    let Shelf { items, companions } = Shelf::of(dir, Depth::All, reading, progress)?;
+    let Shelf { items, companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
     let mut backups = Vec::new();
     for item in &items {
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);

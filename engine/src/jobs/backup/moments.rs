@@ -93,7 +93,18 @@ impl Moments {
 /// # Errors
 /// If the archive cannot be listed, or has a later format.
 pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Moments, Error> {
-    Survey { reading, reads: false, progress }.of(path)
+    let unpacking = &reading.unpacking;
+    let series = match crate::input::member::is_continuous(path, unpacking) {
+        true => unpacking.series_in(path),
+        false => match unpacking.unpack_series(path, reading.access, progress) {
+            Err(error) if error.is_missing() => None,
+            series => series.map_err(of_archive(path))?,
+        },
+    };
+    let mut moments = Survey { reading, reads: false, progress }.of(path)?;
+    let of_packing = series.iter().flat_map(|series| &series.remarks);
+    moments.findings.extend(of_packing.filter(|it| it.severity == Severity::Damage).cloned());
+    Ok(moments)
 }
 
 /// Checks every file. With the key, it also replays the entries from base to base, and verifies each state.

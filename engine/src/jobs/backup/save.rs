@@ -76,8 +76,8 @@ pub struct Saved {
     /// Findings in the input that do not prevent a server from using it.
     #[serde(skip)]
     pub findings: Vec<Finding>,
-    /// Which state was read.
-    #[serde(skip)]
+    /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
+    #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
 }
 
@@ -96,6 +96,7 @@ pub fn save(
     let order = Order::new(&sources(path, &options.reading), out, options, progress)?;
     Input::work_on(path, &options.reading, progress, |input| {
         input.require_sound(&options.reading, progress)?;
+        let input = &input.at_moment(&options.reading, progress)?;
         order
             .save(input, &|| Origin::of(input, &options.reading, options.packing.created, progress))
     })

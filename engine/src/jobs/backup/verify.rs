@@ -75,12 +75,19 @@ pub fn verify(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
-    if member::is_continuous(path, &options.reading.unpacking) {
+    let unpacking = &options.reading.unpacking;
+    if unpacking.series_in(path).is_none() && member::is_continuous(path, unpacking) {
         let verification = super::moments::verify(path, &options.reading, progress)?;
         return Ok(Answered::unread(path, Verified::of(path, verification)));
     }
     let mut verified = ask(path, &options.reading, progress, |input| {
         input.require_meant()?;
+        // Only unpacking has shown what the file is.
+        if input.archived.is_some() {
+            let mut verification = super::moments::verify(path, &options.reading, progress)?;
+            remarks(input, &mut verification);
+            return Ok(Verified::of(path, verification));
+        }
         let passes = if input.report().is_some() { Passes::Several } else { Passes::One };
         let (mut verification, is_usable) = of_input(input, passes, progress)?;
         let none = || {
@@ -126,6 +133,11 @@ fn remarks(input: &Input, verification: &mut Verification) {
     for (name, detail, findings) in [
         ("transit", "the file was changed on its way", transit.collect()),
         ("deltas", of_deltas, deltas),
+        (
+            "parts",
+            "not everything was read",
+            of(&[Code::ArchiveCut, Code::PartLeftOut, Code::TagsUnread, Code::MomentNotReached]),
+        ),
     ] {
         if !findings.is_empty() {
             verification.add(name, detail.to_owned(), findings);

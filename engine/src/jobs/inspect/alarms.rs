@@ -53,7 +53,9 @@ pub fn alarms(
             .collect();
         Ok(Alarms { alarms, findings: listed.findings })
     };
-    ask_about_few(path, reading, progress, question, |_| false)
+    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
+        false
+    })
 }
 
 fn name(alarm: i32) -> String {

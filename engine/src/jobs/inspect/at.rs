@@ -1,8 +1,18 @@
-//! Finds the revision of a time.
+//! Finds the revision of a time, and the state of a moment.
+//!
+//! Start at [`select`], which decides what a moment means for any input.
+
+mod selection;
+mod state;
+
+pub(crate) use selection::select_as;
+pub use selection::{Selected, select};
+pub(crate) use state::{exactly, require_within_newest};
 
 use std::path::Path;
 
 use crate::{
+    base::finding::{Code, Finding, Place},
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
@@ -25,6 +35,23 @@ pub struct At {
     pub possible: i64,
     /// The next revision and when it was written, or `None` if `revision` is the newest.
     pub next: Option<(i64, Bounds)>,
+}
+
+impl At {
+    /// Says what keeps this revision from being exactly the state at `time`.
+    pub fn findings(&self, time: Time) -> Vec<Finding> {
+        let Self { revision, certain, possible, .. } = *self;
+        let uncertain = (certain != Some(possible)).then(|| {
+            let first = certain.map_or(1, |certain| certain.saturating_add(1));
+            let message = format!("revision {revision} stands for {time}, but the revisions {first} to {possible} may be earlier or later");
+            Finding::warning(Code::MomentUncertain, Place::File, message)
+        });
+        let short = self.next.is_none().then(|| {
+            let message = format!("the input ends at revision {revision}, and nothing shows that it has every write before {time}");
+            Finding::warning(Code::MomentNotReached, Place::File, message)
+        });
+        uncertain.into_iter().chain(short).collect()
+    }
 }
 
 /// Finds the newest revision that may have been written by `time`.
@@ -62,6 +89,8 @@ pub fn before(
 pub(crate) enum Wanted {
     Possible,
     Certain,
+    /// Like `Certain`, or else the oldest revision that is left.
+    Earliest,
 }
 
 pub(crate) fn choose(
@@ -74,9 +103,10 @@ pub(crate) fn choose(
     let space = input.key_space(progress)?;
     let clock = Clock::read(input, progress)?;
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
-    if let Some(archived) = input.archived.as_ref().filter(
+    let archived = input.archived.as_ref().filter(
         |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
-    ) {
+    );
+    if let Some(archived) = archived.filter(|it| it.revision == newest) {
         let (revision, certain) = (newest, Some(archived.known_by(time)));
         return Ok(At {
             revision,
@@ -86,11 +116,14 @@ pub(crate) fn choose(
             next: None,
         });
     }
-    let possible = clock.newest_by(time).unwrap_or(newest).min(newest);
+    // The times of an archive are measured, so only the WAL after it is in doubt.
+    let measured = archived.map(|archived| archived.known_by(time));
+    let possible =
+        clock.newest_by(time).unwrap_or(newest).max(measured.unwrap_or(i64::MIN)).min(newest);
     if possible < oldest {
         return Err(refused(too_early(&space, &clock, time)));
     }
-    let certain = clock.known_by(time).map(|certain| certain.min(possible));
+    let certain = clock.known_by(time).max(measured).map(|certain| certain.min(possible));
     if clock.written(possible).not_before.is_none() && certain.is_none() {
         let message =
             format!("the revision at {time} is unknown: the file contains no evidence of it");
@@ -98,6 +131,7 @@ pub(crate) fn choose(
     }
     let revision = match wanted {
         Wanted::Possible => possible,
+Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
         Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
                 "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later; look at their changes, and choose one by its number"

@@ -99,7 +99,9 @@ pub fn auth(
             findings: findings.into_iter().flatten().collect(),
         })
     };
-    ask_about_few(path, reading, progress, question, |_| false)
+    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
+        false
+    })
 }
 
 fn text(bytes: &[u8]) -> String {

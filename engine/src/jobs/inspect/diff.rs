@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
+use super::at::{At, Wanted, select_as};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     formats::bolt::Passes,
-    input::member::{self, Committed},
+    input::member::{self, Committed, InputKind, LogClaim, Moment},
     jobs::{
         Input, KeyName, Long, Record, Sink, StateRead, ask,
         reading::{ask::named, json, sink::full},
@@ -32,7 +33,51 @@ pub struct Options {
     /// Whether to include the values of both sides.
     pub values: bool,
     /// For a continuous archive: the moment of each side, instead of that of its revision.
-    pub moments: [Option<member::Moment>; 2],
+    pub moments: [Option<Moment>; 2],
+    /// How [`Options::select`] has decided to read each side.
+    selected: [Option<member::Options>; 2],
+}
+
+impl Options {
+    /// Sets the `moments` of both sides for inputs of any kind, as [`at::select`](super::at::select) does. Set `reading` first.
+    /// Returns how each time became a revision.
+    ///
+    /// With [`Moment::Before`] for the first side and [`Moment::At`] for the second, no change between the two times is missed. If
+    /// no revision is certainly early enough, the side has the oldest one.
+    ///
+    /// # Errors
+    /// As [`at::at`](super::at::at).
+    pub fn select(
+        &mut self,
+        before: &Path,
+        after: Option<&Path>,
+        moments: [Option<Moment>; 2],
+        progress: &dyn Progress,
+    ) -> Result<[Option<At>; 2], Error> {
+        let readings = self.readings(before, after)?;
+        let select = |side: usize, path| {
+            let select =
+                |moment| select_as(path, &readings[side], (moment, Wanted::Earliest), progress);
+            moments[side].map(select).transpose()
+        };
+        let both = [select(0, before)?, select(1, after.unwrap_or(before))?];
+        [self.from, self.to] = both.each_ref().map(|side| side.as_ref().map(|it| it.revision));
+        let found = both.each_ref().map(|side| side.as_ref()?.at);
+        self.selected = both.map(|side| side.map(|it| it.reading));
+        Ok(found)
+    }
+
+    /// Gives the options about the WAL to the input that has the better claim.
+    fn readings(&self, before: &Path, after: Option<&Path>) -> Result<[member::Options; 2], Error> {
+        let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
+        let [one, other] = [before, after].map(|path| LogClaim::of(path, &self.reading));
+        if self.reading.wal_dir.is_some() && one == other && one != LogClaim::File {
+            let message = "a separate WAL dir belongs to one data dir, but two are compared";
+            return Err(Cause::Option(message.into()).into());
+        }
+        Ok([one < other, other < one]
+            .map(|yields| if yields { self.reading.for_file() } else { self.reading.clone() }))
+    }
 }
 
 /// Both sides and the numbers of differences. The differences themselves go to the sink, in key order.
@@ -159,33 +204,38 @@ pub(crate) fn ask_both<T>(
     progress: &dyn Progress,
     question: impl Fn([One<'_, '_>; 2]) -> Result<T, Error>,
 ) -> Result<(T, Vec<StateRead>), Error> {
-    // Two moments of an archive may lie on either side of a compaction.
-    let is_archive = || member::is_continuous(before, &options.reading.unpacking);
-    let Some(after) = after.or_else(|| is_archive().then_some(before)) else {
+    let [first, second] = options.readings(before, after)?;
+    let side = |side: usize, reading, revision: Option<i64>| {
+        options.selected[side].clone().unwrap_or_else(|| {
+            member::Options { moment: options.moments[side], ..reading }
+                .at_revision(revision.unwrap_or_default())
+        })
+    };
+    let (first, second) = (side(0, first, options.from), side(1, second, options.to));
+    // Two moments of an archive may lie on either side of a compaction, so each is opened.
+    if after.is_none()
+        && first.to == second.to
+        && !matches!(InputKind::of(before, &first), Ok(InputKind::Continuous))
+    {
         if options.from.is_none() && options.to.is_none() {
             let message = "both sides are the same: give a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
-        let asked = ask(before, &options.reading, progress, |input| {
-            scan(input, before, progress, |side| question([side, side]))
+        let both = member::Options {
+            doubts: [&first.doubts[..], &second.doubts].concat(),
+            ..first.clone()
+        };
+        let asked = ask(before, &both, progress, |input| {
+            let compare = || scan(input, before, progress, |side| question([side, side]));
+            input.archived.is_none().then(compare).transpose()
         })?;
-        return Ok((asked.answer, vec![asked.state]));
-    };
-    let dirs = [before.is_dir(), after.is_dir()];
-    if options.reading.wal_dir.is_some() && dirs == [true; 2] {
-        let message = "a separate WAL dir belongs to one data dir, but two are compared";
-        return Err(Cause::Option(message.into()).into());
+        if let Some(answer) = asked.answer {
+            return Ok((answer, vec![asked.state]));
+        }
     }
-    // A file that is compared with a data dir has no WAL, so the options about the WAL are for the data dir.
-    let reading = |is_dir: bool| match (is_dir, dirs) {
-        (false, [true, _] | [_, true]) => options.reading.for_file(),
-        _ => options.reading.clone(),
-    };
-    let side = |is_dir, moment, revision: Option<i64>| {
-        member::Options { moment, ..reading(is_dir) }.at_revision(revision.unwrap_or_default())
-    };
-    let first = ask(before, &side(dirs[0], options.moments[0], options.from), progress, |first| {
-        ask(after, &side(dirs[1], options.moments[1], options.to), progress, |second| {
+    let after = after.unwrap_or(before);
+    let first = ask(before, &first, progress, |first| {
+        ask(after, &second, progress, |second| {
             scan(first, before, progress, |one| {
                 scan(second, after, progress, |other| question([one, other]))
             })

@@ -135,6 +135,7 @@ pub fn info(
     progress: &dyn Progress,
 ) -> Result<Answered<Info>, Error> {
     let question = |input: &Input| gather(input, reading, progress);
+    let reading = super::at::exactly(path, reading, progress)?;
     ask_about_few(path, &reading.needing(Unpack::Records), progress, question, |_| false)
 }
 

@@ -53,7 +53,7 @@ pub fn leases(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Leases>, Error> {
-    ask(path, reading, progress, |input| {
+    ask(path, &super::at::exactly(path, reading, progress)?, progress, |input| {
         let store = Store::new(input.sound_db(progress)?);
         let view = View::at(&KeySpace::open(&store)?, None, progress)?;
         let mut attached: BTreeMap<i64, Vec<KeyName>> = BTreeMap::new();

@@ -78,7 +78,9 @@ pub fn members(
             findings: [members.findings, removed.findings].concat(),
         })
     };
-    ask_about_few(path, reading, progress, question, |_| false)
+    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
+        false
+    })
 }
 
 impl Member {

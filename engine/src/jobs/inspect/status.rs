@@ -61,6 +61,9 @@ pub fn status(
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
     let stated = ask_container(path, reading, progress, |container, facts, kind| {
+        if reading.moment.is_some() {
+            return Ok(None);
+        }
         let status = Status {
             hash: facts.hash,
             revision: facts.last_record,
@@ -78,6 +81,8 @@ pub fn status(
         return Ok(stated);
     }
     ask(path, reading, progress, |input| {
+        let kind = input.kind();
+        let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
         let (numbers, findings) = match input.scan_regular(Passes::One, progress, count)? {
             Some(regular) => (regular.result?, regular.findings),
@@ -98,7 +103,7 @@ pub fn status(
             version: numbers.version,
             entries: numbers.entries,
             compact_revision: numbers.compact_revision,
-            kind: input.kind(),
+            kind,
         };
         Ok(Checked { findings, status: Some(status) })
     })

@@ -2,16 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::input::{of_archive, refused};
 use crate::{
-    base::{finding::Finding, progress::Progress},
+    base::{
+        finding::{Finding, Severity},
+        progress::Progress,
+    },
     error::{Cause, Error, ErrorKind},
     input::archive::{self, Archive},
     input::container::{Container, Facts},
     input::datadir::Kind,
-    input::member::{Committed, Lacking, Options, open_shared, still},
+    input::member::{Committed, Lacking, Options, may_be_continued, open_shared, still},
     input::replay::{self, Base},
     jobs::Input,
     keyspace::snapshot::Depth,
@@ -27,8 +30,8 @@ pub struct Answered<T> {
     /// How much of the state is known to be committed.
     #[serde(flatten)]
     pub committed: Committed,
-    /// Which state was read.
-    #[serde(skip)]
+    /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
+    #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
 }
 
@@ -54,6 +57,8 @@ pub struct StateRead {
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
     pub remarks: Vec<Finding>,
     pub(crate) applied: Option<u64>,
+    pub(crate) doubts: Vec<Finding>,
+    pub(crate) is_archived: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
     pub kube: super::coverage::Coverage,
@@ -62,6 +67,9 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
+        if let Some(whole) = &input.whole {
+            return Self { remarks: input.remarks().to_vec(), ..Self::of(&Input(whole.clone())) };
+        }
         Self {
             #[cfg(feature = "kube")]
             kube: super::coverage::Coverage::default(),
@@ -77,7 +85,30 @@ impl StateRead {
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
             applied: input.entries_applied(),
+            doubts: input.doubts.clone(),
+            is_archived: input.archived.is_some(),
         }
+    }
+
+    /// Whether the state comes from a continuous archive, which may lie in a tar or zip archive.
+    pub fn is_continuous(&self) -> bool {
+        self.is_archived
+    }
+
+    /// Why the state may not be the one that the caller wants: parts that were not applied, and a moment that is uncertain or was
+    /// not reached.
+    pub fn findings(&self) -> Vec<Finding> {
+        let all = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
+        all.filter(|it| it.severity != Severity::Note).cloned().collect()
+    }
+
+    pub(crate) fn serialize_findings<S: Serializer>(
+        &self,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(
+            Some(("inputFindings", self.findings())).filter(|(_, all)| !all.is_empty()),
+        )
     }
 
     /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.
@@ -118,7 +149,7 @@ pub fn ask<T>(
 ) -> Result<Answered<T>, Error> {
     let answered = still(|| open_shared(path, options, progress).map(Input), question);
     let (input, answer) = answered.map_err(|error| refused(path, error))?;
-    finish(&input, answer)
+    finish(&input, options, answer)
 }
 
 /// Like [`ask`], for a question that reads only a few records: it uses the db before all records are verified. If
@@ -145,7 +176,7 @@ pub fn ask_about_few<T>(
         drop(input);
         return ask(path, options, progress, question);
     }
-    finish(&input, answer)
+    finish(&input, options, answer)
 }
 
 /// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the caller must use [`ask`]
@@ -160,6 +191,8 @@ pub(crate) fn ask_container<T>(
     question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
     if options.asks_for_log()
+        || !options.doubts.is_empty()
+        || (options.chain.is_none() && may_be_continued(path))
         || options.chain.as_ref().is_some_and(|chain| !chain.deltas.is_empty())
     {
         return Ok(None);
@@ -184,9 +217,18 @@ pub(crate) fn ask_container<T>(
     }
 }
 
-fn finish<T>(input: &Input, answer: Result<T, Error>) -> Result<Answered<T>, Error> {
+fn finish<T>(
+    input: &Input,
+    options: &Options,
+    answer: Result<T, Error>,
+) -> Result<Answered<T>, Error> {
     match answer {
-        Ok(answer) => Ok(Answered::of(input, answer)),
+        Ok(answer) => {
+            let mut answered = Answered::of(input, answer);
+            // An input that stays open has the doubts of an earlier question.
+            answered.state.doubts.clone_from(&options.doubts);
+            Ok(answered)
+        }
         Err(error) => Err(input.beside_server(named(input, error))),
     }
 }

@@ -306,6 +306,9 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the options that the
     /// member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
+        if let Some(whole) = &self.whole {
+            return Self(Arc::clone(whole)).raft_identity(reading);
+        }
         if let Some(archived) = &self.archived {
             return archived.identity;
         }
@@ -342,7 +345,7 @@ impl Input {
 
     /// Summarizes the member's v2 store. The summary is empty if the store cannot be read.
     pub(crate) fn v2(&self) -> Summary {
-        self.v2_summary().and_then(Result::ok).unwrap_or_default()
+        self.whole.as_ref().unwrap_or(&self.0).v2_summary().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Checks that every byte could be read and that the files did not change during the read.

@@ -6,7 +6,7 @@ use super::several_inputs::Examiner;
 use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
-    input::{archive, member},
+    input::member::{self, LogClaim},
     jobs::{Input, Words, reading::meant::backups_beside},
 };
 
@@ -97,7 +97,8 @@ pub(crate) fn readings(
 ) -> Result<(Vec<PathBuf>, Vec<member::Options>), Error> {
     let Options { reading, wal_dirs, .. } = options;
     // With several inputs, the logs belong to the members.
-    let has_log = |path: &PathBuf| paths.len() == 1 || !archive::is_file(path);
+    let has_log =
+        |path: &PathBuf| paths.len() == 1 || LogClaim::of(path, reading) == LogClaim::Member;
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
         let message = format!(

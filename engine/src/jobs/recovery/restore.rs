@@ -92,8 +92,8 @@ pub struct Restored {
     /// Length of each member's db in bytes.
     #[serde(skip)]
     pub db_bytes: u64,
-    /// Which state was read.
-    #[serde(skip)]
+    /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
+    #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
 }
 
@@ -143,7 +143,9 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
     let reading = options.reading.at_revision(plan.contents.revision.unwrap_or_default());
     Input::work_on(path, &reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;
-        restore_input(input, &plan, options, &Known::default(), progress)
+        let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
+        restored.findings.extend(restored.state.findings());
+        Ok(restored)
     })
     .map_err(|error| name_newest(error, &options.reading, progress))
 }

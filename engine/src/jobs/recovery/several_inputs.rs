@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
-    input::archive,
     input::datadir,
-    input::member::{Opened, Options, until_still},
+    input::member::{LogClaim, Opened, Options, until_still},
     jobs::{Input, Words, backup::shelved::name_newest},
     recovery::diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
 };
@@ -175,7 +174,7 @@ impl<'e> Examiner<'e> {
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
         let alone = reading.for_file();
-        let is_alone = self.paths.len() > 1 && archive::is_file(path);
+        let is_alone = self.paths.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
         let reading = if is_alone { &alone } else { reading };
         let input = Input::open(path, reading, self.progress)
             .map_err(|error| name_newest(error, reading, self.progress))?;

@@ -71,10 +71,7 @@ fn whole(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let mut from_log = options.clone();
-    from_log.from_wal = true;
-    from_log.to = Some(report.applied_to());
-    let made = member::open(&opened.located().path, &from_log, progress)?;
+    let made = opened.log_alone(report.applied_to(), options, progress)?;
     let compared = both(opened, &made, progress);
     made.check()?;
     compared

@@ -42,6 +42,10 @@ pub(crate) struct Archived {
     pub(super) current: Time,
     /// The damage that ended the replay before its goal.
     pub lost: Option<String>,
+    /// All runs of the archive, the oldest first.
+    pub runs: Arc<[Run]>,
+    /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no measured times.
+    pub time_is_in_wal: bool,
 }
 
 impl Archived {
@@ -132,6 +136,8 @@ impl Start {
             next: None,
             current: self.run.started,
             lost: None,
+            runs: Arc::from([self.run.clone()]),
+            time_is_in_wal: false,
             base_compacted: -1,
         };
         let db = Image::without_trailer(source.bytes()).db(Limits::default())?;

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use super::{Archived, Goal, Start, history};
+use super::{Archived, Goal, Start, continued, earlier, history};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::{progress::Progress, time::Time},
@@ -13,7 +13,7 @@ use crate::{
 /// A state that may be further from the wanted time gets a warning.
 const EXACT: Duration = Duration::from_secs(2);
 
-/// A moment of a continuous archive. Its state also has the leases and users of that moment.
+/// A moment of a store. The state of a continuous archive also has the leases and users of that moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
@@ -47,7 +47,13 @@ pub(in crate::input::member) fn open(
     let mut remarks = Vec::new();
     let (start, mut opened, mut reached) = chooser.state(&mut remarks)?;
     remarks.extend(chooser.remarks(&start, &reached));
-    if let Some(wanted) = &options.changes {
+    let wal = continued::wal(&chooser.goal, (&start, &runs), &mut reached, options)?;
+    if let Some((from, prefix)) = &options.changes {
+        // The conditions in the WAL's transactions may read any key.
+        let wanted = &(
+            *from,
+            if matches!(wal, continued::Wal::Applied(_)) { Vec::new() } else { prefix.clone() },
+        );
         opened = history::joined(
             &runs,
             (&start, opened, &mut reached),
@@ -56,6 +62,8 @@ pub(in crate::input::member) fn open(
             options,
             progress,
         )?;
+    } else {
+        remarks.extend(earlier::histories(&runs, (&start.run, &opened), options, progress)?);
     }
     let is_newest = options.moment.is_none() && options.to.is_none() && reached.lost.is_none();
     let last_runs =
@@ -69,11 +77,8 @@ pub(in crate::input::member) fn open(
     opened.deltas_lost_to =
         reached.lost.as_ref().map(|_| reached.highest.max(reached.revision.saturating_add(1)));
     path.clone_into(&mut opened.located.path);
-    let opened = Opened { remarks, archived: Some(reached), ..opened };
-    match &options.wal_dir {
-        Some(wal_dir) => opened.continued(wal_dir, options, progress),
-        None => Ok(opened),
-    }
+    reached.runs = runs.into();
+    wal.after(Opened { remarks, archived: Some(reached), ..opened }, options, progress)
 }
 
 struct Chooser<'c> {

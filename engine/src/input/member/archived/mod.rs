@@ -1,9 +1,12 @@
 //! Opens one moment of a continuous archive: a base, with the entries up to that moment applied.
 //!
 //! `choose` finds the base, `apply` replays the entries, and `history` joins many such states for the jobs that list changes.
+//! `continued` goes on with a WAL, and `earlier` names the histories that the state does not come from.
 
 mod apply;
 mod choose;
+mod continued;
+mod earlier;
 mod history;
 
 pub(crate) use apply::{Archived, Goal, Start};

@@ -1,6 +1,6 @@
 //! Names the backup to use if a folder of backups was given as the input.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{
     Depth, Role, Shelf,
@@ -11,7 +11,7 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
     input::datadir::{self, Near, Nearby},
-    input::member,
+    input::{continuous::runs, member},
     jobs::backup::verify::{self, verify},
 };
 
@@ -32,7 +32,7 @@ pub(in crate::jobs) fn name_newest(
         return error;
     }
     let reading = &reading.for_file();
-    let Ok(Shelf { items, .. }) = Shelf::of(path, Depth::All, reading, progress) else {
+    let Ok(Shelf { items, archives, .. }) = Shelf::of(path, Depth::All, reading, progress) else {
         return error;
     };
     let has_member = nearby.found.iter().any(|(_, near)| matches!(near, Near::Member(_)));
@@ -45,7 +45,7 @@ pub(in crate::jobs) fn name_newest(
     if all.iter().any(has_backup) {
         all.retain(has_backup);
     }
-    let judged = match all.as_slice() {
+    let mut judged = match all.as_slice() {
         [only] => newest_sound(only, reading, progress),
         several => {
             let newest = several.iter().filter_map(|series| {
@@ -62,11 +62,35 @@ pub(in crate::jobs) fn name_newest(
             )
         }
     };
+    for archive in &archives {
+        let is_only = archives.len() == 1 && all.len() == 1;
+        let is_newest =
+            is_only && is_ahead(archive, all.iter().flatten(), reading).unwrap_or(false);
+        let how = if is_newest { "goes further" } else { "may be newer, so choose one" };
+        let phrase =
+            format!("{}; but the continuous archive {} {how}", judged.1, archive.display());
+        judged = (is_newest.then(|| archive.clone()), phrase);
+    }
     if let Err(interrupted) = progress.go_on() {
         return interrupted.into();
     }
     let nearby = Box::new(Nearby { judged: Some(judged), ..Nearby::clone(nearby) });
     datadir::Error::NoDatabase { path: path.clone(), nearby }.into()
+}
+
+/// Whether the newest run of `archive` has a base that is not behind any of the `backups`, and ends after their times.
+fn is_ahead<'k>(
+    archive: &Path,
+    mut backups: impl Iterator<Item = &'k Known<'k>>,
+    reading: &member::Options,
+) -> Option<bool> {
+    let run = runs(archive, &reading.unpacking).ok()?.pop()?;
+    let contents = run.contents(&reading.unpacking).ok()?;
+    let (base, end) =
+        (contents.bases.last()?, run.last_piece(&contents, &reading.unpacking).ok()??.end);
+    Some(backups.all(|one| {
+        one.time < end.current && one.origin.revision.is_some_and(|it| it <= base.revision)
+    }))
 }
 
 /// The path that reads a backup whole.

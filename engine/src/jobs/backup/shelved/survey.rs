@@ -77,7 +77,8 @@ impl Item {
 
     /// When it was written, as far as that is known without reading it.
     pub fn time(&self) -> Time {
-        Link::of(&self.file.path).and_then(Link::time).unwrap_or(self.file.modified)
+        let named = || Link::of(&self.file.path).map(|link| Time::from_seconds(link.created));
+        self.chain.as_ref().map(|chain| chain.time).or_else(named).unwrap_or(self.file.modified)
     }
 }
 
@@ -87,6 +88,8 @@ pub(in crate::jobs) struct Shelf {
     /// Sorted by path.
     pub items: Vec<Item>,
     pub companions: Vec<Companion>,
+    /// The continuous archives. Their runs are among the companions.
+    pub archives: BTreeSet<PathBuf>,
 }
 
 impl Shelf {
@@ -139,6 +142,7 @@ impl Survey<'_> {
     fn folder(&mut self, dir: &Path, level: usize) -> Result<(), Error> {
         // Its bases look like backups, but its pieces need them.
         if Run::format_of(dir).is_some() {
+            self.shelf.archives.extend(dir.parent().map(Path::to_owned));
             self.skip(
                 dir.to_owned(),
                 "a part of a continuous archive, which is verified on its own",
@@ -178,6 +182,7 @@ impl Survey<'_> {
         // Only `member` ends the search, because scripts put snapshots beside it in the data dir.
         let is_member = is_local(&path) && is_member(&path);
         let reason = match () {
+            () if Link::of_chunks(&path).is_some() => "the chunks of an upload",
             () if self.depth == Depth::Top => "a subfolder",
             () if name.as_encoded_bytes().starts_with(b".") || name == "lost+found" => {
                 "a hidden folder"

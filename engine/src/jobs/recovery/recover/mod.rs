@@ -100,6 +100,12 @@ pub fn find(
     if let Some(error) = examiner.into_unread() {
         return Err(error);
     }
+    if let Some(moment) = options.reading.moment.filter(|_| paths.len() > 1) {
+        examined
+            .iter()
+            .filter_map(|one| one.opened.as_ref())
+            .try_for_each(|one| at::require_within_newest(one, moment))?;
+    }
     if let Some(running) = recovered.answer.members.iter().find(|member| member.running) {
         let cause =
             Cause::Option("nothing was written, because its server may still accept writes".into());
@@ -156,7 +162,7 @@ impl Found {
             .as_ref()
             .is_some_and(|state| state.located().member.is_some() || state.report().is_some());
         if !has_log
-            && self.reading.moment.is_none()
+            && !self.is_at_moment()
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {
             let message = format!(
@@ -166,6 +172,15 @@ impl Found {
             warnings.push(Finding::warning(Code::NoMajority, Place::File, message));
         }
         warnings
+    }
+
+    /// Whether the state already ends at the moment of the options, as a continuous archive does if it is the only input. Otherwise
+    /// [`Found::at`] or [`Found::before`] finds the revision to restore.
+    pub fn is_at_moment(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| {
+            state.archived.as_ref().is_some_and(|it| it.moment.is_some())
+                && state.report().is_none_or(|report| report.applied == 0)
+        })
     }
 
     /// Finds the newest revision of the state that existed at `time`.

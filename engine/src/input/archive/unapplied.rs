@@ -1,0 +1,21 @@
+//! A part of an input that its state does not have.
+
+use std::path::PathBuf;
+
+/// A part of an input that may hold data, and was not read or not applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unapplied {
+    /// The path of an entry continues that of its tar or zip archive.
+    pub path: PathBuf,
+    /// The last revision that its name promises; `None` if that is unknown.
+    pub last_revision: Option<i64>,
+    /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
+    pub why: String,
+}
+
+impl Unapplied {
+    /// A part whose revisions are unknown.
+    pub fn unknown(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
+        Self { path: path.into(), last_revision: None, why: why.into() }
+    }
+}

@@ -1,0 +1,111 @@
+//! Decides what a revision or a time means for an input.
+
+use std::path::Path;
+
+use super::{At, Wanted, choose};
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::{Cause, Error},
+    input::member::{InputKind, Moment, Options, Unpack},
+    jobs::{Input, ask, not_negative},
+};
+
+/// How a job reads one moment of an input.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Selected {
+    /// The options for the job.
+    pub reading: Options,
+    /// The revision for a job that takes one; 0 for the latest that `reading` gives.
+    pub revision: i64,
+    /// How a time became that revision; `None` for a continuous archive, which has measured its times.
+    pub at: Option<At>,
+}
+
+/// Decides how a job reads `moment` of the input at `path`, whatever its kind. The job's answer has what stays uncertain, in
+/// [`StateRead::findings`](crate::jobs::StateRead::findings).
+///
+/// # Errors
+/// As [`before`](super::before). The job itself refuses a revision that the input does not have.
+pub fn select(
+    path: &Path,
+    reading: &Options,
+    moment: Moment,
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
+    select_as(path, reading, (moment, Wanted::Certain), progress)
+}
+
+/// Like [`select`]. `before` is the meaning of [`Moment::Before`].
+pub(crate) fn select_as(
+    path: &Path,
+    reading: &Options,
+    (moment, before): (Moment, Wanted),
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
+    let (time, wanted) = match moment {
+        Moment::Revision(revision) => return by_revision(path, reading, revision, progress),
+        Moment::At(time) => (time, Wanted::Possible),
+        Moment::Before(time) => (time, before),
+    };
+    let with = |moment| Options { moment: Some(moment), ..reading.clone() };
+    let measured = Selected { reading: with(moment), revision: 0, at: None };
+    if reading.wal_dir.is_none()
+        && matches!(InputKind::of(path, reading), Ok(InputKind::Continuous))
+    {
+        return Ok(measured);
+    }
+    // This state has every revision that is in question.
+    let widest = with(Moment::At(time)).needing(Unpack::Records);
+    let at =
+        ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
+    Ok(at.map_or(measured, |at| Selected {
+        reading: Options { doubts: at.findings(time), ..with(Moment::Revision(at.revision)) },
+        revision: at.revision,
+        at: Some(at),
+    }))
+}
+
+/// Returns `None` if the times of a continuous archive decide.
+fn by_evidence(
+    input: &Input,
+    time: Time,
+    wanted: Wanted,
+    progress: &dyn Progress,
+) -> Result<Option<At>, Error> {
+    let Some(archived) = &input.archived else {
+        return choose(input, time, wanted, progress).map(Some);
+    };
+    match (
+        archived.time_is_in_wal.then(|| choose(input, time, wanted, progress)).transpose(),
+        wanted,
+    ) {
+        (found, Wanted::Possible) => found,
+        // The archive alone is certainly earlier, whatever the WAL has compacted.
+        (Err(error), _) if matches!(error.cause(), Cause::Option(_)) => Ok(None),
+        (found, _) => Ok(found?.filter(|at| at.certain > Some(archived.revision))),
+    }
+}
+
+fn by_revision(
+    path: &Path,
+    reading: &Options,
+    revision: i64,
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
+    let mut reading =
+        Options { moment: None, ..reading.clone() }.at_revision(not_negative(revision)?);
+    // The newest full snapshot may have compacted what an earlier chain still has.
+    if revision > 0
+        && reading.to.is_none()
+        && let Ok(InputKind::Chains(links)) = InputKind::of(path, &reading)
+        && let Some((newest, earlier)) = links.chains.split_last()
+        && earlier
+            .iter()
+            .any(|it| it.history == newest.history && it.revisions().contains(&revision))
+        && ask(path, &reading, progress, Input::revisions)?.answer.1 > revision
+    {
+        reading.to = Some(revision.unsigned_abs());
+    }
+    Ok(Selected { reading, revision, at: None })
+}

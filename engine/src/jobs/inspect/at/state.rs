@@ -1,0 +1,114 @@
+//! Gives the moment of their options to the jobs that read a whole db, and so take no revision.
+
+use std::{path::Path, sync::Arc};
+
+use super::{Wanted, choose};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    base::progress::Progress,
+    error::{Cause, Error},
+    input::clock::Clock,
+    input::member::{Moment, Opened, Options},
+    jobs::{
+        Input, ask,
+        reading::input::of_archive,
+        writing::{scratch, verified},
+    },
+    keyspace::mvcc::{Cut, Part},
+    keyspace::rewrite::Rewrite,
+    keyspace::schema::Store,
+    keyspace::snapshot::{self, TRAILER},
+};
+
+impl Input {
+    /// This state without the revisions after the moment of `reading`, which must be the options that it was opened with.
+    pub(crate) fn at_moment(
+        &self,
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let revision = match reading.moment {
+            Some(Moment::Revision(revision)) => revision,
+            Some(Moment::At(time)) if self.archived.is_none() => {
+                choose(self, time, Wanted::Possible, progress)?.revision
+            }
+            Some(Moment::Before(time)) if self.archived.is_none() => {
+                choose(self, time, Wanted::Certain, progress)?.revision
+            }
+            _ => 0,
+        };
+        if revision == 0 || revision == self.revisions()?.0 {
+            return Ok(Self(Arc::clone(&self.0)));
+        }
+        let (db, path) = (self.db()?, &self.located().path);
+        // The copy gets new pages and a new digest, which would hide damage.
+        verified(self, &self.image(), scratch(None).as_ref(), progress)?;
+        let part = Part { revision: Some(revision), ..Part::whole() };
+        let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
+            .map_err(|error| self.name(error))?;
+        let remark = later_leases(revision, self.revisions()?.0, cut.summary().orphans.len());
+        let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+        let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;
+        self.settle()?;
+        let mut source = spool.source(path, reading.access).map_err(of_archive(path))?;
+        if !self.is_snapshot() {
+            source = source.overlaid(written.bytes - TRAILER as u64, &[])?;
+        }
+        Ok(Opened::earlier(&self.0, source, remark).into())
+    }
+}
+
+fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
+    let mut message = format!(
+        "the keys are those of revision {revision}, but leases, users, alarms and the raft index are those of revision {newest}, so no WAL continues this state"
+    );
+    if orphans > 0 {
+        let keys = counted(orphans as u64, "key has", "keys have");
+        message += &format!("; {keys} a lease that has ended, and will not expire");
+    }
+    Finding::warning(Code::MomentNotReached, Place::File, message)
+}
+
+/// The options for a job about what has no revisions, such as leases and users. Only a log leads to their earlier states.
+pub(crate) fn exactly(
+    path: &Path,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<Options, Error> {
+    let Some(moment) = reading.moment else { return Ok(reading.clone()) };
+    let refused = |why: String| {
+        let message =
+            format!("a db has only its newest leases, users, members and alarms, and {why}");
+        Err(Error::new(Cause::Option(message.into())).at(path))
+    };
+    let entry = ask(path, reading, progress, |input| {
+        let revision = match moment {
+            Moment::Revision(revision) => revision,
+            _ if input.archived.is_some() => return Ok(None),
+            _ => return refused("only a continuous archive knows when they changed: for a WAL, give a revision or an entry".to_owned()),
+        };
+        let space = input.key_space(progress)?;
+        let revision = space.readable(Some(revision))?;
+        let clock = input.report().map(|_| Clock::read(input, progress)).transpose()?;
+        match clock.and_then(|clock| clock.made_by(revision)) {
+            Some(entry) => Ok(Some(entry.index)),
+            None if revision == space.current_revision() => Ok(None),
+            None => refused(format!(
+                "no log shows the entry that wrote revision {revision}: give a backup of that moment, or a continuous archive"
+            )),
+        }
+    })?;
+    Ok(Options { to: entry.answer.or(reading.to), kept: None, ..reading.clone() })
+}
+
+/// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.
+pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(), Error> {
+    let has_it = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some((_, compacted))) if compacted <= wanted);
+    if has_it || opened.archived.is_none() {
+        return Ok(());
+    }
+    let why = "beside other inputs, an archive counts only with its newest moment: to go back, give it alone, with the WAL dir of its member if it ends too early";
+    Err(Error::new(Cause::Option(why.into()))
+        .at(&opened.located().path)
+        .while_doing("nothing was written"))
+}
