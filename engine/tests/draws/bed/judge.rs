@@ -1,0 +1,169 @@
+//! The rules: compares an outcome with what the drawn inputs show.
+
+use std::collections::BTreeSet;
+
+use super::{
+    draw::Drawn,
+    life::Life,
+    outcome::Outcome,
+    shown::Shown,
+    state::{State, differences},
+    tally::Fault,
+};
+
+/// A broken rule, with the details.
+pub type Verdict = Result<(), (Fault, String)>;
+
+/// The key that the clients never delete.
+const ANCHOR: &str = "key /anchor";
+
+pub struct Judge<'d> {
+    life: &'d Life,
+    drawn: &'d [Drawn<'d>],
+    shown: Vec<Shown>,
+}
+
+impl<'d> Judge<'d> {
+    pub fn new(life: &'d Life, drawn: &'d [Drawn<'d>]) -> Self {
+        Self { life, drawn, shown: drawn.iter().map(|one| Shown::of(life, one)).collect() }
+    }
+
+    /// Whether the inputs are sound and from before any restore, and a key lives through them all.
+    pub fn is_ordinary(&self) -> bool {
+        self.drawn.iter().all(|one| one.damage.is_none() && one.input.history == 0)
+            && self.tips().all(|tip| self.life.moments[tip].state.contains_key(ANCHOR))
+    }
+
+    /// Exit 0 needs a recorded state that has every write that an input shows, and no lower revision.
+    pub fn exit_0(&self, outcome: &Outcome) -> Verdict {
+        let life = self.life;
+        let has_all = |moment: &usize| self.tips().all(|tip| life.contains(*moment, tip));
+        let Some(newest) = self.tips().chain([0]).find(has_all) else {
+            return Err((Fault::TwoHistories, "no moment has all shown writes".into()));
+        };
+        let state = outcome.state().map_err(|why| (Fault::NotWritten, why))?;
+        let excused = self.excused();
+        let wrong = |moment: usize| {
+            differences(&state, &life.moments[moment].state).filter(|item| !excused.contains(item))
+        };
+        // The engine may read more of a damaged input than is demanded here.
+        let is_damaged = self.drawn.iter().any(|one| one.damage.is_some());
+        let was_copied = |n| self.drawn.iter().any(|one| life.contains(one.input.moment, n));
+        let is_right = |n| wrong(n).next().is_none();
+        let mut later = newest..life.moments.len();
+        if !(is_right(newest)
+            || is_damaged && later.any(|n| is_right(n) && has_all(&n) && was_copied(n)))
+        {
+            let (got, items) = (life.with_state(&state), wrong(newest).collect::<Vec<_>>());
+            let fault = if got.is_empty() { Fault::StateThatNeverWas } else { Fault::LacksWrites };
+            let (got, want) = (life.words(&got), life.words(&[newest]));
+            return Err((
+                fault,
+                format!("got {got}, want {want}; {} items differ, as {:?}", items.len(), items[0]),
+            ));
+        }
+        let seen = self.tips().map(|tip| life.moments[tip].revision).max();
+        match seen.filter(|_| outcome.revision() < seen) {
+            Some(seen) => Err((Fault::RevisionWentBack, format!("clients saw revision {seen}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Another order of the paths must give the same exit code, revision and state.
+    pub fn same(one: &Outcome, other: &Outcome) -> Verdict {
+        let facts = |it: &Outcome| (it.exit(), it.revision(), it.state().ok());
+        if facts(one) == facts(other) {
+            return Ok(());
+        }
+        Err((Fault::OrderMatters, format!("reversed: {}", other.words())))
+    }
+
+    /// The state of `all` inputs, which has exit 0, must have every write of the state of `fewer`.
+    pub fn no_worse(&self, all: &Outcome, fewer: &Outcome) -> Verdict {
+        let moments =
+            |it: &Outcome| it.state().map_or(Vec::new(), |state| self.life.with_state(&state));
+        let (with, without) = (moments(all), moments(fewer));
+        let is_kept = |old: &usize| with.iter().any(|new| self.life.contains(*new, *old));
+        // A state that never was is a matter for `exit_0`, which knows the exception.
+        if with.is_empty() || without.is_empty() || without.iter().any(is_kept) {
+            return Ok(());
+        }
+        let (with, without) = (self.life.words(&with), self.life.words(&without));
+        Err((Fault::WorseWithMore, format!("got {with}, but {without} without the first path")))
+    }
+
+    /// Each input with its damage, the moments that it shows, and that of its db if it is behind.
+    pub fn words(&self) -> String {
+        let words = self.drawn.iter().zip(&self.shown).map(|(drawn, shown)| {
+            let db = shown.db.as_ref().filter(|(moment, _)| shown.tips != [*moment]);
+            let db = db.map(|(moment, _)| format!(" db {}", self.life.words(&[*moment])));
+            format!(
+                "[{} {}{}]",
+                drawn.words(),
+                self.life.words(&shown.tips),
+                db.unwrap_or_default()
+            )
+        });
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    fn tips(&self) -> impl Iterator<Item = usize> {
+        self.shown.iter().flat_map(|shown| shown.tips.iter().copied())
+    }
+
+    /// The only exception: the items that a flipped bit has changed in a record of which no other copy was drawn.
+    fn excused(&self) -> BTreeSet<&String> {
+        static NOTHING: State = State::new();
+        let mut excused = BTreeSet::new();
+        for shown in &self.shown {
+            let (Some((moment, before)), Some(after)) = (&shown.db, &shown.flipped) else {
+                continue;
+            };
+            for (revision, old) in &before.history {
+                let items: Vec<_> =
+                    differences(old, after.history.get(revision).unwrap_or(&NOTHING)).collect();
+                if !items.iter().any(|item| self.has_record(*moment, *revision, item)) {
+                    excused.extend(items);
+                }
+            }
+            let is_setting =
+                |item: &&String| !item.starts_with("key ") && !item.starts_with("version ");
+            let items: Vec<_> =
+                differences(&before.state, &after.state).filter(is_setting).collect();
+            if !items.iter().any(|item| self.has_setting(*moment, item)) {
+                excused.extend(items);
+            }
+        }
+        excused
+    }
+
+    /// Whether a sound db or a log has what was written to `item` at `revision`, on the way to `moment`.
+    fn has_record(&self, moment: usize, revision: i64, item: &str) -> bool {
+        let life = self.life;
+        let write =
+            life.lineage(moment).filter(|n| life.moments[*n].revision == revision).last().unwrap();
+        self.shown.iter().any(|other| {
+            let in_db = other.db.as_ref().is_some_and(|(at, db)| {
+                life.contains(*at, write)
+                    && db.history.get(&revision).is_some_and(|it| it.contains_key(item))
+            });
+            // A request does not have the version.
+            (in_db && other.has_sound_db)
+                || (item.starts_with("key ") && other.logged.contains(&write))
+        })
+    }
+
+    /// The same for a lease, a user, a role or the switch. They have no revision, so only a copy that reaches `moment` counts.
+    fn has_setting(&self, moment: usize, item: &str) -> bool {
+        let life = self.life;
+        let since: Vec<_> = life
+            .lineage(moment)
+            .take_while(|n| life.moments[*n].state.contains_key(item))
+            .collect();
+        !since.is_empty()
+            && self.shown.iter().any(|other| {
+                let in_db = other.db.as_ref().is_some_and(|(at, _)| life.contains(*at, moment));
+                (in_db && other.has_sound_db) || since.iter().all(|n| other.logged.contains(n))
+            })
+    }
+}

@@ -1,0 +1,56 @@
+//! Runs `recover`, and reads the state that it writes.
+
+use std::{fs, path::PathBuf};
+
+use etcdsnap_engine::{
+    Error,
+    jobs::{doctor::Options, recover::Found},
+    progress::Silent,
+};
+
+use super::state::{State, Stored};
+
+/// `recover::find`, or a variant of it.
+pub type Find<'f> = &'f (dyn Fn(&[PathBuf], &Options) -> Result<Found, Error> + Sync);
+
+/// The answer of `recover` to some paths.
+pub struct Outcome(pub Result<Found, Error>);
+
+impl Outcome {
+    /// 0 for a whole state, 1 for another state, and 2 for none.
+    pub fn exit(&self) -> usize {
+        let recovery = self.0.as_ref().ok().and_then(|found| found.answer.recovery.as_ref());
+        recovery.map_or(2, |recovery| usize::from(!recovery.is_whole()))
+    }
+
+    /// The revision of the new cluster.
+    pub fn revision(&self) -> Option<i64> {
+        let recovery = self.0.as_ref().ok()?.answer.recovery.as_ref()?;
+        recovery.revision.checked_add_unsigned(recovery.bump_revision)
+    }
+
+    /// The state of the new cluster, or why it cannot be written.
+    pub fn state(&self) -> Result<State, String> {
+        let found = self.0.as_ref().map_err(|error| error.to_string())?;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("recovered.db");
+        found
+            .snapshot(&path, &Default::default(), 0, &Silent)
+            .map_err(|error| format!("{error:?}"))?;
+        Ok(Stored::read(&fs::read(path).unwrap()).ok_or("the snapshot is unreadable")?.state)
+    }
+
+    pub fn words(&self) -> String {
+        let answer = match &self.0 {
+            Ok(found) => &found.answer,
+            Err(error) => return format!("error: {error}"),
+        };
+        let Some(it) = &answer.recovery else { return format!("refused: {}", answer.summary) };
+        let exit = self.exit();
+        let why = if exit == 0 { String::new() } else { format!(": {}", answer.summary) };
+        format!(
+            "exit {exit} from {} {:?} r{}+{}{why}",
+            it.base, it.logs, it.revision, it.bump_revision
+        )
+    }
+}

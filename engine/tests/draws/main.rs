@@ -1,0 +1,19 @@
+//! The danger: `recover` exits with 0, and its state lacks a write that an input shows.
+//!
+//! `testdata/lives/README.md` has the rules, and the variables that select draws.
+
+mod bed;
+
+use etcdsnap_engine::{
+    jobs::{PlainWords, recover},
+    progress::Silent,
+};
+
+#[test]
+fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
+    let tally = bed::run(bed::Checks { choice: true }, &|paths, options| {
+        recover::find(paths, options, &Silent, &PlainWords)
+    });
+    println!("{tally}");
+    assert!(tally.passes(), "some draws failed; the lines above name them");
+}
