@@ -31,6 +31,11 @@ PLOTS = {
         backup lag user lease stop start purge compact backup archive write lag
         delete_range archive kill start write compact backup lag switch_auth kill""",
     ),
+    "forced3": (
+        3,
+        """write backup stop commit_rarely start write archive put kill force_leader
+        put backup kill start write compact backup stop""",
+    ),
     "rough1": (
         1,
         """write backup archive write repeat backup archive stop restore_newest archive
@@ -81,6 +86,7 @@ class Life:
         self.members, self.behind = self.all, self.all[0]
         self.client = Client(name, self.all[0])
         self.history = 0
+        self.intervals = ["100ms", "1h"]
         self.inputs: list[dict[str, Any]] = []
         self.backups: list[tuple[Path, int]] = []
         self.archived: dict[str, int] = {}
@@ -108,7 +114,7 @@ class Life:
     def launch(self, *flags: str) -> None:
         for member in self.members:
             # A backend that rarely commits leaves a db far behind its log.
-            interval = self.client.rng.choice(["100ms", "1h"])
+            interval = self.client.rng.choice(self.intervals)
             own = [
                 *member.identity(self.members),
                 f"--backend-batch-interval={interval}",
@@ -253,6 +259,15 @@ class Life:
         self.members = [self.behind]
         self.launch("--force-new-cluster")
         self.client.go_back()
+
+    def commit_rarely(self) -> None:
+        self.intervals = ["1h"]
+
+    def force_leader(self) -> None:
+        """Overrides the last write, whose commit the killed leader had not stored."""
+        self.behind, last = self.client.member, self.client.now
+        self.force()
+        assert self.client.now != last, "no write was overridden"
 
     def live(self) -> None:
         try:
