@@ -163,7 +163,7 @@ fn left_out(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap kube diff data --from 2026-11-23T21:25:10Z --to -1s",
         1,
-        &["at 2026-11-23T21:25:10Z: revision"],
+        &["before 2026-11-23T21:25:10Z: revision"],
     )
     .map(drop)
 }

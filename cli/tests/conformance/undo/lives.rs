@@ -61,10 +61,10 @@ fn breaks(dir: &Path) -> Result<()> {
     archiver.says("stored a base")?;
     desk.expect("etcdsnap archive data a $E", 2, &["another archiver"])?;
     put(&gateway, "gone", "first")?;
-    let early = now();
-    // The archive counts whole milliseconds, and must end after this time.
-    std::thread::sleep(Duration::from_millis(2));
     archiver.stop()?;
+    // The archive counts whole milliseconds, and must know that the put came before this time.
+    std::thread::sleep(Duration::from_millis(2));
+    let early = now();
     desk.expect("etcdsnap get a gone", 0, &["first"])?;
 
     put(&gateway, "gone", "second")?;
