@@ -47,6 +47,7 @@ fn the_deltas_that_came_during_a_compaction_are_applied() {
     }
     restores(dir, "busy --to 20", (20, 19));
     restores(dir, "busy --rev 20", (20, 19));
+    restores(dir, "busy --before @1798431219", (71, 70));
     let alone = restores(dir, "busy/v2/Full-00000000-00000051-1798431221.gz", (51, 50));
     assert!(told(&alone, "deltas-left-out").contains("52 to 111"), "{alone}");
     assert!(

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub(crate) struct Unapplied {
     /// The path of an entry continues that of its tar or zip archive.
     pub path: PathBuf,
-    /// The last revision that its name promises; `None` if that is unknown.
+    /// The last revision that its name promises; `None` if that is unknown, or counts in another history.
     pub last_revision: Option<i64>,
     /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
     pub why: String,

@@ -1,6 +1,9 @@
 //! Opens a full snapshot of gardener's etcd-backup-restore with its deltas.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cmp::Ordering,
+    path::{Path, PathBuf},
+};
 
 use super::{
     Commit, Error, Opened, Options, Unpack,
@@ -9,7 +12,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     input::archive::{Stored, Unapplied, Unpacked, Unpacking, is_url},
     input::datadir::Located,
     input::replay::Deltas,
@@ -57,28 +60,25 @@ impl Links {
     /// The files outside `own` that its state at `revision` may lack.
     fn beyond(&self, own: &Chain, revision: i64) -> Vec<Unapplied> {
         let mut parts = Vec::new();
-        for chain in self.chains.iter().filter(|chain| chain.full != own.full) {
-            let is_later = chain.history > own.history;
-            let why = match is_later {
-                true => {
+        for chain in &self.chains {
+            let why = match chain.history.cmp(&own.history) {
+                Ordering::Equal => continue,
+                Ordering::Less => {
+                    "written before the revisions went back: to read that history, give its last file"
+                }
+                Ordering::Greater => {
                     "written later, after the revisions had gone back: to read that history, give its last file"
                 }
-                false => "another chain, with later revisions",
             };
-            parts.extend(
-                chain
-                    .files()
-                    .filter(|file| is_later || last(file) > revision)
-                    .map(|file| part(file, why)),
-            );
+            parts.extend(chain.files().map(|file| Unapplied::unknown(&file.path, why)));
         }
-        let is_later = |file: &Stored| {
-            Link::of(&file.path).is_some_and(|link| {
-                link.created > own.time.seconds() && link.last < *own.revisions().start()
-            })
-        };
-        let orphans = self.orphans.iter().filter(|file| last(file) > revision || is_later(file));
-        parts.extend(orphans.map(|file| part(file, "a delta without its full snapshot")));
+        // Deltas outlive their full snapshot when old files are removed.
+        let is_older = |link: Link| link.last <= revision && link.created <= own.time.seconds();
+        let orphans =
+            self.orphans.iter().filter(|file| !Link::of(&file.path).is_some_and(is_older));
+        parts.extend(
+            orphans.map(|file| Unapplied::unknown(&file.path, "a delta without its full snapshot")),
+        );
         for dir in &self.chunks {
             let last_revision = Link::of_chunks(dir).map(|link| link.last);
             if last_revision > Some(revision.max(*own.revisions().end())) {
@@ -102,16 +102,24 @@ pub(super) fn open_folder(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let history = links.chains.last().map(|chain| chain.history);
-    let mut own = links.chains.iter().filter(|chain| Some(chain.history) == history);
-    let chain = own.rfind(|chain| *chain.revisions().start() <= end(options)).ok_or_else(|| {
-        let why = format!("every full snapshot is later than revision {}", end(options));
-        Error::NoMoment { path: path.to_owned(), why }
-    })?;
+    let own = links.chains.iter().filter(|chain| Some(chain.history) == history);
+    let chain =
+        own.clone().rfind(|chain| *chain.revisions().start() <= end(options)).ok_or_else(|| {
+            let why = format!("every full snapshot is later than revision {}", end(options));
+            Error::NoMoment { path: path.to_owned(), why }
+        })?;
     let mut opened = open(path, chain, options, progress)?;
+    opened.stored_by = own.flat_map(stored_by).collect();
     let revision =
         opened.known_revisions().map_or(*chain.revisions().start(), |(revision, _)| revision);
     opened.leave_out(links.beyond(chain, if options.to.is_some() { i64::MAX } else { revision }));
     Ok(opened)
+}
+
+/// The last revision of each file, and the end of the second in which the file was named.
+fn stored_by(chain: &Chain) -> impl Iterator<Item = (i64, Time)> {
+    let links = chain.files().filter_map(|file| Link::of(&file.path));
+    links.map(|link| (link.last, Time::from_seconds(link.created.saturating_add(1))))
 }
 
 /// The last revision to apply.
@@ -177,6 +185,7 @@ pub(super) fn open(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let mut opened = apply(path, chain, options, progress)?;
+    opened.stored_by = stored_by(chain).collect();
     opened.remarks.extend(unread_tags(chain, &options.unpacking, path));
     let (revision, to) = (opened.known_revisions().map(|(revision, _)| revision), end(options));
     if revision < Some(to) {
@@ -196,7 +205,7 @@ pub(super) fn open(
     };
     let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
     let why = "the revisions that the delta before it has too, which were not compared";
-    opened.leave_out(rivals.map(|(_, next)| part(next, why)).collect());
+    opened.leave_out(rivals.map(|(_, next)| Unapplied::unknown(&next.path, why)).collect());
     Ok(opened)
 }
 

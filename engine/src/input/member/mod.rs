@@ -12,6 +12,7 @@
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
 mod archived;
+mod by_kind;
 mod chained;
 mod committed;
 mod error;

@@ -1,13 +1,13 @@
 //! Opens a path and applies the log.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock},
 };
 
 use super::{
-    DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts, archived, chained,
+    DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts,
+    by_kind::open_as,
     foreign_files::foreign_files,
     mended::{Values, with_values},
     opened::{DbCheck, Raft, State},
@@ -175,68 +175,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     Ok(Opened { doubts: options.doubts.clone(), ..open_as(kind, path, options, progress)? })
 }
 
-fn open_as(
-    kind: InputKind,
-    path: &Path,
-    options: &Options,
-    progress: &dyn Progress,
-) -> Result<Opened, Error> {
-    let unpacking = &options.unpacking;
-    let mut opened = match kind {
-        InputKind::Member(located) => return open_member(located, options, progress),
-        InputKind::PackedMember(packed) => return open_packed(packed, options, progress),
-        InputKind::Continuous => {
-            let opened = archived::open(path, options, progress)?;
-            let runs = opened.archived.iter().flat_map(|archived| archived.runs.iter());
-            let own = runs.map(|run| run.path.clone()).collect();
-            return in_folder(opened, &own, unpacking, progress);
-        }
-        InputKind::Chains(links) => {
-            let own = links.files().map(|file| file.path.clone()).collect();
-            return in_folder(
-                chained::open_folder(path, &links, options, progress)?,
-                &own,
-                unpacking,
-                progress,
-            );
-        }
-        InputKind::Chain(chain) => chained::open(path, &chain, options, progress)?,
-        InputKind::File => match open_file(Located::file(path), options, progress) {
-            Err(Error::Archive { path: missing, source }) if source.is_missing() => {
-                let kind = InputKind::of_folder(path, unpacking)
-                    .ok_or(Error::Archive { path: missing, source })?;
-                return open_as(kind, path, options, progress);
-            }
-            opened => opened?,
-        },
-    };
-    // On a shelf, the later files have their own turn.
-    if options.chain.is_none() && options.to.is_none() {
-        chained::name_later(path, &mut opened, unpacking);
-        opened.leave_out(unapplied::after_base(path, unpacking));
-    }
-    Ok(opened)
-}
-
-/// Adds what lies around the `own` files of a backup that is a folder.
-fn in_folder(
-    mut opened: Opened,
-    own: &BTreeSet<PathBuf>,
-    unpacking: &Unpacking,
-    progress: &dyn Progress,
-) -> Result<Opened, Error> {
-    let path = &opened.located.path;
-    let mut others = unapplied::within(path, |path| own.contains(path), unpacking, progress)?;
-    opened.series = unpacking.series_in(path);
-    if let Some(series) = &opened.series {
-        opened.remarks.splice(0..0, series.remarks.iter().cloned());
-        others.extend_from_slice(&series.unapplied);
-    }
-    opened.leave_out(others);
-    Ok(opened)
-}
-
-fn open_member(
+pub(super) fn open_member(
     located: Located,
     options: &Options,
     progress: &dyn Progress,
@@ -258,7 +197,7 @@ fn open_member(
 }
 
 /// Opens a member in an archive.
-fn open_packed(
+pub(super) fn open_packed(
     packed: Arc<PackedMember>,
     options: &Options,
     progress: &dyn Progress,

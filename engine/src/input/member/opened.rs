@@ -11,6 +11,7 @@ use crate::{
     base::limits::Limits,
     base::progress::Progress,
     base::source::{self, Access, Change, Source},
+    base::time::Time,
     formats::bolt::{self, Db, patch::Patched},
     formats::pb::etcdserverpb::Metadata,
     formats::wal::{LogEnd, Oversized, Summary},
@@ -44,6 +45,8 @@ pub struct Opened {
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a piece is lost: the last revision that those after it can have.
     pub(crate) deltas_lost_to: Option<i64>,
+    /// Revisions, each with a time by which the name of a delta shows that it was written.
+    pub(crate) stored_by: Vec<(i64, Time)>,
     /// Set for a moment of a continuous archive. If a WAL continues it, this describes the state before that WAL.
     pub(crate) archived: Option<Archived>,
     /// The parts of the input that may hold data, and were not read or not applied. Companions are not among them, nor what the
@@ -184,6 +187,7 @@ impl Opened {
             revisions: OnceLock::new(),
             remarks: Vec::new(),
             deltas_lost_to: None,
+            stored_by: Vec::new(),
             archived: None,
             unapplied: Vec::new(),
             series: None,

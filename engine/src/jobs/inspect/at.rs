@@ -123,7 +123,12 @@ pub(crate) fn choose(
     if possible < oldest {
         return Err(refused(too_early(&space, &clock, time)));
     }
-    let certain = clock.known_by(time).max(measured).map(|certain| certain.min(possible));
+    let stored =
+        input.stored_by.iter().filter(|(_, by)| *by <= time).map(|(revision, _)| *revision).max();
+    // A name only shows that a revision is early enough. On that alone, every later one would be possible.
+    let stored = stored.filter(|_| !matches!(wanted, Wanted::Possible));
+    let certain =
+        clock.known_by(time).max(measured).max(stored).map(|certain| certain.min(possible));
     if clock.written(possible).not_before.is_none() && certain.is_none() {
         let message =
             format!("the revision at {time} is unknown: the file contains no evidence of it");
