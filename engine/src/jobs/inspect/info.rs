@@ -188,7 +188,7 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         revision_committed: committed.revision_committed,
         starts: clock.starts().to_vec(),
         written_by: input.report().map(|report| report.line.to_string()),
-        total_key: index.live_keys(),
+        total_key: index.readable_keys()?,
         total_size: file.size_bytes(),
         file_size: input.file_size(),
         trailer: match input.image().trailer() {

@@ -219,7 +219,7 @@ impl<'a> Cut<'a> {
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
         let mut kept = vec![false; self.keys.keep.len()];
         // The record that a bump leaves behind has no key.
-        let live = index.live_keys() - u64::from(index.get(b"")?.is_some());
+        let live = index.readable_keys()?;
         let (mut summary, mut leases) = (CutSummary::default(), std::mem::take(&mut self.leases));
         let matters = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
         index.for_each(matters, &mut |record| {

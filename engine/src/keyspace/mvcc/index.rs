@@ -396,6 +396,11 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         self.live
     }
 
+    /// Number of the keys that clients can read. The empty record of a bump is none.
+    pub(crate) fn readable_keys(&self) -> Result<u64, Error> {
+        Ok(self.live - u64::from(self.get(b"")?.is_some()))
+    }
+
     /// Whether `item`, which contains `record`, is the newest record of a live key.
     pub(super) fn is_live(&self, item: &Item<'_>, record: &Record<'_>) -> bool {
         self.slot(record.kv.key).is_some_and(|slot| {

@@ -478,11 +478,13 @@ fn key_space(
     progress.begin("key space", store.db().bytes_in_file());
     let most = store.db().limits().max_findings;
     let judged = rules::judge(&space, &leases, most, scan, scratch, progress)?;
-    *live_keys = Some(judged.live_keys);
+    // The empty record of a bump is no key that a client can read.
+    let is_bumped = judged.findings.iter().any(|finding| finding.code == Code::BumpedRevision);
+    let keys = *live_keys.insert(judged.live_keys.saturating_sub(is_bumped.into()));
     let detail = format!(
         "{}, {}, revision {}, {}",
         counted(judged.records, "record", "records"),
-        counted(judged.live_keys, "live key", "live keys"),
+        counted(keys, "live key", "live keys"),
         space.last_record(),
         compacted(space.compact_revision())
     );
