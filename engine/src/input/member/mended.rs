@@ -3,7 +3,7 @@
 use super::Error;
 use crate::{
     base::{limits::Limits, source::Source},
-    keyspace::schema::{Store, bucket},
+    keyspace::schema::{MetaRecords, Store, bucket, members::members, meta::ConfState},
     keyspace::snapshot::Image,
 };
 
@@ -27,4 +27,17 @@ pub(super) fn with_values(db: Source, values: &Values) -> Result<Source, Error> 
     }
     let len = db.len() as u64;
     db.overlaid(len, &writes).map_err(Error::Apply)
+}
+
+/// The settings of `db` with raft's configuration. etcd 3.4 stores that only in snapfiles, but the db lists the same members.
+pub(super) fn with_conf(meta: &MetaRecords, db: &Source) -> MetaRecords {
+    let listed = || {
+        let store = Store::new(Image::of_member(db.bytes()).db(Limits::default()).ok()?);
+        let members = members(&store).ok()?.records;
+        let ids = |is_learner: bool| {
+            members.iter().filter(|one| one.is_learner == is_learner).map(|one| one.id.0).collect()
+        };
+        Some(ConfState { voters: ids(false), learners: ids(true), ..ConfState::default() })
+    };
+    MetaRecords { conf_state: meta.conf_state.clone().or_else(listed), ..meta.clone() }
 }

@@ -9,7 +9,7 @@ use super::{
     DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts,
     by_kind::open_as,
     foreign_files::foreign_files,
-    mended::{Values, with_values},
+    mended::{Values, with_conf, with_values},
     opened::{DbCheck, Raft, State},
     restored::if_restored,
     unapplied,
@@ -471,7 +471,8 @@ impl<'a> StateBuilder<'_, 'a> {
     fn build(&self, file: Option<Source>, progress: &dyn Progress) -> Result<Built, Error> {
         let db_check = unless_moved(file.as_ref(), self.check_db(file.as_ref(), progress))?;
         let usable = (db_check.state == DbState::Sound).then_some(db_check.meta.as_ref()).flatten();
-        let boot = self.boot(usable, db_check.meta.as_ref());
+        let usable = usable.zip(file.as_ref()).map(|(meta, file)| with_conf(meta, file));
+        let boot = self.boot(usable.as_ref(), db_check.meta.as_ref());
         let boot = match boot {
             Ok(boot) => boot,
             Err(error) => return Ok(self.without_log(file, db_check, error)),

@@ -262,7 +262,8 @@ fn log_facts(
     if opened.report().is_some_and(|report| report.line >= Line::V3_7) {
         log.starts_at = log.starts_at.max(db.index);
     }
-    let lacks_entries = log.tip() > log.last() || log.lacks_beginning();
+    let lacks_entries =
+        log.tip() > log.last() || log.lacks_beginning() || log.conf.voters.is_empty();
     if let Some((_, conf)) = by_db.as_ref().filter(|_| lacks_entries) {
         log.conf_by_db(conf);
     }
