@@ -3,7 +3,7 @@
 use super::{Log, LoggedEntry};
 use crate::formats::pb::{
     entry::Decoded,
-    raftpb::EntryType,
+    raftpb::{ConfChangeType, EntryType},
     requestpb::{InternalRaftRequest, KeyWrite},
     txnpb::TxnRequest,
 };
@@ -44,6 +44,22 @@ impl Log<'_> {
             smallest = smallest.min(change.node_id());
         }
         (mark && state.vote() == smallest).then_some(last)
+    }
+
+    /// The position in [`Log::entries`] at which a forced start last overrode entries. The db keeps those that it had applied, so
+    /// the log before this position need not give that db. Source: etcd `bootstrap.go`, `CommitedEntries`.
+    pub(crate) fn overridden_by_force(&self, is_only_voter: bool) -> Option<usize> {
+        let mut is_alone = is_only_voter;
+        let pairs = self.entries.iter().zip(self.entries.iter().enumerate().skip(1));
+        for (before, (at, LoggedEntry { entry, .. })) in pairs.rev() {
+            let kind = entry.r#type.unwrap_or_default();
+            is_alone &= kind == EntryType::Normal as i32;
+            let removes = || matches!(Decoded::new(kind, entry.data), Decoded::ConfChange(it) if it.id() == 0 && it.r#type() == ConfChangeType::RemoveNode);
+            if entry.index <= before.entry.index && (is_alone || removes()) {
+                return Some(at);
+            }
+        }
+        None
     }
 
     /// Number of requests after entry `restored` that delete keys or have conditions. Without the data from before, they

@@ -59,8 +59,15 @@ pub fn against_log(
     if wal.is_complete() {
         return whole(opened, report, options, progress);
     }
+    rest(opened, report)
+}
+
+/// Compares the newest records with the entries since the beginning of the log, or since a forced start.
+fn rest(opened: &Opened, report: &Report) -> Result<Option<Against>, AgainstError> {
     let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
-    let findings = differences::against_rest(&Store::new(db), &files.log(), report.applied_to())?;
+    let mut log = files.log();
+    log.entries.drain(..log.overridden_by_force(report.target.alone).unwrap_or_default());
+    let findings = differences::against_rest(&Store::new(db), &log, report.applied_to())?;
     Ok(Some(Against { is_whole: false, findings, ways: None }))
 }
 
@@ -74,7 +81,17 @@ fn whole(
     let made = opened.log_alone(report.applied_to(), options, progress)?;
     let compared = both(opened, &made, progress);
     made.check()?;
-    compared
+    let compared = compared?;
+    let revision = |one: &Opened| one.known_revisions().map(|(revision, _)| revision);
+    let has_more = revision(opened) > revision(&made)
+        || compared.as_ref().and_then(|it| it.ways.as_ref()).is_some_and(|ways| ways.len() > 1);
+    let is_forced = || {
+        opened
+            .raft_files()
+            .and_then(|it| it.log().overridden_by_force(report.target.alone))
+            .is_some()
+    };
+    if has_more && is_forced() { rest(opened, report) } else { Ok(compared) }
 }
 
 fn both(

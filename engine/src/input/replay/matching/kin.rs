@@ -62,14 +62,14 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     }
     let view = View::at(&KeySpace::open(&store)?, None, progress)?;
     if let Some(restored) = restored {
-        // A restore numbers its entries from 1 again, so the index of an older db says nothing about this log. One value
-        // that both have shows that the db is from after the restore.
-        let mut known = false;
-        for write in requests.iter().flat_map(InternalRaftRequest::writes) {
-            if let KeyWrite::Put(put) = write {
-                known |= view.get(&put.key)?.is_some_and(|record| record.kv.value == put.value);
-            }
-        }
+        // A restore numbers its entries from 1 again, so the index of an older db says nothing about this log. A job
+        // may put old values again, but only a db from after the restore ends with what these entries wrote last.
+        let newest = store.bucket(bucket::KEY)?.map(|it| it.last_items(WINDOW)).transpose()?;
+        let mut newest = newest.iter().flatten().filter_map(|item| Record::decode(item).ok());
+        let known = newest.find(|record| !record.key.tombstone).is_some_and(|Record { kv, .. }| {
+let mut writes = requests.iter().flat_map(InternalRaftRequest::writes);
+writes.any(|it| matches!(it, KeyWrite::Put(put) if put.key == kv.key && (put.ignore_value || put.value == kv.value)))
+});
         if !known {
             return Err(BootError::RestoredLog { index: restored }.into());
         }
