@@ -92,6 +92,10 @@
 //!
 //! A released item of any module stays, with its signature. It may become deprecated.
 
+// A unit test shares the judge of `tests/draws`, which names the engine as an embedder does.
+#[cfg(test)]
+extern crate self as etcdsnap_engine;
+
 mod base;
 mod error;
 mod forensics;

@@ -230,10 +230,16 @@ impl Recovering<'_> {
             logs => format!(" with the log of {}", logs.join(" and ")),
         };
         let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev.is_some();
-        let is_archived = self.warnings.iter().any(|it| it.code == Code::ArchiveMoment);
+        let parts = &self.args.parts;
+        let is_part = !parts.keep_prefix.is_empty() || !parts.drop_prefix.is_empty();
         let (word, what) = match self.recovery.is_whole() {
-            true if is_past && is_archived => ("RECOVERED", "later writes are left out, as asked"),
+            true if is_past => ("RECOVERED", "later writes are left out, as asked"),
+            true if is_part => ("RECOVERED", "some keys are left out, as asked"),
+            true if self.found.answer.verdict == "recoverable-with-loss" => {
+                ("RECOVERED", "it has all that the inputs hold, but later writes may be missing")
+            }
             true => ("RECOVERED", "nothing that an input holds is left out"),
+            false if self.recovery.left_out.is_empty() => ("RECOVERED WITH DOUBT", "see below"),
             false => ("RECOVERED WITH LOSS", "see below"),
         };
         let word = if self.args.dry_run { format!("WOULD BE {word}") } else { word.to_owned() };
@@ -249,10 +255,20 @@ impl Recovering<'_> {
         for finding in &self.recovery.unsettled {
             text += &wrapped("not settled: ", &coded(finding));
         }
-        for left_out in &self.recovery.left_out {
-            text += &wrapped("left out: ", &escape(&left_out.in_words()));
+        for loss in self.found.losses() {
+            let (lead, words) =
+                loss.message.split_at(loss.message.find(": ").map_or(0, |at| at + 2));
+            text += &wrapped(lead, &escape(words));
         }
-        for finding in &self.warnings {
+        for line in
+            self.recovery.ledger.iter().filter(|it| self.args.evidence.verbose && !it.is_open())
+        {
+            text += &wrapped("accounted for: ", &escape(&line.in_words()));
+        }
+        // Standard error has the place of the damage, and the lines above have the loss.
+        let is_told =
+            |it: &Finding| it.code == Code::WalDamaged && !self.recovery.left_out.is_empty();
+        for finding in self.warnings.iter().filter(|it| !is_told(it)) {
             text += &finding_line("", &format!("{}: {}", finding.severity, coded(finding)));
         }
         text

@@ -68,12 +68,16 @@ fn a_higher_revision_does_not_decide_between_two_histories() {
             found["recoverFrom"].as_str().map(|path| path.rsplit('/').next().unwrap().to_owned());
         (exit, codes, from)
     };
-    for other in ["drill.db", "restored.db"] {
-        for names in [["real.db", other], [other, "real.db"]] {
-            let (exit, codes, from) = judged(names);
-            assert_eq!((exit, from), (Some(1), None), "{names:?}");
-            assert!(codes.iter().any(|found| found == "snapshot-differs"), "{codes:?}");
-        }
+    for names in [["real.db", "restored.db"], ["restored.db", "real.db"]] {
+        let (exit, codes, from) = judged(names);
+        assert_eq!((exit, from), (Some(1), None), "{names:?}");
+        assert!(codes.iter().any(|found| found == "snapshot-differs"), "{codes:?}");
+    }
+    // No client wrote to the drill.
+    for names in [["real.db", "drill.db"], ["drill.db", "real.db"]] {
+        let (exit, codes, from) = judged(names);
+        assert_eq!((exit, from.as_deref()), (Some(0), Some("real.db")), "{names:?}");
+        assert!(!codes.iter().any(|found| found == "snapshot-newer"), "{codes:?}");
     }
     for other in ["real.db", "restored.db"] {
         assert_eq!(judged(["before.db", other]).2.as_deref(), Some(other));

@@ -70,6 +70,7 @@ fn two_histories_are_found_behind_the_damage() {
 #[test]
 fn a_restore_with_the_old_token_is_named_with_what_it_lacks() {
     let dir = case("forced-and-restored-36");
+    crate::histories::append_put(&dir.path().join("restored/member/wal"), b"since");
     let findings =
         doctor([&dir.path().join("restored"), &dir.path().join("n2")])["findings"].to_string();
     assert!(

@@ -497,7 +497,8 @@ fn a_member_that_was_started_empty_is_no_second_history() {
 fn a_forced_new_cluster_is_named_without_the_other_members() {
     let dir = case("forced-36");
     let (exit, found) = doctor(&[&dir.path().join("n1")]);
-    assert_eq!((exit, codes(&found)[0]), (Some(0), "forced-new-cluster"), "{found}");
+    assert_eq!((exit, codes(&found)[0]), (Some(1), "forced-new-cluster"), "{found}");
+    assert_eq!(found["recovery"]["leftOut"][0]["writes"], 3, "the start overrode them: {found}");
 }
 
 /// n2 has requests that clients sent to n1 after a restart that the copy of n1 does not know.
@@ -625,7 +626,8 @@ fn a_forced_new_cluster_has_a_separate_history() {
     assert!(last["message"].as_str().unwrap().contains(text(&member("n3"))), "{last}");
     // Each of them is a cluster of its own, and n1's log says that it is the only voter.
     let (exit, found) = doctor(&[&member("n1")]);
-    assert_eq!((exit, &found["quorum"]["voters"]), (Some(0), &1.into()), "{found}");
+    assert_eq!((exit, &found["quorum"]["voters"]), (Some(1), &1.into()), "{found}");
+    assert_eq!(found["recovery"]["leftOut"][0]["keys"][0]["key"], "k19");
     let (exit, found) = doctor(&[&member("n2"), &member("n3")]);
     assert_eq!((exit, &found["quorum"]["voters"]), (Some(0), &3.into()), "{found}");
     assert_eq!(found["next"][0]["command"], "systemctl start etcd");

@@ -19,6 +19,9 @@ use crate::{
     recover::values,
 };
 
+/// Says that the restore used the given backup.
+const VOUCHED: &str = "--restored-with-bump=0";
+
 /// The db of one run under the complete log of another. Ids, terms and indexes are the same, the values are not.
 #[test]
 fn a_db_with_values_that_its_log_never_wrote_is_refused_unless_one_is_chosen() {
@@ -59,7 +62,10 @@ fn a_log_without_the_restored_data_does_not_pretend_to_be_complete() {
         next(&data).into_iter().find(|(_, command)| command.contains("--from-wal")).unwrap();
     assert!(why.contains("20 conditional updates and deletions"), "{why}");
     let whole = dir.path().join("whole.db");
-    assert_eq!(code(&["recover", text(&data), text(&snapshot), "--output", text(&whole)]), Some(0));
+    // Its compares would fit a later backup too, so only the user can confirm this one.
+    let recover = ["recover", text(&data), text(&snapshot), "--output", text(&whole)];
+    assert_eq!((code(&recover), whole.exists()), (Some(1), true));
+    assert_eq!(code(&[&recover[..], &[VOUCHED]].concat()), Some(0));
     let out = dir.path().join("out.db");
     let saved = etcdsnap(&["save", "-q", "--from-wal", text(&data), text(&out)]);
     let told = String::from_utf8(saved.stderr).unwrap();
@@ -133,8 +139,16 @@ fn the_log_of_a_restored_member_is_applied_to_its_snapshot_from_its_first_entry(
     let (saved, wal) = (dir.path().join("saved.db"), data.join("member/wal"));
     let args = ["save", text(&snapshot), "--wal-dir", text(&wal), text(&saved)];
     assert_eq!(code(&args), Some(1));
-    let recovered =
-        json(&["recover", text(&data), text(&snapshot), "--output", text(&saved), "-w", "json"]);
+    let recovered = json(&[
+        "recover",
+        VOUCHED,
+        text(&data),
+        text(&snapshot),
+        "--output",
+        text(&saved),
+        "-w",
+        "json",
+    ]);
     assert_eq!(recovered["recovery"]["rule"], "restored-log");
     let since = dir.path().join("since.db");
     assert_eq!(code(&["save", "--from-wal", text(&data), text(&since)]), Some(0));
@@ -218,7 +232,7 @@ fn writes_since_a_restore_are_recovered_with_the_snapshot() {
         }
         let out = dir.path().join("out.db");
         assert_eq!(
-            code(&["recover", text(&restored), text(&snapshot), "--output", text(&out)]),
+            code(&["recover", VOUCHED, text(&restored), text(&snapshot), "--output", text(&out)]),
             Some(0)
         );
         let mut right = values(&snapshot);

@@ -1,6 +1,7 @@
 //! Tests the program with real data, as people and scripts use it. They need no other tools.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+mod accounted;
 mod benching;
 mod beside;
 mod bridged;

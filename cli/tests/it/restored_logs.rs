@@ -101,7 +101,8 @@ fn a_compare_that_may_have_been_stale_needs_the_bump() {
 #[test]
 fn an_unknown_bump_that_nothing_depends_on_is_passed_by_far() {
     let dir = night(BUMP, &[put("a", "1"), swap("/obj/001", 3, "2")]);
-    let written = said(dir.path(), "recover m lastweek.db --data-dir new", 0);
+    let written = said(dir.path(), "recover m lastweek.db --data-dir new", 1);
+    assert_eq!(written["recovery"]["ledger"][0]["status"], "unknown", "any later backup fits too");
     assert!(
         written["recovery"]["restoredWithBump"].is_null()
             && written["revision"].as_i64() > Some(1000 * BUMP),

@@ -100,6 +100,15 @@ fn the_table_lists_all_modules_and_has_no_upward_dependencies() {
     }
 }
 
+/// The test above would accept a table that lets the ledger ask the code that it checks.
+#[test]
+fn the_ledger_may_use_neither_the_rules_nor_their_matchers() {
+    let table: BTreeMap<_, _> = table(ARCHITECTURE, HEADER).into_iter().collect();
+    for checked in ["diagnose", "replay", "clock"] {
+        assert!(!table["ledger"].contains(checked), "{checked}");
+    }
+}
+
 /// Modules whose texts may contain flags of other programs, such as etcd.
 const WITH_FLAGS: [&str; 11] = [
     "datadir::foreign",

@@ -165,6 +165,8 @@ fn simple(restored: &Restored, end: &str) -> String {
     text += &applied(&restored.state, restored.committed);
     let removed = &restored.removed;
     let records = if removed.keys == 0 { " of the history" } else { ", history included" };
+    // Old revisions and alarms are no loss of data.
+    let lead = if removed.keys == 0 { "removed" } else { "left out" };
     for (count, one, several, more) in [
         (removed.records, "record", "records", records),
         (removed.keys, "key", "keys", ""),
@@ -172,7 +174,7 @@ fn simple(restored: &Restored, end: &str) -> String {
         (removed.alarms, "alarm", "alarms", ""),
     ] {
         if count > 0 {
-            text += &format!("left out: {}{more}\n", counted(count, one, several));
+            text += &format!("{lead}: {}{more}\n", counted(count, one, several));
         }
     }
     text += &left_out(&restored.v2);

@@ -245,11 +245,18 @@ fn judge(life: &Chronicle, left: &Left, dir: &Path) -> Result<&'static str> {
         .iter()
         .rposition(|moment| moment.mark.as_ref().is_some_and(|mark| marks.contains(mark)));
     let is_left_out = !list(&said["recovery"]["leftOut"]).is_empty();
-    ensure!(is_left_out == (ran.code == Some(1)) || is_named, "the exit code disagrees: {ran}");
+    let is_unknown =
+        list(&said["recovery"]["ledger"]).iter().any(|line| line["status"] == "unknown");
+    // A restore can leave nothing that ties an input to the state, and so can a log that no db connects to.
+    ensure!(!is_unknown || life.has_gaps || !life.restores.is_empty(), "a false alarm: {ran}");
+    ensure!(
+        (is_left_out || is_unknown) == (ran.code == Some(1)) || is_named,
+        "the exit code disagrees: {ran}"
+    );
     // Only a log that no db connects to can hold writes that cannot be applied.
     ensure!(!is_left_out || life.has_gaps, "writes are left out of logs without gaps: {ran}");
     ensure!(
-        held <= Some(reached) || is_left_out,
+        held <= Some(reached) || is_left_out || (is_unknown && life.has_gaps),
         "moment {held:?} is in the files, and {reached} is served: {ran}"
     );
     if reached < last {

@@ -244,10 +244,10 @@ catalogue! {
     Generation("generation", History, [Damage],
         "The version of a key counts up with each change, but here it jumps: a record of this key is missing or was changed. The record at this place can be read, but older values of the key may be lost.",
         "Compare the key with another member or a backup, and restore from a sound one. If you have neither, salvage the file: it lists every doubtful key.", [History, Salvage]),
-    /// One member has entries that the chosen member lacks.
+    /// An input has writes that the chosen state lacks.
     HeldAlone("held-alone", Cluster, [Warning, Note],
-        "Some entries are only in this member's log. Without a majority of the members, nothing shows whether these writes were acknowledged to clients. Recovering from another member loses them.",
-        "Look at the keys that the finding lists. If they matter, copy them by hand from this member after the recovery.", [Diff]),
+        "Some writes are only in this input, and clients may have seen them succeed. A recovery of the chosen state loses them.",
+        "Look at the keys that the finding lists. If they matter, copy them by hand from this input after the recovery.", [Diff]),
     /// The db looks like a copy that was made while a server wrote to it.
     HotCopy("hot-copy", Member, [Warning],
         "The pages of the db come from different moments, which happens when a file is copied while a server writes to it. Such a copy cannot be repaired.",
@@ -533,8 +533,8 @@ catalogue! {
         "The server was writing to its log when it stopped, and the last record is incomplete. It was never acknowledged to a client. As a warning: the file itself ends within or right after the last record, as in an incomplete copy, which lacks all later writes.",
         "If the files are a copy, compare their sizes with the original. Otherwise no action is needed: a server removes the record when it starts.", []),
     /// Members of one cluster have two different histories.
-    TwoHistories("two-histories", Cluster, [Damage],
-        "From a certain point on, these members of one cluster have different writes. A forced new cluster or a restore with the old token causes this. Each side has data that the other lacks.",
+    TwoHistories("two-histories", Cluster, [Damage, Warning],
+        "From a certain point on, these members of one cluster have different writes. A forced new cluster or a restore with the old token causes this. Each side has data that the other lacks. As a warning: one side has no write of its own, so the other one loses nothing.",
         "Keep copies of all data dirs. Decide which history to continue, run the diagnosis for its members alone, and copy what you need from the other side by hand.", [Diff, DiagnoseAll]),
     /// The log has entries that are not known to be committed.
     Uncommitted("uncommitted", Member, [Note],
@@ -688,4 +688,8 @@ catalogue! {
     TagsUnread("tags-unread", Snapshot, [Warning],
         "That program skips an object whose tag x-etcd-snapshot-exclude is true. Here, such an object is read like any other.",
         "If an object has that tag, give the last delta or full snapshot before it instead of the prefix.", []),
+    /// Nothing shows whether the recovered state has the writes of an input.
+    Unaccounted("unaccounted", Cluster, [Warning],
+        "The input is damaged, or it shares too little with the state to prove that both have one history. It may hold writes that the state lacks.",
+        "Keep the input, and compare it with the recovered state; salvage a damaged one first. If you know that it is older, leave it out.", [Diff, Salvage]),
 }

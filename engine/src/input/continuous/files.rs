@@ -1,4 +1,4 @@
-//! Reads and checks single files. This needs no key.
+//! Reads and checks single files. A check needs no key.
 
 use std::io::{self, Read};
 
@@ -39,6 +39,21 @@ impl Piece {
     pub fn read_sound(&self, unpacking: &Unpacking) -> Result<Option<Vec<u8>>, Error> {
         Ok(Some(self.read(unpacking)?)
             .filter(|bytes| self.has_its_length && block::is_sound(bytes)))
+    }
+
+    /// The blocks that are intact. A piece that the writer has just merged has none.
+    pub fn blocks(&self, run: &Run, unpacking: &Unpacking) -> Result<Vec<block::Block>, Error> {
+        let bytes = match self.read(unpacking) {
+            Err(error) if error.is_gone() => Vec::new(),
+            read => read?,
+        };
+        let (mut blocks, mut offset) = (Vec::new(), 0);
+        while offset < bytes.len() {
+            if let Some(body) = block::next_body(&bytes, &mut offset) {
+                blocks.extend(block::Block::open(body, run, unpacking)?);
+            }
+        }
+        Ok(blocks)
     }
 
     pub(super) fn read(&self, unpacking: &Unpacking) -> Result<Vec<u8>, Error> {

@@ -233,7 +233,7 @@ fn apply(
     let mut deltas = Deltas::new(Image::without_trailer(source.bytes()).db(Limits::default())?)
         .map_err(failed)?;
     let (first, to) = (deltas.revision, end(options));
-    let (mut applied, mut lost) = (0, None);
+    let (mut applied, mut lost) = (Vec::new(), None);
     progress.begin("unpack", chain.deltas.iter().map(|delta| delta.bytes).sum());
     for delta in chain.deltas.iter().filter(|delta| last(delta) > first) {
         if deltas.revision >= to {
@@ -253,7 +253,7 @@ fn apply(
             lost = Some((Finding::damage(Code::DeltaLost, Place::File, message), all));
             break;
         }
-        applied += 1;
+        applied.push(delta.path.clone());
         progress.advance(delta.bytes);
     }
     let revision = deltas.revision;
@@ -262,7 +262,7 @@ fn apply(
     let mut remarks = full.remarks;
     let message = format!(
         "applied {} to {}, from revision {first} to {revision}",
-        counted(applied, "delta", "deltas"),
+        counted(applied.len() as u64, "delta", "deltas"),
         name(&chain.full)
     );
     remarks.push(Finding::note(Code::DeltasApplied, Place::File, message));
@@ -277,5 +277,11 @@ fn apply(
     remarks.extend(finding);
     // The manifest describes the full snapshot alone.
     let unpacked = full.unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked });
-    Ok(Opened { unpacked, remarks, deltas_lost_to, ..Opened::alone(full.located, source) })
+    Ok(Opened {
+        unpacked,
+        remarks,
+        deltas_lost_to,
+        deltas: applied,
+        ..Opened::alone(full.located, source)
+    })
 }

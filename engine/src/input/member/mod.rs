@@ -29,7 +29,7 @@ mod unapplied;
 mod v2;
 
 pub use archived::Moment;
-pub(crate) use archived::{Archived, Goal, Start};
+pub(crate) use archived::{Archived, Goal, RunLog, Start};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kind::{InputKind, LogClaim};

@@ -47,6 +47,8 @@ pub struct Opened {
     pub(crate) deltas_lost_to: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
     pub(crate) stored_by: Vec<(i64, Time)>,
+    /// The deltas that were applied.
+    pub(crate) deltas: Vec<PathBuf>,
     /// Set for a moment of a continuous archive. If a WAL continues it, this describes the state before that WAL.
     pub(crate) archived: Option<Archived>,
     /// The parts of the input that may hold data, and were not read or not applied. Companions are not among them, nor what the
@@ -188,6 +190,7 @@ impl Opened {
             remarks: Vec::new(),
             deltas_lost_to: None,
             stored_by: Vec::new(),
+            deltas: Vec::new(),
             archived: None,
             unapplied: Vec::new(),
             series: None,
@@ -291,6 +294,11 @@ impl Opened {
     /// All bytes of the file, including those after the database. If the log was applied, they include its changes.
     pub fn bytes(&self) -> &[u8] {
         self.source.bytes()
+    }
+
+    /// The member's own db file, if the log or a db from the leader has taken its place.
+    pub(crate) fn replaced_db(&self) -> Option<&[u8]> {
+        self.unused.as_ref().map(Source::bytes)
     }
 
     /// The size of the file in bytes, including what follows the database.

@@ -61,6 +61,8 @@ pub struct Report {
     pub base: Base,
     /// Index of the last entry that the db already contained.
     pub consistent_index: u64,
+    /// The revision of that db.
+    pub(crate) revision_before: i64,
     /// The last entry to apply, and how it was determined.
     pub target: Target,
     /// Number of applied entries.
@@ -140,6 +142,7 @@ pub fn replay(
         broken: boot.broken.clone(),
         refused_at: boot.is_refused().then_some(boot.snapshot),
         without_snapfile: boot.without_snapfile.then_some(boot.snapshot),
+        revision_before: revision,
         revision_committed: revision,
         notable: Vec::new(),
         divergent: Vec::new(),

@@ -13,8 +13,8 @@ use crate::{
 pub use crate::recovery::diagnose::{
     Way,
     cluster::{
-        Answer, DifferenceAnswer, LackingAnswer, LeftOut, MemberAnswer, QuorumAnswer, Recovery,
-        Step, Task,
+        Answer, Choice, DifferenceAnswer, LackingAnswer, LedgerLine, LedgerStatus, LeftOut,
+        MemberAnswer, QuorumAnswer, Recovery, Step, Task,
     },
 };
 

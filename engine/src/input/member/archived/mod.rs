@@ -8,7 +8,9 @@ mod choose;
 mod continued;
 mod earlier;
 mod history;
+mod parts;
 
 pub(crate) use apply::{Archived, Goal, Start};
 pub use choose::Moment;
 pub(super) use choose::open;
+pub(crate) use parts::RunLog;

@@ -131,6 +131,11 @@ pub fn find(
 }
 
 impl Found {
+    /// What the state lacks or may lack, by its ledger. Inputs that hold the same writes share one finding.
+    pub fn losses(&self) -> impl Iterator<Item = &Finding> {
+        self.answer.findings.iter().filter(|it| is_loss(it))
+    }
+
     /// What to know about the inputs, besides the repairs and the losses of the recovery. Notes ask for no action.
     pub fn warnings(&self, with_notes: bool) -> Vec<Finding> {
         // These only matter to a server on the old files.
@@ -142,11 +147,12 @@ impl Found {
             let is_lent = !recovery.logs.is_empty()
                 && self.answer.members.iter().any(|one| one.findings.contains(it))
                 && LOST_DB.contains(&it.code);
-            let is_left_out = it.code == Code::HeldAlone && it.severity == Severity::Warning;
+            let is_left_out = is_loss(it) || (it.code == Code::StrayData && !recovery.is_whole());
             is_repaired
                 || is_lent
                 || is_left_out
                 || recovery.repairs.contains(it)
+                || recovery.unsettled.contains(it)
                 || OF_OLD_FILES.contains(&it.code)
         };
         // A difference that may be a refused write is only a note, but nothing settles it.
@@ -317,6 +323,11 @@ impl Found {
         restored.entries_replayed = recovery.entries_applied;
         Ok(restored)
     }
+}
+
+fn is_loss(finding: &Finding) -> bool {
+    matches!(finding.code, Code::HeldAlone | Code::Unaccounted)
+        && finding.severity == Severity::Warning
 }
 
 /// A copy of `state` at the higher `revision`, which is marked as compacted.

@@ -2,7 +2,10 @@
 
 use serde::Serialize;
 
-use super::{recovery::Recovery, step::Step};
+use super::{
+    recovery::{Choice, Recovery},
+    step::Step,
+};
 use crate::{
     base::finding::{self, Finding},
     input::clock::Bounds,
@@ -23,6 +26,8 @@ pub struct Answer {
     pub next_step: Option<String>,
     /// The best state that the paths give, or `None` if there is none to recover.
     pub recovery: Option<Recovery>,
+    /// If there is none because the paths contradict each other: the states to choose from, and what each would lose.
+    pub choices: Vec<Choice>,
     /// The path to recover from, or `None` if no choice would be right.
     pub recover_from: Option<String>,
     /// The path whose db replaces the lost db of the chosen path.
@@ -47,7 +52,7 @@ pub struct Answer {
     pub differences: Vec<DifferenceAnswer>,
     /// Data that one path has and another one lacks.
     pub lacking: Vec<LackingAnswer>,
-    /// Whether nothing is damaged, everything agrees, and all paths could be read.
+    /// Whether nothing is damaged or lost, everything agrees, and all paths could be read.
     #[serde(skip)]
     pub sound: bool,
 }
@@ -63,6 +68,8 @@ pub struct QuorumAnswer {
     pub here: usize,
     /// Number of voters whose dir is complete and can be started.
     pub intact: usize,
+    /// How many of these have damaged files, which must be moved away or which a server repairs.
+    pub damaged: usize,
     /// Number of voters in a majority.
     pub needed: usize,
     /// Whether the intact voters can elect a leader.
@@ -86,13 +93,17 @@ pub struct QuorumAnswer {
 impl QuorumAnswer {
     /// Describes how many voters are intact and how many are a majority, or `None` if there are no voters.
     pub fn in_words(&self) -> Option<String> {
-        (self.voters > 0).then(|| in_words(self.voters, self.intact, self.needed))
+        (self.voters > 0).then(|| in_words(self.voters, (self.intact, self.damaged), self.needed))
     }
 }
 
 /// Describes how many voters are intact and how many are needed.
-pub(super) fn in_words(voters: usize, intact: usize, needed: usize) -> String {
+pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
     match (voters, intact) {
+        (1, _) if damaged > 0 => "the only voter is damaged, but can start".to_owned(),
+        _ if damaged > 0 => format!(
+            "{intact} of the {voters} voters can start, {damaged} of them damaged; a majority is {needed}"
+        ),
         (1, 0) => "the only voter is not here or not intact".to_owned(),
         (1, _) => "the only voter is here and intact".to_owned(),
         (_, 0) => format!("none of the {voters} voters is here and intact; a majority is {needed}"),

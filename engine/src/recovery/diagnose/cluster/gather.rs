@@ -3,6 +3,7 @@
 use super::{
     answer::Answer,
     check::check,
+    choose::best,
     distribution::Distribution,
     examined::Examined,
     gathered::Gathered,
@@ -10,7 +11,6 @@ use super::{
     judge::judge_checked,
     pair::Again,
     roster::Roster,
-    rules::best,
     task::Task,
 };
 use crate::{
@@ -58,7 +58,7 @@ pub(crate) fn recovered(
     let inputs = Inputs::new(examined, given, progress);
     let best = best(&inputs)?;
     let checked = check(&inputs, &best)?;
-    let built = best.lead.as_ref().and_then(|lead| lead.built.as_ref());
+    let built = best.chosen.as_ref().and_then(|one| one.lead.built.as_ref());
     built.iter().try_for_each(|(opened, _)| opened.check())?;
     let gathered = Gathered {
         facts: &inputs.facts,
@@ -83,7 +83,7 @@ pub(crate) fn recovered(
         members: roster.known().collect(),
         name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),
         distribution: Distribution::of(&inputs.facts),
-        base: best.lead.as_ref().map_or(0, |lead| lead.base),
-        built: best.lead.and_then(|lead| lead.built).map(|(opened, _)| opened),
+        base: best.chosen.as_ref().map_or(0, |one| one.lead.base),
+        built: best.chosen.and_then(|one| one.lead.built).map(|(opened, _)| opened),
     })
 }

@@ -8,6 +8,7 @@ use super::{
     task::Task,
     words::listed,
 };
+use crate::base::{finding::Severity, ids::MemberId};
 
 /// All collected facts.
 #[derive(Clone, Copy)]
@@ -41,6 +42,15 @@ impl Gathered<'_> {
 
     pub(super) fn chosen(&self) -> Option<&Facts> {
         self.paired.or(self.facts.get(self.survey.chosen?))
+    }
+
+    /// How many of these members, which can start, have damaged files.
+    pub(super) fn damaged(&self, members: &[MemberId]) -> usize {
+        let counted =
+            self.facts.iter().zip(&self.survey.standings).filter(|(_, it)| it.discount.is_none());
+        let dirs = counted.filter(|(one, _)| one.member.is_some_and(|id| members.contains(&id)));
+        dirs.filter(|(one, _)| one.findings().iter().any(|it| it.severity == Severity::Damage))
+            .count()
     }
 
     /// Whether a server is using the files of any path.

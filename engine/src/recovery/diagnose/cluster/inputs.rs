@@ -10,6 +10,7 @@ use crate::{
     input::member::{Opened, Options},
     keyspace::mvcc::{Error, KeySpace},
     keyspace::schema::Store,
+    recovery::ledger,
 };
 
 /// What no file shows.
@@ -42,6 +43,31 @@ impl<'i> Inputs<'i> {
 
     pub fn opened(&self, place: usize) -> Option<&'i Opened> {
         self.examined.get(place)?.opened.as_ref()
+    }
+
+    pub fn path(&self, place: usize) -> String {
+        self.facts.get(place).map(|one| one.path.display().to_string()).unwrap_or_default()
+    }
+
+    /// The facts, in which only the backups and the data dirs that `keep` names count.
+    pub fn only(&self, keep: impl Fn(usize) -> bool) -> Vec<Facts> {
+        let masked = |(place, one): (usize, &Facts)| match keep(place) || one.is_file {
+            true => one.clone(),
+            false => Facts { member: None, cluster: None, log: None, state: None, ..one.clone() },
+        };
+        self.facts.iter().enumerate().map(masked).collect()
+    }
+
+    /// Each input as it was examined alone, without anything that a comparison has concluded.
+    pub fn for_ledger(&self) -> Vec<ledger::Input<'i>> {
+        let input = |Examined { opened, facts, .. }: &'i Examined| ledger::Input {
+            path: &facts.path,
+            opened: opened
+                .as_ref()
+                .ok_or_else(|| facts.judged.as_ref().err().map_or("", String::as_str)),
+            is_sound: facts.state.is_some() && !facts.differs_from_log(),
+        };
+        self.examined.iter().map(input).collect()
     }
 
     /// Each input that could be opened.

@@ -7,6 +7,7 @@ use super::{
     facts::Facts,
     gathered::Gathered,
     inputs::Given,
+    losses::{is_superseded, losses},
     recovery::Recovery,
     roster::Roster,
     steps,
@@ -68,8 +69,9 @@ pub(super) fn judge_checked(gathered: &Gathered<'_>, checked: &Checked, given: &
     }
     each(gathered, &mut found);
     checks(gathered, checked, &mut found);
+    found.extend(losses(gathered, checked));
     alone(gathered, checked, &mut found);
-    files(gathered, &mut found);
+    files(gathered, checked, &mut found);
     let alone_path = gathered.facts.len() == 1;
     let subject = gathered.chosen().or(gathered.facts.first().filter(|_| alone_path));
     if let Some(Ok(judged)) = subject.map(|subject| &subject.judged) {
@@ -77,28 +79,36 @@ pub(super) fn judge_checked(gathered: &Gathered<'_>, checked: &Checked, given: &
     }
     let mut seen = Vec::new();
     found.retain(|finding| {
-        let new = !seen.contains(finding);
+        let new = !seen.contains(finding) && !is_superseded(finding, checked);
         seen.push(finding.clone());
         new
     });
-    let sound = gathered.facts.iter().all(|one| is_sound(one, alone_path))
+    let verdict = verdict(gathered, checked);
+    let sound = verdict != Verdict::RecoverableWithLoss
+        && gathered.facts.iter().all(|one| is_sound(one, alone_path))
         && !found.iter().any(|finding| finding.severity == Severity::Damage);
     let state = subject.and_then(|subject| subject.state.as_ref());
+    let mut summary = summary(gathered, checked);
+    if verdict == Verdict::Healthy && !sound {
+        // The verdict is that on the chosen state, but the exit code covers every path.
+        summary += "; another path needs attention";
+    }
     let next = steps::next(gathered, checked, given);
     let roster = Roster::new(gathered);
     let initial_cluster = roster.initial_cluster(&roster.voters(gathered));
     Answer {
-        verdict: verdict(gathered, checked).as_str(),
-        summary: summary(gathered, checked),
+        verdict: verdict.as_str(),
+        choices: checked.choices.clone(),
+        summary,
         next_step: next.first,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
         recover_from: gathered.survey.chosen.map(|chosen| gathered.path(chosen)),
         db_from: gathered.survey.pair.map(|pair| gathered.path(pair.db)),
         reason: reason(gathered),
-        quorum: gathered.survey.quorum.as_ref().map(quorum),
+        quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
         findings: found,
         next: next.steps,
-        members: members(gathered),
+        members: members(gathered, checked),
         differences: differences(gathered),
         entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
         revision_committed: state.and_then(|state| state.revision_committed),
@@ -140,10 +150,6 @@ fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) 
         _ => {}
     }
     let Some(recovery) = &checked.recovery else { return };
-    for left_out in &recovery.left_out {
-        let message = format!("left out: {}", left_out.in_words());
-        found.push(Finding::warning(Code::HeldAlone, Place::File, message));
-    }
     if !recovery.fits_quota() {
         let assumed = if recovery.quota_assumed { ", which is assumed" } else { "" };
         let message = format!(
@@ -163,7 +169,7 @@ fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) 
         Some(bump) => format!(", with a bump of {bump}. If that restore had a rounder one, it used another backup"),
         None => ". No entry depends on the bump or shows it, so the revisions may differ from those that clients saw".to_owned(),
     };
-    if origin.explained == 0 {
+    if origin.explained == 0 && recovery.is_whole() {
         message += ". No entry confirms this backup. If the restore used another one, the keys and values are wrong";
     }
     if origin.doubts > 0 {
@@ -337,7 +343,7 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
     if quorum.majority || voters == 0 || (voters == 1 && !quorum.here.is_empty()) {
         return;
     }
-    let here = in_words(voters, intact, quorum.conf.majority());
+    let here = in_words(voters, (intact, gathered.damaged(&quorum.intact)), quorum.conf.majority());
     if gathered.runs() {
         let message = format!("{here}. The other members are not here, and may be running too");
         found.push(Finding::note(Code::NoMajority, Place::File, message));
@@ -521,8 +527,10 @@ fn is_overruled(gathered: &Gathered<'_>, alone: &Alone) -> bool {
         && standing.is_some_and(|standing| standing.overruled.is_some())
 }
 
-fn files(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
-    for file in gathered.files {
+fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
+    let lines = || checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    let is_told = |place: usize| lines().any(|line| line.place == place && line.is_open());
+    for file in gathered.files.iter().filter(|file| !is_told(file.place)) {
         let (path, chosen) = (gathered.path(file.place), gathered.path(file.beside));
         let held = |held: &Held| {
             format!(
@@ -533,7 +541,7 @@ fn files(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             )
         };
         let same = file.has_same_history();
-        if file.unrelated && file.differing.is_none() {
+        if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
             let message = format!(
                 "{path} and {chosen} are from different clusters, or a restore lies between them. A compaction removed the revisions \
                  that would show what each of them lacks"
@@ -571,12 +579,13 @@ fn files(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
     }
 }
 
-fn quorum(quorum: &Quorum) -> QuorumAnswer {
+fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
     let voters = || quorum.conf.voters.iter().map(|id| MemberId(*id));
     QuorumAnswer {
         voters: quorum.conf.voters.len(),
         here: quorum.here.len(),
         intact: quorum.intact.len(),
+        damaged,
         needed: quorum.conf.majority(),
         majority: quorum.majority,
         complete: quorum.complete,
@@ -592,7 +601,7 @@ fn quorum(quorum: &Quorum) -> QuorumAnswer {
     }
 }
 
-fn members(gathered: &Gathered<'_>) -> Vec<MemberAnswer> {
+fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
     let standings = gathered.survey.standings.iter();
     let one = |(place, (one, standing)): (usize, (&Facts, _))| {
         let standing: &super::survey::Standing = standing;
@@ -638,7 +647,12 @@ fn members(gathered: &Gathered<'_>) -> Vec<MemberAnswer> {
             entries_behind: standing.behind,
             revisions_behind: revisions_behind(gathered, place),
             running: one.running,
-            findings: one.judged.as_ref().map(|is| is.findings.clone()).unwrap_or_default(),
+            findings: one
+                .findings()
+                .iter()
+                .filter(|it| !is_superseded(it, checked))
+                .cloned()
+                .collect(),
         }
     };
     gathered.facts.iter().zip(standings).enumerate().map(one).collect()

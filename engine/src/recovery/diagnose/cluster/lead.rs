@@ -1,17 +1,14 @@
-//! Builds the longest state that the members' logs give: a db, and each log that continues it.
+//! Builds a state: a db, and each log that continues it.
 
 use std::path::Path;
 
 use super::{
     contents::Contents,
     examined::state,
-    facts::{Facts, LogFacts, StateFacts},
-    file::belongs,
-    history::{Relation, relate},
+    facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     pair::Pair,
     states::States,
-    survey::Survey,
 };
 use crate::{
     base::finding::{Code, Finding, Severity},
@@ -24,14 +21,15 @@ use crate::{
     keyspace::mvcc::{self, View},
     keyspace::schema::Store,
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
+    recovery::ledger::Joint,
 };
 
 /// A state, and how it was built.
 pub(super) struct Lead {
     /// The input whose db it begins with.
     pub base: usize,
-    /// The inputs whose logs were applied to another db than their own, in order.
-    pub lent: Vec<usize>,
+    /// The logs that were applied to another db than their own, in order.
+    pub joints: Vec<Joint>,
     /// Whether the first of them continues the base's own log.
     pub after_own: bool,
     /// The state and its facts, unless they are those of `base` as it was examined.
@@ -45,9 +43,6 @@ pub(super) struct Lead {
     /// The damage that it still has.
     pub unsettled: Vec<Finding>,
 }
-
-/// The state that a restored log gives, or the place of that log and why it gives none.
-type Restored = Result<Lead, (usize, Unsure)>;
 
 /// The findings about a db that no longer matter if the log takes its place.
 const REPLACED: [Code; 7] = [
@@ -65,7 +60,7 @@ impl Lead {
     pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
         Self {
             base: place,
-            lent: Vec::new(),
+            joints: Vec::new(),
             after_own: false,
             built: None,
             applied: inputs.opened(place).and_then(Opened::entries_applied).unwrap_or_default(),
@@ -77,11 +72,30 @@ impl Lead {
 
     /// The input with the last log, or the base.
     pub fn place(&self) -> usize {
-        self.lent.last().copied().unwrap_or(self.base)
+        self.joints.last().map_or(self.base, |last| last.place)
+    }
+
+    /// The name of the rule that proposes such a state.
+    pub fn rule(&self, inputs: &Inputs<'_>) -> &'static str {
+        let has_data = |one: &Facts| !one.is_file && one.usable().is_some_and(|it| it.revision > 1);
+        let is_member = self
+            .opened(inputs)
+            .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
+        match () {
+            () if self.origin.is_some() => "restored-log",
+            () if !self.joints.is_empty() => "continued-log",
+            () if is_member => "newest-member",
+            () if inputs.facts.iter().any(has_data) => "newer-backup",
+            () => "newest-backup",
+        }
     }
 
     pub fn pair(&self) -> Option<Pair> {
-        self.lent.last().map(|log| Pair { log: *log, db: self.base, after_own: self.after_own })
+        self.joints.last().map(|last| Pair {
+            log: last.place,
+            db: self.base,
+            after_own: self.after_own,
+        })
     }
 
     pub fn opened<'s>(&'s self, inputs: &Inputs<'s>) -> Option<&'s Opened> {
@@ -92,8 +106,8 @@ impl Lead {
         self.built.as_ref().map(|(_, facts)| facts).or(inputs.facts.get(self.base))
     }
 
-    /// The member at `place` with its own log, and with the values that this log proves.
-    pub fn of_member(
+    /// The input at `place` with its own log, and with the values that this log proves.
+    pub fn of_input(
         inputs: &Inputs<'_>,
         states: &mut States,
         place: usize,
@@ -120,63 +134,48 @@ impl Lead {
                 |it: &&Finding| it.severity == Severity::Damage && REPLACED.contains(&it.code);
             lead.repairs.extend(one.findings().iter().filter(replaced).cloned());
         }
-        (lead.applied, lead.built) = (report.map_or(0, |report| report.applied), opened);
+        (lead.applied, lead.built) = (report.map_or(lead.applied, |report| report.applied), opened);
         Ok(lead)
     }
 
-    /// The most up-to-date log that has lost its db, on the db of another input. Returns `None` if no such log has more than
-    /// the member that `survey` has chosen.
+    /// A log that has lost its db, on the db of another input.
     pub fn of_pair(
         inputs: &Inputs<'_>,
-        survey: &Survey,
+        pair: Pair,
         contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let is_outvoted = |place: usize| {
-            let is_compared = contents.groups.iter().flatten().any(|one| *one == place);
-            is_compared && contents.right().is_some_and(|right| !right.contains(&place))
-        };
-        for pair in survey.pairs(&inputs.facts) {
-            let (Some(db), Some(own)) = (inputs.facts.get(pair.db), inputs.opened(pair.db)) else {
-                continue;
-            };
-            let Some(wal_dir) = wal_dir(inputs, pair.log) else { continue };
-            if db.differs_from_log() || is_outvoted(pair.db) {
-                continue;
-            }
-            let options = inputs.options(pair.db);
-            let mut lead = Self { after_own: pair.after_own, ..Self::of(inputs, pair.db) };
-            let opened = if db.is_file || pair.after_own {
-                own.extended(wal_dir, &options, inputs.progress)?
-            } else {
-                lead.applied = 0;
-                let options = Options { wal_dir: Some(wal_dir.to_owned()), ..options };
-                member::open(&db.path, &options, inputs.progress)?
-            };
-            if lead.take(inputs, pair.log, opened)? {
-                return Ok(Some(lead));
-            }
+        let is_compared = contents.groups.iter().flatten().any(|one| *one == pair.db);
+        let is_outvoted =
+            is_compared && contents.right().is_some_and(|right| !right.contains(&pair.db));
+        let db = inputs.facts.get(pair.db).filter(|db| !db.differs_from_log() && !is_outvoted);
+        let (Some(db), Some(wal_dir)) = (db, wal_dir(inputs, pair.log)) else { return Ok(None) };
+        let lead = Self::of(inputs, pair.db);
+        if db.is_file || pair.after_own {
+            return lead.continued(inputs, pair.log);
         }
-        Ok(None)
+        let options = Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.options(pair.db) };
+        let opened = member::open(&db.path, &options, inputs.progress)?;
+        Self { applied: 0, ..lead }.with_log(inputs, pair.log, opened)
     }
 
-    /// The most up-to-date log of a restored cluster, on the backup that it was restored from. Returns `None` if there is no
-    /// such log, no backup from before it, or a backup that has all of it. The error names the log.
-    pub fn of_restore(inputs: &Inputs<'_>) -> Result<Option<Restored>, AgainstError> {
-        let restored =
-            |one: &Facts| one.log.as_ref().filter(|log| log.restored.is_some()).map(LogFacts::last);
-        let logs =
-            inputs.all().filter_map(|(place, one, opened)| Some((restored(one)?, place, opened)));
-        let newest = logs.max_by_key(|(last, place, _)| (*last, std::cmp::Reverse(*place)));
-        let Some((_, place, holder)) = newest else { return Ok(None) };
-        let (Some(raft), Some(wal_dir)) = (holder.raft_files(), wal_dir(inputs, place)) else {
+    /// The log of the restored member at `place`, on the backup that it was restored from, or why it is unsure which that is.
+    /// Returns `None` if there is no backup.
+    pub fn of_restore(
+        inputs: &Inputs<'_>,
+        place: usize,
+    ) -> Result<Option<Result<Self, Unsure>>, AgainstError> {
+        let (Some(raft), Some(wal_dir)) =
+            (inputs.opened(place).and_then(Opened::raft_files), wal_dir(inputs, place))
+        else {
             return Ok(None);
         };
         let log = raft.log();
         let mut backups: Vec<(usize, &Opened)> = Vec::new();
-        for (number, one, opened) in inputs.backups() {
-            if belongs(one, opened, &log, inputs.progress) {
-                return Ok(None);
-            }
+        let mut all = Vec::from_iter(inputs.backups());
+        all.sort_by_key(|(_, one, _)| {
+            (std::cmp::Reverse(one.usable().map(|it| it.contained)), &one.path)
+        });
+        for (number, _, opened) in all {
             let mut is_new = true;
             for (_, known) in &backups {
                 is_new &= !are_equal(known, opened, inputs)?;
@@ -187,53 +186,73 @@ impl Lead {
         let origin =
             match restored::origin(&dbs, &log, inputs.given.restored_with_bump, inputs.progress) {
                 Ok(Ok(origin)) => origin,
-                Ok(Err(unsure)) if !dbs.is_empty() => return Ok(Some(Err((place, unsure)))),
+                Ok(Err(unsure)) if !dbs.is_empty() => return Ok(Some(Err(unsure))),
                 Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
-                // The check counts the entries of a log that cannot be applied.
+                // The ledger counts the entries of a log that cannot be applied.
                 Ok(Err(_)) | Err(_) => return Ok(None),
             };
         let Some((base, backup)) = backups.get(origin.backup) else { return Ok(None) };
         let opened =
             backup.restored(wal_dir, origin.start, &inputs.options(*base), inputs.progress)?;
-        let mut lead = Self { origin: Some(origin), ..Self::of(inputs, *base) };
-        let is_taken = opened.map(|opened| lead.take(inputs, place, opened)).transpose()?;
-        Ok((is_taken == Some(true)).then_some(Ok(lead)))
+        let lead = Self { origin: Some(origin), ..Self::of(inputs, *base) };
+        Ok(opened.map(|opened| lead.with_log(inputs, place, opened)).transpose()?.flatten().map(Ok))
     }
 
-    /// Applies every other log that continues this state and has more.
-    pub fn extended(mut self, inputs: &Inputs<'_>) -> Result<Self, AgainstError> {
-        let mut logs: Vec<_> = inputs
-            .all()
-            .filter_map(|(place, one, _)| Some((one.log.as_ref()?, place, one)))
-            .collect();
-        logs.sort_by_key(|(log, place, _)| (log.last(), *place));
-        for (log, place, one) in logs {
-            let (Some(own), Some(opened)) = (self.facts(inputs), self.opened(inputs)) else {
-                break;
-            };
-            let (Some(reach), Some(wal_dir)) = (own.reach(), wal_dir(inputs, place)) else {
-                continue;
-            };
-            let agrees = matches!(relate(one, own),
-                Some(Relation::Same { differ_from, .. }) if differ_from.is_none_or(|from| from > reach.index));
-            let continues =
-                log.first <= reach.index.saturating_add(1) && log.last().index > reach.index;
-            if place != self.place() && !log.from_db && agrees && continues {
-                let longer = opened.extended(wal_dir, &inputs.options(place), inputs.progress)?;
-                let is_first = self.lent.is_empty();
-                self.after_own |= self.take(inputs, place, longer)? && is_first;
-            }
+    /// This state with the later entries of the member or the archive at `place`, or `None` if it has none that follow.
+    pub fn continued(
+        &self,
+        inputs: &Inputs<'_>,
+        place: usize,
+    ) -> Result<Option<Self>, AgainstError> {
+        let (Some(opened), Some(own), Some(other), Some(holder)) = (
+            self.opened(inputs),
+            self.facts(inputs),
+            inputs.facts.get(place),
+            inputs.opened(place),
+        ) else {
+            return Ok(None);
+        };
+        let Some(state) =
+            own.state.as_ref().filter(|_| place != self.place() && own.ways().len() < 2)
+        else {
+            return Ok(None);
+        };
+        let mut lead = Self {
+            joints: self.joints.clone(),
+            after_own: self.after_own || (self.joints.is_empty() && !own.is_file),
+            built: None,
+            repairs: self.repairs.clone(),
+            unsettled: self.unsettled.clone(),
+            ..*self
+        };
+        let (options, after) = (inputs.options(place), state.contained);
+        if let Some(wal_dir) = wal_dir(inputs, place) {
+            let longer = opened.extended(wal_dir, &options, inputs.progress)?;
+            return lead.with_log(inputs, place, longer);
         }
-        Ok(self)
+        let log = holder.run_log(true, &options)?;
+        let longer = log.map(|log| log.applied_to(opened, after, inputs.progress)).transpose()?;
+        let Some(longer) = longer.flatten() else { return Ok(None) };
+        let reached = state_of(&longer, inputs)?;
+        lead.applied += reached.contained.saturating_sub(after);
+        lead.joints.push(Joint { place, after, revision: state.revision, to: reached.contained });
+        let judged = Diagnosis {
+            verdict: Verdict::Recoverable,
+            findings: Vec::new(),
+            ways: vec![Way::Plain],
+        };
+        lead.built =
+            Some((longer, Facts { state: Some(reached), judged: Ok(judged), ..other.clone() }));
+        Ok(Some(lead))
     }
 
-    /// Makes `opened` the state, if it has all entries of the log of the input at `place`.
-    fn take(
-        &mut self,
+    /// Makes `opened` the state, if it has all entries of the log of the input at `place`, and some of them are new.
+    fn with_log(
+        mut self,
         inputs: &Inputs<'_>,
         place: usize,
         opened: Opened,
-    ) -> Result<bool, AgainstError> {
+    ) -> Result<Option<Self>, AgainstError> {
         opened.check()?;
         let (Some(report), Some(own), Some(db), Some(wal_dir)) = (
             opened.report(),
@@ -241,13 +260,15 @@ impl Lead {
             inputs.facts.get(self.base),
             wal_dir(inputs, place),
         ) else {
-            return Ok(false);
+            return Ok(None);
         };
         let last = own.log.as_ref().map_or(u64::MAX, |log| log.last().index);
         // A member stops at the entry that removes it.
-        if report.base != Base::Db || (report.applied_to() < last && report.removed_self.is_none())
+        if report.base != Base::Db
+            || report.applied == 0
+            || (report.applied_to() < last && report.removed_self.is_none())
         {
-            return Ok(false);
+            return Ok(None);
         }
         let to =
             report.broken.as_ref().filter(|broken| !broken.bridged).map(|broken| broken.good_to);
@@ -262,9 +283,9 @@ impl Lead {
             ..own.clone()
         };
         self.applied += report.applied;
-        self.lent.push(place);
+        self.joints.extend(Joint::of(place, &opened));
         self.built = Some((opened, facts));
-        Ok(true)
+        Ok(Some(self))
     }
 }
 

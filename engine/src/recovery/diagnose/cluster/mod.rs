@@ -2,8 +2,8 @@
 //!
 //! [`Facts`] are collected about each path. [`Survey`] compares the logs: whether the paths belong together, who votes,
 //! which log is the most up-to-date, and which entries a later term overruled. [`Contents`] compares the states that
-//! must be equal. `rules` chooses the best state, `check` compares it with every input, and `judge` and `steps` put the
-//! result into the words of an [`Answer`].
+//! must be equal. `rules` proposes states, `choose` takes the one with the best ledger, `check` adds bump and quota, and
+//! `judge` and `steps` put the result into the words of an [`Answer`].
 //!
 //! Everything is based on two rules of raft. An entry is committed once a majority of the voters has it. A log is more
 //! up-to-date if its last entry has a higher term, or the same term and a higher index. So among the complete logs of a
@@ -14,6 +14,7 @@
 
 mod answer;
 mod check;
+mod choose;
 mod contents;
 mod distribution;
 mod elsewhere;
@@ -30,12 +31,15 @@ mod judge;
 mod judged;
 mod lead;
 mod lend;
+mod losses;
 mod pair;
 mod recover;
 mod recovery;
 mod replace;
 mod roster;
 mod rules;
+#[cfg(all(test, feature = "zstd"))]
+mod sabotaged;
 #[cfg(test)]
 mod simulated;
 mod space;
@@ -60,9 +64,11 @@ pub use history::{Relation, relate};
 pub(crate) use inputs::Given;
 pub use judge::judge;
 pub use pair::{Again, Lent, Pair};
-pub use recovery::{LeftOut, Recovery};
+pub use recovery::{Choice, LeftOut, Recovery};
 pub use step::Step;
 pub use survey::{
     Alone, Comparable, Discount, Floor, Kinship, Parting, Quorum, Role, Standing, Survey,
 };
 pub use task::Task;
+
+pub use crate::recovery::ledger::{LedgerLine, LedgerStatus};

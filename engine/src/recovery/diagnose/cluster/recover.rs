@@ -147,6 +147,9 @@ fn new_cluster(
     let several = gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
     let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
+        (false, ..) if recovery.left_out.is_empty() => {
+            "It may lack what the warnings name".to_owned()
+        }
         (false, ..) => "It lacks what the warnings name".to_owned(),
         (true, true, _) if several => format!("Nothing that was acknowledged is lost, if {NEWEST}"),
         (true, true, _) => "Nothing that was acknowledged is lost".to_owned(),
@@ -219,6 +222,8 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     let base = base(gathered, chosen);
     let mut outputs = Vec::new();
     for (number, way) in (1..).zip(chosen.ways()) {
+        // A save with the log would refuse this db, because the two differ.
+        let way = if *way == Way::Plain { &Way::NoWal } else { way };
         let output = PathBuf::from(format!("{base}-{number}.db"));
         let why = match (way, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
             (Way::FromWal, Some(log)) => format!(

@@ -1,4 +1,4 @@
-//! The best state as data: what it is made of, and what the check against every input found.
+//! The best state as data: what it is made of, and what it has of each input.
 
 use serde::Serialize;
 
@@ -6,6 +6,7 @@ use super::words::{key_list, range};
 use crate::{
     base::finding::{self, Finding, counted},
     keyspace::mvcc::KeyName,
+    recovery::ledger::{LedgerLine, LedgerStatus},
     recovery::start_command,
 };
 
@@ -14,7 +15,7 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Recovery {
-    /// The name of the rule that chose it.
+    /// The name of the rule that proposed it.
     pub rule: &'static str,
     /// The input whose db it begins with.
     pub base: String,
@@ -36,6 +37,8 @@ pub struct Recovery {
     pub unsettled: Vec<Finding>,
     /// The writes that an input holds and the state lacks.
     pub left_out: Vec<LeftOut>,
+    /// A line for each part of each input. It has those of `left_out`, and also the parts of which nothing is known.
+    pub ledger: Vec<LedgerLine>,
     /// The voters with their names and peer URLs, as `name=url,…`.
     pub initial_cluster: String,
     /// The highest revision that any input shows.
@@ -51,15 +54,39 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Whether it has every write that an input holds, and no value that is in doubt.
+    /// Whether it is shown to have every write that an input holds, and no value that is in doubt.
     pub fn is_whole(&self) -> bool {
-        self.left_out.is_empty() && self.unsettled.is_empty()
+        self.left_out.is_empty()
+            && self.unsettled.is_empty()
+            && !self.ledger.iter().any(LedgerLine::is_open)
     }
 
     /// Whether a server with the quota has room for writes.
     pub fn fits_quota(&self) -> bool {
         start_command::fits_quota(self.db_bytes, self.quota_bytes)
     }
+}
+
+/// One of several states that each lack writes of another.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Choice {
+    /// The inputs that give this state.
+    pub paths: Vec<String>,
+    /// Its revision.
+    pub revision: i64,
+    /// Number of its live keys.
+    pub keys: Option<u64>,
+    /// What it has of all inputs, and what it would lose.
+    pub ledger: Vec<LedgerLine>,
+    /// The input with its db, that with its last entry, and those of `paths`.
+    #[serde(skip)]
+    pub(super) base: usize,
+    #[serde(skip)]
+    pub(super) place: usize,
+    #[serde(skip)]
+    pub(super) places: Vec<usize>,
 }
 
 /// Writes that an input holds and the best state lacks.
@@ -82,6 +109,17 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
+    pub(super) fn of(line: &LedgerLine) -> Option<Self> {
+        (line.status == LedgerStatus::LeftOut).then(|| Self {
+            held_by: line.path.clone(),
+            entries: line.entries,
+            revisions: line.revisions,
+            writes: line.writes,
+            keys_written: line.keys_written.unwrap_or_default(),
+            keys: line.keys.clone(),
+        })
+    }
+
     /// Counts and names the writes.
     pub fn in_words(&self) -> String {
         let place = match (self.entries, self.revisions) {

@@ -85,7 +85,7 @@ fn lost(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let forced =
         gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
     if !checked.is_whole() {
-        "they lack the writes that are left out".to_owned()
+        "they may lack the writes that the warnings name".to_owned()
     } else if !old.is_empty() {
         // Dirs are usually copied together.
         format!("nothing is lost, but only if no other dir is an older copy like {}", listed(&old))
@@ -120,7 +120,12 @@ pub(super) fn start(
     let ids = || good.voters.iter().chain(&good.learners).copied().filter(|id| !runs(*id));
     ids().next()?;
     let names: Vec<String> = ids().map(|id| roster.display_name(id)).collect();
+    let is_damaged = gathered.damaged(&good.voters) > 0;
     let all = match voters {
+        1 if is_damaged => "the only voter can start".to_owned(),
+        _ if is_damaged => {
+            format!("{} of {voters} voters can start, which is a majority", good.voters.len())
+        }
         1 => "the only voter is intact".to_owned(),
         _ => format!("{} of {voters} voters are intact, which is a majority", good.voters.len()),
     };

@@ -1,210 +1,228 @@
-//! Chooses the state to recover. This is the only place that does.
-//!
-//! [`Evidence`] is collected once. The first of the [`RULES`] that applies to it decides.
+//! Proposes states. The ledger judges each, and the first that lacks nothing ends the search.
+
+use std::cmp::Reverse;
 
 use super::{
     contents::Contents,
-    file::{FileStanding, beside, loses_less, newest},
-    inputs::{Inputs, space},
+    facts::Facts,
+    inputs::Inputs,
     lead::Lead,
     states::States,
     survey::{Kinship, Survey},
 };
 use crate::{
     input::replay::restored::Unsure,
-    recovery::diagnose::{AgainstError, compare},
+    recovery::diagnose::AgainstError,
+    recovery::ledger::{self, Ledger},
 };
 
-/// What a rule decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Choice {
-    /// No state would be right.
-    Nothing,
-    /// The state that the members' logs give.
-    Lead,
-    /// The backup at this place.
-    Backup(usize),
+type Rule = fn(&mut Proposals<'_>) -> Result<(), AgainstError>;
+
+/// The likeliest come first. Every log that continues a proposed state gives one more.
+const RULES: [Rule; 3] = [newest_logs, other_inputs, restored_logs];
+
+/// A state with its ledger.
+pub(super) struct Proposal {
+    pub lead: Lead,
+    pub ledger: Ledger,
+    /// Whether its own db and log disagree.
+    pub is_doubtful: bool,
 }
 
-/// A rule returns `None` if it does not apply.
-type Rule = fn(&Inputs<'_>, &Evidence) -> Option<Choice>;
+impl Proposal {
+    /// Returns `None` if no cluster ever had this state.
+    pub fn judged(inputs: &Inputs<'_>, lead: Lead) -> Result<Option<Self>, AgainstError> {
+        let (Some(opened), Some(facts)) = (lead.opened(inputs), lead.facts(inputs)) else {
+            return Ok(None);
+        };
+        let is_vouched = inputs.given.restored_with_bump.is_some();
+        let state = ledger::State { opened, base: lead.base, joints: &lead.joints, is_vouched };
+        let ledger = Ledger::of(
+            &state,
+            &inputs.for_ledger(),
+            &inputs.given.reading.for_file(),
+            inputs.progress,
+        );
+        // If the files changed, an error may only be a consequence of that.
+        opened.check()?;
+        let ledger = ledger.map_err(|error| match error {
+            ledger::Error::Open(error) => AgainstError::Open(error),
+            ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
+        })?;
+        let is_doubtful = !lead.unsettled.is_empty() || facts.ways().len() > 1;
+        Ok((!ledger.is_misjoined).then_some(Self { lead, ledger, is_doubtful }))
+    }
 
-/// The rules by name, in order.
-const RULES: [(&str, Rule); 9] = [
-    // Members of several clusters, or with several histories, each have writes that the others lack.
-    ("one-history", |_, it| (it.survey.kinship != Kinship::One).then_some(Choice::Nothing)),
-    // Members that differ after every repair need a majority, or a log that shows which is wrong.
-    ("members-agree", |_, it| it.survey.undecided.then_some(Choice::Nothing)),
-    // A wrong guess about a restore turns transactions around.
-    ("known-restore", |_, it| it.unsure.map(|_| Choice::Nothing)),
-    // A backup of another history has writes that the members lack, and lacks theirs.
-    ("backups-agree", |_, it| {
-        let contradicts = it.files.iter().any(|file| file.contradicts(it.agreeing));
-        (it.lead.is_some() && contradicts).then_some(Choice::Nothing)
-    }),
-    ("newer-backup", |inputs, it| {
-        let newer =
-            it.files.iter().filter(|file| it.lead.is_some() && loses_less(&inputs.facts, file));
-        let revision =
-            |file: &&FileStanding| Some(inputs.facts.get(file.place)?.usable()?.revision);
-        Some(Choice::Backup(newer.rev().max_by_key(revision)?.place))
-    }),
-    ("restored-log", |_, it| it.lead.as_ref()?.origin.map(|_| Choice::Lead)),
-    ("continued-log", |_, it| it.lead.as_ref()?.pair().map(|_| Choice::Lead)),
-    ("newest-member", |_, it| it.lead.as_ref().map(|_| Choice::Lead)),
-    ("newest-backup", |_, it| it.newest_backup.map(Choice::Backup)),
-];
+    pub fn is_clean(&self) -> bool {
+        !self.is_doubtful && self.ledger.open().next().is_none()
+    }
 
-/// Everything that the rules ask about.
-struct Evidence {
-    survey: Survey,
-    /// The number of members with the right contents.
-    agreeing: usize,
-    lead: Option<Lead>,
+    /// Whether it has everything of the input at `place`.
+    pub fn has(&self, place: usize) -> bool {
+        self.ledger.open().all(|line| line.place != place)
+    }
+}
+
+/// The search.
+pub(super) struct Proposals<'p> {
+    inputs: &'p Inputs<'p>,
+    survey: &'p Survey,
+    contents: &'p Contents,
+    states: States,
+    pub all: Vec<Proposal>,
     /// A restored log that cannot be applied, and why.
-    unsure: Option<(usize, Unsure)>,
-    /// The backups beside the lead, or else beside the newest of them.
-    files: Vec<FileStanding>,
-    /// Without a lead: the newest backup, unless others contradict it.
-    newest_backup: Option<usize>,
-}
-
-/// The decision.
-pub(super) struct Best {
-    /// The name of the rule that decided.
-    pub rule: Option<&'static str>,
-    /// The state, or `None` if none would be right.
-    pub lead: Option<Lead>,
-    /// The comparison of the logs with the state.
-    pub survey: Survey,
-    /// The comparison of the members' dbs as they are.
-    pub contents: Contents,
-    pub files: Vec<FileStanding>,
     pub unsure: Option<(usize, Unsure)>,
 }
 
-/// Builds the best state of `inputs`.
-pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
-    let survey = Survey::new(&inputs.facts);
-    let contents = States::default().contents(inputs, &survey)?;
-    let evidence = Evidence::collect(inputs, survey, &contents)?;
-    let decided = RULES.iter().find_map(|(name, rule)| Some((*name, rule(inputs, &evidence)?)));
-    let Evidence { mut survey, lead, unsure, files, .. } = evidence;
-    if let Some(pair) = lead.as_ref().and_then(Lead::pair) {
-        survey.use_pair(&inputs.facts, pair);
-    }
-    let lead = match decided.map_or(Choice::Nothing, |(_, choice)| choice) {
-        Choice::Nothing => None,
-        Choice::Lead => lead,
-        Choice::Backup(place) => Some(Lead::of(inputs, place)),
-    };
-    (survey.chosen, survey.pair) =
-        (lead.as_ref().map(Lead::place), lead.as_ref().and_then(Lead::pair));
-    Ok(Best { rule: decided.map(|(name, _)| name), lead, survey, contents, files, unsure })
-}
-
-impl Evidence {
-    fn collect(
-        inputs: &Inputs<'_>,
-        survey: Survey,
-        found: &Contents,
+impl<'p> Proposals<'p> {
+    pub fn of(
+        inputs: &'p Inputs<'p>,
+        (survey, contents): (&'p Survey, &'p Contents),
+        states: States,
     ) -> Result<Self, AgainstError> {
-        let mut states = States::repaired(inputs)?;
-        let repaired =
-            (!states.is_empty()).then(|| states.contents(inputs, &survey)).transpose()?;
-        let contents = repaired.as_ref().unwrap_or(found);
-        let mut survey = survey.corrected(&inputs.facts, contents);
-        survey.apply_contents(&inputs.facts, contents);
-        let agreeing = contents.groups.first().map_or(0, Vec::len);
-        let mut evidence = Self {
-            survey,
-            agreeing,
-            lead: None,
-            unsure: None,
-            files: Vec::new(),
-            newest_backup: None,
-        };
-        if evidence.survey.is_contradictory() {
-            return Ok(evidence);
-        }
-        let committed = evidence.committed(inputs, &states)?;
-        evidence.lead(inputs, &mut states, found)?;
-        match evidence
-            .lead
-            .as_ref()
-            .and_then(|lead| Some((lead, lead.opened(inputs)?, lead.facts(inputs)?)))
-        {
-            Some((lead, opened, facts)) => {
-                evidence.files = beside(inputs, (lead.place(), facts, opened))?;
-                // The trial has shown how a restored log stands to its backup.
-                evidence.files.retain(|file| lead.origin.is_none() || file.place != lead.base);
-                if lead.lent.is_empty() {
-                    for file in
-                        evidence.files.iter_mut().filter(|file| committed.contains(&file.place))
-                    {
-                        file.differing = None;
-                    }
-                }
+        let mut found = Self { inputs, survey, contents, states, all: Vec::new(), unsure: None };
+        let rules = RULES.as_slice();
+        #[cfg(test)]
+        let rules = if sabotage::IS_ON.get() { &[sabotage::oldest_input as Rule] } else { rules };
+        for rule in rules {
+            if !found.is_done() {
+                rule(&mut found)?;
             }
-            None => (evidence.newest_backup, evidence.files) = newest(inputs)?,
         }
-        Ok(evidence)
+        Ok(found)
     }
 
-    /// Builds the state that the members' logs give.
-    fn lead(
-        &mut self,
-        inputs: &Inputs<'_>,
-        states: &mut States,
-        found: &Contents,
-    ) -> Result<(), AgainstError> {
-        let has_data = |place: usize| {
-            inputs.facts.get(place).and_then(|one| one.usable()).is_some_and(|it| it.revision > 1)
-        };
-        let has_backup = inputs.backups().any(|(place, ..)| has_data(place));
-        // An empty store is not the one that the user means. A file whose log does not fit is only a backup.
-        let member = self.survey.chosen.filter(|place| {
-            let is_backup =
-                inputs.backups().any(|(one, _, opened)| one == *place && opened.report().is_none());
-            !is_backup && (has_data(*place) || !has_backup)
-        });
-        let lead = match (Lead::of_pair(inputs, &self.survey, found)?, member) {
-            (Some(pair), _) => Some(Ok(pair)),
-            (None, Some(place)) => Some(Ok(Lead::of_member(inputs, states, place)?)),
-            (None, None) => Lead::of_restore(inputs)?,
-        };
-        match lead {
-            Some(Ok(lead)) => self.lead = Some(lead.extended(inputs)?),
-            Some(Err(unsure)) => self.unsure = Some(unsure),
-            None => {}
+    fn is_done(&self) -> bool {
+        self.all.last().is_some_and(Proposal::is_clean)
+    }
+
+    /// Adds a state, and then that state with each log that continues it. Returns whether the state is possible.
+    fn offer(&mut self, lead: Lead) -> Result<bool, AgainstError> {
+        let Some(mut last) = Proposal::judged(self.inputs, lead)? else { return Ok(false) };
+        while let Some(longer) = self.longer(&last)? {
+            self.all.push(std::mem::replace(&mut last, longer));
+        }
+        self.all.push(last);
+        Ok(true)
+    }
+
+    fn longer(&self, one: &Proposal) -> Result<Option<Proposal>, AgainstError> {
+        let open = one.ledger.open().filter(|line| !line.is_forked && line.path == line.input);
+        let mut logs = Vec::from_iter(open.filter_map(|line| {
+            Some((!line.is_tied, Reverse(line.entries?.1), &line.path, line.place))
+        }));
+        logs.sort_unstable();
+        for (.., place) in logs {
+            if let Some(lead) = one.lead.continued(self.inputs, place)?
+                && let Some(longer) = Proposal::judged(self.inputs, lead)?
+            {
+                return Ok(Some(longer));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Offers the input at `place` with its own log, unless a proposal has all that already.
+    fn offer_input(&mut self, place: usize) -> Result<(), AgainstError> {
+        let is_it = |one: &Proposal| one.lead.base == place && one.lead.joints.is_empty();
+        let has_it = |one: &Proposal| is_it(one) || (one.has(place) && !one.is_doubtful);
+        if !self.is_done() && !self.all.iter().any(has_it) {
+            let lead = Lead::of_input(self.inputs, &mut self.states, place)?;
+            self.offer(lead)?;
         }
         Ok(())
     }
 
-    /// The backups that agree with what the most up-to-date member knows to be committed. Its later entries may have been
-    /// overruled before they were taken.
-    fn committed(&self, inputs: &Inputs<'_>, states: &States) -> Result<Vec<usize>, AgainstError> {
-        let member = self.survey.chosen.and_then(|place| Some((place, inputs.facts.get(place)?)));
-        let Some((place, one)) = member.filter(|(_, one)| !one.is_file) else {
-            return Ok(Vec::new());
-        };
-        let known = one.log.as_ref().map_or(0, |log| log.known);
-        // After a restore, the entries are numbered from 1 again, and no leader overruled any.
-        let later = inputs
-            .backups()
-            .filter(|(_, file, _)| file.usable().is_some_and(|it| it.contained >= known));
-        let later: Vec<_> = later.collect();
-        if later.is_empty() || one.reach().is_none_or(|reach| reach.index <= known) {
-            return Ok(Vec::new());
-        }
-        let Some(committed) = states.up_to(inputs, place, known)? else { return Ok(Vec::new()) };
-        let mut agreeing = Vec::new();
-        for (place, _, file) in later {
-            if let (Some(one), Some(other)) = (space(&committed)?, space(file)?) {
-                agreeing.extend(compare(&one, &other, inputs.progress)?.is_none().then_some(place));
+    /// The inputs with a state, the newest first. The order of the paths decides nothing.
+    fn usable(&self) -> Vec<usize> {
+        let usable =
+            self.inputs.all().filter_map(|(place, one, _)| Some((one.usable()?, &one.path, place)));
+        let mut usable = Vec::from_iter(usable);
+        usable.sort_by_key(|(state, path, _)| (Reverse((state.revision, state.contained)), *path));
+        usable.into_iter().map(|(.., place)| place).collect()
+    }
+}
+
+/// For each history, the log that raft would choose: on the db of another input if it has lost its own.
+fn newest_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let inputs = found.inputs;
+    let alone = |group: &Vec<usize>| {
+        let facts = inputs.only(|place| group.contains(&place));
+        (Survey::new(&facts), facts)
+    };
+    let histories: Vec<(Survey, Vec<Facts>)> = match &found.survey.kinship {
+        Kinship::One => vec![(found.survey.clone(), inputs.facts.clone())],
+        Kinship::Clusters(clusters) => clusters.iter().map(|(_, group)| alone(group)).collect(),
+        Kinship::Histories { groups, .. } => groups.iter().map(alone).collect(),
+    };
+    for (survey, facts) in histories {
+        for pair in survey.pairs(&facts) {
+            if found.is_done() {
+                return Ok(());
+            }
+            if let Some(lead) = Lead::of_pair(inputs, pair, found.contents)?
+                && found.offer(lead)?
+            {
+                break;
             }
         }
-        committed.check()?;
-        Ok(agreeing)
+        survey.chosen.map(|place| found.offer_input(place)).transpose()?;
+    }
+    Ok(())
+}
+
+/// Each backup and each other member that has something of its own.
+fn other_inputs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    found.usable().into_iter().try_for_each(|place| found.offer_input(place))
+}
+
+/// The log of a restored cluster whose dbs are all lost, on the backup that it was restored from.
+fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let restored = found.inputs.all().filter_map(|(place, one, _)| {
+        let log = one
+            .log
+            .as_ref()
+            .filter(|log| log.restored.is_some() && (one.usable().is_none() || one.is_file))?;
+        Some((Reverse(log.last()), &one.path, place))
+    });
+    let mut logs = Vec::from_iter(restored);
+    logs.sort_unstable();
+    for (.., place) in logs {
+        let is_later = |one: &Proposal| {
+            one.has(place)
+                || one
+                    .ledger
+                    .lines
+                    .iter()
+                    .any(|line| line.place == place && line.is_tied && line.entries.is_some())
+        };
+        if found.is_done() || found.all.iter().any(is_later) {
+            continue;
+        }
+        match Lead::of_restore(found.inputs, place)? {
+            Some(Ok(lead)) => drop(found.offer(lead)?),
+            Some(Err(unsure)) => found.unsure = found.unsure.or(Some((place, unsure))),
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) mod sabotage {
+    use std::cell::Cell;
+
+    use super::{AgainstError, Lead, Proposal, Proposals};
+
+    thread_local! {
+        pub static IS_ON: Cell<bool> = const { Cell::new(false) };
+    }
+
+    pub(super) fn oldest_input(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
+        if let Some(place) = found.usable().pop() {
+            let lead = Lead::of_input(found.inputs, &mut found.states, place)?;
+            found.all.extend(Proposal::judged(found.inputs, lead)?);
+        }
+        Ok(())
     }
 }

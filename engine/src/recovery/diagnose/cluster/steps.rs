@@ -10,6 +10,7 @@ use super::{
     facts::{Facts, LogFacts},
     gathered::Gathered,
     inputs::Given,
+    losses::named,
     recover::{base, command, recover},
     replace::{Good, replace, start},
     space::free_space,
@@ -21,7 +22,7 @@ use super::{
 use crate::{
     base::{finding::Code, shell},
     input::member::StrayKind,
-    recovery::diagnose::{Difference, Verdict, Way},
+    recovery::diagnose::{Verdict, Way},
 };
 
 /// The steps, the least expensive first.
@@ -62,6 +63,7 @@ pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) ->
         gathered.facts.iter().for_each(|one| put_back(gathered, one, steps));
         Some("check the files that no server reads")
     });
+    next.extend("check the other history of the archive", other_runs(gathered, checked));
     let files = gathered.facts.iter().filter(|one| one.is_file);
     let holders: Vec<PathBuf> = files.filter_map(|one| holder(&one.path)).collect();
     if !holders.is_empty() {
@@ -78,10 +80,22 @@ pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) ->
             next.extend("check each cluster alone", each);
         }
         Kinship::Histories { groups, .. } => {
-            let why = "keep copies of all dirs, decide which history to continue, and check its members separately";
+            let why = |group: &[usize]| {
+                format!(
+                    "to continue the history of {}, check it alone, and keep copies of the others",
+                    gathered.paths(group)
+                )
+            };
+            let is_told = |group: &&Vec<usize>| {
+                checked.choices.iter().any(|it| group.iter().all(|place| it.places.contains(place)))
+            };
+            let others = groups
+                .iter()
+                .filter(|group| !is_told(group))
+                .map(|group| step(why(group), doctor(gathered, group)));
             next.extend(
                 "choose a history, and check it alone",
-                groups.iter().map(|places| step(why, doctor(gathered, places))),
+                choices(gathered, checked).into_iter().chain(others),
             );
         }
         Kinship::One => of_one_history(gathered, (checked, given), &mut next),
@@ -109,7 +123,7 @@ fn of_one_history(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given),
         next.extend("name the backup and the bump of the restore", [step(why, recover)]);
     }
     match chosen {
-        None => next.add(|steps| Some(nothing_chosen(gathered, steps))),
+        None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
         Some(_) if gathered.runs() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
             let mut again =
@@ -252,7 +266,11 @@ fn running(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static str {
 }
 
 /// The steps if no path was chosen: compare what can be compared, and check what can still be read. Returns what they do.
-fn nothing_chosen(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static str {
+fn nothing_chosen(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    steps: &mut Vec<Step>,
+) -> &'static str {
     if let [one, other, ..] = gathered.contents.groups.as_slice() {
         let path = |group: &Vec<usize>| Some(&gathered.facts.get(*group.first()?)?.path);
         if let (Some(one), Some(other)) = (path(one), path(other)) {
@@ -260,10 +278,23 @@ fn nothing_chosen(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static st
             let diff = Task::Diff(one.clone(), other.clone());
             steps.push(step(why, (gathered.command)(&diff)));
         }
+        steps.extend(choices(gathered, checked));
         return "see where the members differ";
     }
-    if gathered.files.iter().any(|file| !file.has_same_history()) {
-        histories_of_files(gathered, steps);
+    if let [one, other, ..] = checked.choices.as_slice() {
+        let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked) {
+            true => "these have different histories: see what each of them has",
+            false => "one of these may be damaged: see which is right",
+        };
+        let path = |place: usize| {
+            Some(gathered.facts.get(place).filter(|it| it.usable().is_some())?.path.clone())
+        };
+        let diff = path(one.base)
+            .zip(path(other.base))
+            .filter(|(one, other)| one != other)
+            .map(|(one, other)| Task::Diff(one, other));
+        steps.extend(diff.map(|diff| step(why, (gathered.command)(&diff))));
+        steps.extend(choices(gathered, checked));
         return "see where the inputs differ";
     }
     for (number, one) in (1..).zip(gathered.facts) {
@@ -303,35 +334,27 @@ fn nothing_chosen(gathered: &Gathered<'_>, steps: &mut Vec<Step>) -> &'static st
     "find a sound backup, or save what is left"
 }
 
-/// Adds the steps if a snapshot file has another history than the other paths.
-fn histories_of_files(gathered: &Gathered<'_>, steps: &mut Vec<Step>) {
-    let parted: Vec<_> = gathered.files.iter().filter(|file| !file.has_same_history()).collect();
-    let Some(first) = parted.first() else { return };
-    let one = |place: usize| gathered.facts.get(place);
-    let revision = |place: usize| Some(one(place)?.state.as_ref()?.revision);
-    let is_file = |place: usize| one(place).is_some_and(|one| one.is_file);
-    let is_same_revision = is_file(first.beside) && revision(first.place) == revision(first.beside);
-    let differing = first.differing.as_ref().map(|differing| &differing.difference);
-    if let (Some(one), Some(other)) = (one(first.beside), one(first.place)) {
-        let why = if is_same_revision {
-            "no majority of these files agrees: see where they differ"
-        } else if differing.is_some_and(Difference::may_be_damage) {
-            "one of these is damaged: see which value is right"
-        } else {
-            "these have different histories: see what each of them has"
-        };
-        let diff = Task::Diff(one.path.clone(), other.path.clone());
-        steps.push(step(why, (gathered.command)(&diff)));
-    }
-    if is_same_revision {
-        return;
-    }
-    let dirs: Vec<usize> = (0..gathered.facts.len()).filter(|place| !is_file(*place)).collect();
-    let beside = if is_file(first.beside) { vec![first.beside] } else { dirs };
-    for places in std::iter::once(beside).chain(parted.iter().map(|file| vec![file.place])) {
-        let why = "keep all of them, decide which to continue with, and check that alone";
-        steps.push(step(why, doctor(gathered, &places)));
-    }
+/// A step for each run of an archive that has writes of its own.
+fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+    let lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    let runs =
+        lines.filter(|line| line.is_open() && line.part == "history" && line.path != line.input);
+    let why = "if the cluster did not leave this history on purpose, recover from it instead";
+    let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
+    runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
+}
+
+/// A step for each state that the user can choose. A check of all paths would only repeat this answer.
+fn choices(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+    let fewer = checked.choices.iter().filter(|choice| choice.places.len() < gathered.facts.len());
+    let steps = fewer.map(|choice| {
+        let why = format!(
+            "to continue with {}, keep copies of the others, and check this choice alone",
+            named(gathered, choice)
+        );
+        step(why, doctor(gathered, &choice.places))
+    });
+    steps.collect()
 }
 
 /// If only the log of a restored member is left, adds the step that saves what was written since the restore.

@@ -17,10 +17,13 @@ pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     };
     let outvoted = gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
     let is_unread = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
+    let only_voter = gathered.survey.quorum.as_ref().filter(|it| it.conf.voters.len() == 1);
     // The verdict on a single path is that on its files.
 
     let cannot_start = outvoted
         || is_unread
+        || !checked.apart.is_empty()
+        || (only_voter.is_some_and(|it| !it.majority) && !gathered.runs())
         || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.runs());
     verdict.max(match (checked.is_whole(), cannot_start) {
         (false, _) => Verdict::RecoverableWithLoss,
@@ -37,10 +40,18 @@ fn lacks_majority(gathered: &Gathered<'_>) -> bool {
 pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let quorum = gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty());
     let votes = quorum.map(|quorum| {
+        let damaged = gathered.damaged(&quorum.intact);
         match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
             (1, _, true) => "the only voter can start".to_owned(),
+            (1, _, false) if quorum.here.is_empty() => "the only voter is not here".to_owned(),
             (1, _, false) => "the only voter cannot start".to_owned(),
+            (voters, intact, true) if damaged > 0 => {
+                format!("{intact} of {voters} voters can start, {damaged} of them damaged")
+            }
             (voters, intact, true) => format!("{intact} of {voters} voters are intact"),
+            (voters, intact, false) if quorum.here.len() >= quorum.conf.majority() => {
+                format!("no majority can start, {intact} of {voters} voters")
+            }
             (voters, intact, false) => format!("no majority is here, {intact} of {voters} voters"),
         }
     });
@@ -60,6 +71,15 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         }
         (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
             Some("some values are in doubt".to_owned())
+        }
+        (None, Some(recovery)) if !recovery.is_whole() => {
+            let mut places =
+                Vec::from_iter(recovery.ledger.iter().filter(|it| it.is_open()).map(|it| it.place));
+            places.dedup();
+            Some(format!("{} cannot be accounted for", gathered.paths(&places)))
+        }
+        (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
+            Some("later writes may be in none of these files".to_owned())
         }
         (None, Some(recovery)) if !recovery.repairs.is_empty() => {
             Some("the db can be repaired".to_owned())

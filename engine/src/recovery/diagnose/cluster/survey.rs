@@ -213,21 +213,25 @@ impl Survey {
     }
 
     fn with_contents(facts: &[Facts], contents: &Contents) -> Self {
-        let kinship = kinship(facts, contents);
-        let mut survey = Self {
+        let mut survey = Self::unweighed(kinship(facts, contents), facts.len());
+        if survey.kinship == Kinship::One {
+            survey.weigh(facts);
+        }
+        survey
+    }
+
+    /// A survey of `count` paths that knows only their relation.
+    pub(super) fn unweighed(kinship: Kinship, count: usize) -> Self {
+        Self {
             floor: Floor::default(),
             kinship,
             quorum: None,
             chosen: None,
             pair: None,
             newest_log: None,
-            standings: vec![Standing::unknown(); facts.len()],
+            standings: vec![Standing::unknown(); count],
             undecided: false,
-        };
-        if survey.kinship == Kinship::One {
-            survey.weigh(facts);
         }
-        survey
     }
 
     fn weigh(&mut self, facts: &[Facts]) {
@@ -408,7 +412,7 @@ impl Survey {
             standing.role = match one.member {
                 Some(id) if conf.voters.contains(&id.0) => Role::Voter,
                 Some(id) if conf.learners.contains(&id.0) => Role::Learner,
-                Some(_) if !one.is_file => Role::Former,
+                Some(_) if !one.is_file && !conf.voters.is_empty() => Role::Former,
                 _ => Role::Unknown,
             };
         }

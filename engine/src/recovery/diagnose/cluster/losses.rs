@@ -1,0 +1,97 @@
+//! Words the ledger as findings: each loss once.
+
+use super::{check::Checked, gathered::Gathered, recovery::Choice, words::listed};
+use crate::{
+    base::finding::{self, Code, Finding, Place, counted},
+    recovery::ledger::{LedgerLine, LedgerStatus},
+};
+
+/// Maximum number of paths in one sentence.
+const NAMED: usize = 5;
+
+pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+    let warning = |code: Code, message: String| Finding::warning(code, Place::File, message);
+    let mut found = Vec::new();
+    for (status, words) in checked.recovery.iter().flat_map(|recovery| told(&recovery.ledger)) {
+        found.push(match status {
+            LedgerStatus::LeftOut => warning(Code::HeldAlone, format!("left out: {words}")),
+            _ => warning(Code::Unaccounted, format!("unknown: {words}")),
+        });
+    }
+    for choice in &checked.choices {
+        for (status, words) in told(&choice.ledger) {
+            let loses = if status == LedgerStatus::LeftOut { "loses" } else { "may lose" };
+            found.push(warning(
+                Code::HeldAlone,
+                format!("choosing {} {loses} {words}", named(gathered, choice)),
+            ));
+        }
+    }
+    for place in &checked.apart {
+        let message = format!(
+            "{} has another history, but no write that the chosen state lacks: do not start it",
+            gathered.path(*place)
+        );
+        found.push(warning(Code::TwoHistories, message));
+    }
+    found
+}
+
+/// Whether a finding about one input only repeats an open line of the ledger, or calls its file needless.
+pub(super) fn is_superseded(finding: &Finding, checked: &Checked) -> bool {
+    const REPEATING: [Code; 6] = [
+        Code::ArchiveHistory,
+        Code::BrokenFile,
+        Code::DeltasLeftOut,
+        Code::PartLeftOut,
+        Code::PartialFile,
+        Code::UnknownFile,
+    ];
+    let mut lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    REPEATING.contains(&finding.code)
+        && lines.any(|line| {
+            line.is_open() && line.path != line.input && finding.message.contains(&line.path)
+        })
+}
+
+/// The inputs of a choice, with its revision and its keys.
+pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
+    let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
+    let inputs = match choice.base == choice.place {
+        true => listed(&choice.paths),
+        false => format!(
+            "{} with the log of {}",
+            gathered.path(choice.base),
+            gathered.path(choice.place)
+        ),
+    };
+    format!("{inputs} (revision {}{})", choice.revision, keys.unwrap_or_default())
+}
+
+/// Words the open lines. Inputs that hold the same writes share one sentence.
+fn told(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
+    let mut groups: Vec<(LedgerLine, Vec<String>)> = Vec::new();
+    for line in ledger.iter().filter(|line| line.is_open()) {
+        let loss =
+            LedgerLine { input: String::new(), path: String::new(), place: 0, ..line.clone() };
+        // A row of deltas is one loss.
+        let is_same = |known: &LedgerLine| {
+            *known
+                == LedgerLine {
+                    revisions: if loss.part == "delta" { known.revisions } else { loss.revisions },
+                    ..loss.clone()
+                }
+        };
+        match groups.iter_mut().find(|(known, _)| is_same(known)) {
+            Some((known, paths)) => {
+                known.revisions = known.revisions.max(loss.revisions);
+                paths.push(line.path.clone());
+            }
+            None => groups.push((loss, vec![line.path.clone()])),
+        }
+    }
+    let words = |(loss, paths): (LedgerLine, Vec<String>)| {
+        (loss.status, LedgerLine { path: finding::listed(paths.iter(), NAMED), ..loss }.in_words())
+    };
+    groups.into_iter().map(words).collect()
+}

@@ -1,0 +1,27 @@
+//! The danger: the ledger only looks right because the rules propose the right state.
+
+#[path = "../../../../tests/draws/bed/mod.rs"]
+mod bed;
+
+use super::rules::sabotage;
+
+#[test]
+fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input() {
+    use etcdsnap_engine::{
+        jobs::{PlainWords, recover},
+        progress::Silent,
+    };
+    let tally = bed::run(bed::Checks::default(), &|paths, options| {
+        sabotage::IS_ON.set(true);
+        let found = recover::find(paths, options, &Silent, &PlainWords);
+        sabotage::IS_ON.set(false);
+        let answer = found.as_ref().map(|found| &found.answer);
+        assert!(
+            answer.iter().all(|it| it.choices.len() < 2 && it.db_from.is_none()),
+            "the rules were used"
+        );
+        found
+    });
+    println!("{tally}");
+    assert!(tally.passes(), "some draws failed; the lines above name them");
+}

@@ -1,0 +1,131 @@
+//! One line of the ledger.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::{
+    base::finding::{counted, first_of},
+    keyspace::mvcc::KeyName,
+};
+
+/// Maximum number of keys to list.
+pub(super) const NAMED: usize = 20;
+
+/// Whether a state has the writes of one part of an input.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LedgerStatus {
+    /// Evidence shows that it has them all.
+    Contained,
+    /// The part is a file without records or entries.
+    Companion,
+    /// The caller asked for a moment without them.
+    AsAsked,
+    /// It lacks only entries that the leader of a later term overruled.
+    Overruled,
+    /// Nothing shows whether it has them.
+    #[default]
+    Unknown,
+    /// It lacks some of them.
+    LeftOut,
+}
+
+/// What became of one part of an input.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LedgerLine {
+    /// The input, as it was given.
+    pub input: String,
+    /// The input again, or the file or folder inside it.
+    pub path: String,
+    /// `db`, `log`, `db and log`, `history`, `delta` or `file`.
+    pub part: &'static str,
+    /// Whether the state has its writes.
+    pub status: LedgerStatus,
+    /// The evidence, or what is missing for it.
+    pub reason: String,
+    /// First and last raft index of the entries that the state lacks or may lack.
+    pub entries: Option<(u64, u64)>,
+    /// First and last of the revisions that the state lacks or may lack.
+    pub revisions: Option<(i64, i64)>,
+    /// Number of these writes, or `None` if they cannot be counted. A log also holds writes that the server refused.
+    pub writes: Option<u64>,
+    /// Number of keys that would have another value with the readable ones, or `None` if they were not compared.
+    pub keys_written: Option<u64>,
+    /// The first of these keys.
+    pub keys: Vec<KeyName>,
+    /// The first of the leases, users and roles that they change, and the switch of authentication.
+    pub others: Vec<String>,
+    /// Index of the input.
+    #[serde(skip)]
+    pub(crate) place: usize,
+    /// Whether the part has some entries of the state's own log, so that no restore lies between them.
+    #[serde(skip)]
+    pub(crate) is_tied: bool,
+    /// Whether the part has other writes than the state at the same revisions or entries.
+    #[serde(skip)]
+    pub(crate) is_forked: bool,
+    /// Whether it is contained although some of its records differ.
+    #[serde(skip)]
+    pub(crate) is_outvoted: bool,
+}
+
+impl LedgerLine {
+    pub(super) fn new(status: LedgerStatus, reason: impl Into<String>) -> Self {
+        let none = matches!(status, LedgerStatus::Contained | LedgerStatus::Companion).then_some(0);
+        Self { status, reason: reason.into(), writes: none, keys_written: none, ..Self::default() }
+    }
+
+    pub(super) fn contained(evidence: impl Into<String>) -> Self {
+        Self::new(LedgerStatus::Contained, evidence)
+    }
+
+    pub(super) fn unknown(reason: impl Into<String>) -> Self {
+        Self::new(LedgerStatus::Unknown, reason)
+    }
+
+    pub(super) fn left_out(reason: impl Into<String>) -> Self {
+        Self::new(LedgerStatus::LeftOut, reason)
+    }
+
+    pub(super) fn with_keys(self, keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
+        let first = keys.iter().take(NAMED).map(|key| key.as_ref().into()).collect();
+        Self { keys_written: Some(keys.len() as u64), keys: first, ..self }
+    }
+
+    /// Whether the state lacks, or may lack, an acknowledged write of this part against the caller's wish.
+    pub fn is_open(&self) -> bool {
+        matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
+    }
+
+    /// Names the part, its writes and the reason.
+    pub fn in_words(&self) -> String {
+        let span = |one: &str, many: &str, (from, to): (u64, u64)| match from == to {
+            true => format!("{one} {from} of "),
+            false => format!("{many} {from} to {to} of "),
+        };
+        let revisions = self.revisions.map(|(from, to)| (from.unsigned_abs(), to.unsigned_abs()));
+        let mut text = match (self.entries, revisions, self.part) {
+            (Some(entries), ..) => span("entry", "entries", entries),
+            (_, Some(revisions), _) => span("revision", "revisions", revisions),
+            (.., "file") => String::new(),
+            (.., part) => format!("the {part} of "),
+        } + &self.path;
+        if let Some(writes) = self.writes.filter(|writes| *writes > 0) {
+            text = format!("{} in {text}", counted(writes, "write", "writes"));
+        }
+        let keys = self.keys_written.filter(|count| *count > 0).map(|count| {
+            let keys = Vec::from_iter(self.keys.iter().map(|key| key.0.escape_ascii().to_string()));
+            format!("{} ({})", counted(count, "key", "keys"), first_of(count, &keys))
+        });
+        let changed = Vec::from_iter(keys.into_iter().chain(self.others.iter().cloned()));
+        if !changed.is_empty() {
+            let word = if self.writes.is_some() { "to" } else { "with" };
+            text += &format!(", {word} {}", changed.join(", "));
+        }
+        format!("{text}: {}", self.reason)
+    }
+}

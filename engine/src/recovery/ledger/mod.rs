@@ -1,0 +1,32 @@
+//! Accounts for every part of every input in a finished state: contained, left out, or unknown.
+//!
+//! A part is unknown until evidence shows more. This module does not know why the state was chosen, and shares no comparison with
+//! `diagnose` or `replay`, so a wrong choice cannot confirm itself.
+//!
+//! | evidence | shows | file |
+//! | --- | --- | --- |
+//! | two logs have the same request at one index | that they are equal up to there, because request ids are unique | `trail` |
+//! | a log's writes are a db's revisions, in order | that the db has applied that log | `align` |
+//! | two dbs share records, and no key contradicts | that one continues the other, unless a restore lies between | `records` |
+//!
+//! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`
+//! and `inside` give the lines.
+
+mod account;
+mod align;
+mod dbs;
+mod inside;
+mod line;
+mod logs;
+mod parts;
+mod proof;
+mod records;
+mod remains;
+mod stored;
+mod subjects;
+mod trail;
+
+pub use account::{Ledger, State};
+pub use line::{LedgerLine, LedgerStatus};
+pub use parts::{Error, Input};
+pub use proof::Joint;

@@ -1,0 +1,97 @@
+//! Takes an input apart: its db, its log, and the files and histories inside it.
+
+use std::path::{Path, PathBuf};
+
+use super::{stored::Stored, trail::Trail};
+use crate::{
+    base::ids::MemberId,
+    formats::bolt,
+    input::member::{self, Base, DbState, Opened, RunLog},
+    keyspace::mvcc,
+};
+
+/// Why the ledger could not be completed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Open(#[from] member::Error),
+    #[error(transparent)]
+    KeySpace(#[from] mvcc::Error),
+}
+
+impl From<bolt::Error> for Error {
+    fn from(error: bolt::Error) -> Self {
+        Self::KeySpace(error.into())
+    }
+}
+
+/// A path that the caller gave.
+pub struct Input<'a> {
+    pub path: &'a Path,
+    /// Its state with its own log, or why it cannot be read.
+    pub opened: Result<&'a Opened, &'a str>,
+    /// Whether that state has passed the checks of pages, records and digest, and agrees with its own log.
+    pub is_sound: bool,
+}
+
+/// A db and the log that belongs to it. Either may be missing.
+#[derive(Default)]
+pub struct Holder<'a> {
+    /// Index of the input.
+    pub place: usize,
+    pub path: PathBuf,
+    /// The sound db, with the entries of the log up to its index if `is_replayed`.
+    pub db: Option<Stored<'a>>,
+    pub is_replayed: bool,
+    /// If `db` has entries that may not be committed, the index and the revision before them.
+    pub committed: Option<(u64, i64)>,
+    /// A db file that may have more than `db`, or takes its place.
+    pub remains: Option<&'a [u8]>,
+    /// Whether `db` comes from the log alone, whose checksums cover every value.
+    pub is_from_log: bool,
+    pub is_archived: bool,
+    pub log: Option<Trail<'a>>,
+}
+
+impl<'a> Holder<'a> {
+    pub fn of(place: usize, input: &Input<'a>, run: Option<&'a RunLog>) -> Result<Self, Error> {
+        let mut holder = Self { place, path: input.path.to_owned(), ..Self::default() };
+        holder.is_archived = run.is_some();
+        holder.log = run.map(|run| {
+            let promised = run.promised;
+            Trail { entries: run.entries(), promised, committed: promised, ..Trail::default() }
+        });
+        let Ok(opened) = input.opened else { return Ok(holder) };
+        let report = opened.report();
+        let db = opened.database().ok().filter(|_| input.is_sound);
+        holder.db = db.map(|_| Stored::of(opened)).transpose()?;
+        holder.is_replayed = opened.entries_applied().is_some();
+        holder.is_from_log = report.is_some_and(|report| report.base == Base::Empty);
+        let open = report.filter(|report| report.entries_uncommitted() > 0);
+        holder.committed = open.map(|report| (report.target.known, report.revision_committed));
+
+        // The lost meta page may have been that of the last transaction. A log would have that too.
+        let lacks_meta = db.is_some_and(|db| db.metas().slots.iter().any(Result::is_err));
+        let is_doubtful =
+            db.is_none() || (lacks_meta && !holder.is_replayed && !opened.is_snapshot());
+        let file = opened.replaced_db().or(is_doubtful.then(|| opened.bytes()));
+        holder.remains =
+            file.filter(|_| !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank)));
+
+        if let Some(raft) = opened.raft_files() {
+            let log = raft.log();
+            let mut trail = Trail::of(&log, report.is_some_and(|report| report.target.alone));
+            let later = raft.snapfiles().into_iter().filter(|file| file.shows_lost_end(&log));
+            let promised = later.map(|file| file.name.index).chain(run.map(|run| run.promised));
+            trail.promised = promised.fold(trail.promised, u64::max);
+            trail.committed = report.map_or(0, |report| report.target.known).max(trail.committed);
+            holder.log = (!log.segments.is_empty()).then_some(trail).or(holder.log);
+        }
+        Ok(holder)
+    }
+
+    /// The member that it belongs to, or else the input. Two copies of one member can have the same flipped bit.
+    pub fn voice(&self) -> Result<MemberId, usize> {
+        self.log.as_ref().and_then(|log| log.owner).ok_or(self.place)
+    }
+}

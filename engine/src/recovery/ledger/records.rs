@@ -1,0 +1,176 @@
+//! Compares the key space of an earlier db with that of a later one, whatever each has compacted.
+
+use std::collections::BTreeSet;
+
+use super::{line::NAMED, stored::Stored, subjects::Subject};
+use crate::{
+    base::progress::Progress,
+    formats::{bolt::Item, pb::wire::KeyValueRef},
+    keyspace::mvcc::{Error, KeyIndex, Record, is_readable},
+    keyspace::schema::bucket,
+};
+
+/// People choose a multiple of this as a large bump, and no accident gives one.
+const ROUND: i64 = 1_000_000;
+
+/// What two key spaces share, and where they contradict each other.
+#[derive(Default)]
+pub struct Compared<'a> {
+    /// Number of equal records.
+    pub records: u64,
+    /// Number of other keys with the same `create_revision`.
+    pub creations: u64,
+    /// The newest revision among both.
+    pub newest: i64,
+    /// The last revision that a bump gave the earlier db.
+    pub own_bump: Option<i64>,
+    /// If a bump lies between them, the revision of the restored backup, as far as a round bump shows it.
+    pub source: Option<i64>,
+    /// The keys that contradict.
+    pub keys: BTreeSet<&'a [u8]>,
+    /// The first records that contradict.
+    pub disputed: BTreeSet<Subject>,
+    /// The lowest revision that contradicts.
+    pub first: Option<i64>,
+    /// Whether more differs than the value of a record.
+    pub is_forked: bool,
+}
+
+/// The first revision from `last` on to which a round bump fits that gave `bumped`.
+pub fn source(last: i64, bumped: i64) -> i64 {
+    last + (bumped - last) % ROUND
+}
+
+impl<'a> Compared<'a> {
+    /// Compares `old`, up to revision `to`, with `new`.
+    pub fn of(
+        (old, to): (&Stored<'a>, i64),
+        new: &Stored<'a>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let mut found = Self::default();
+        if !found.histories((old, to), new, progress)?
+            && old.compacted <= to.max(old.space.last_record())
+        {
+            found.live_keys((old, to), new, progress)?;
+        }
+        found.keys.retain(|key| is_readable(key));
+        Ok(found)
+    }
+
+    fn dispute(&mut self, record: &Record<'a>, other: Option<KeyValueRef<'_>>) {
+        let main = record.key.revision.main;
+        self.keys.insert(record.kv.key);
+        self.first = Some(self.first.map_or(main, |first| first.min(main)));
+        self.is_forked |=
+            other.is_none_or(|other| KeyValueRef { value: other.value, ..record.kv } != other);
+        if self.disputed.len() < NAMED {
+            self.disputed.insert((bucket::KEY, record.key.encode()));
+        }
+    }
+
+    /// Compares record by record. Returns whether both have the same revisions, so that nothing else can differ.
+    fn histories(
+        &mut self,
+        (old, to): (&Stored<'a>, i64),
+        new: &Stored<'a>,
+        progress: &dyn Progress,
+    ) -> Result<bool, Error> {
+        let main = |item: &Item<'_>| Record::key_of(item).map(|key| key.revision.main);
+        let (mut left, mut right) = (old.items(), new.items());
+        let (mut one, mut other) = (left.next().transpose()?, right.next().transpose()?);
+        let (mut is_same, mut last) = (new.compacted <= to, 1);
+        while let Some(next) = one.into_iter().chain(other).min_by_key(|item| item.key) {
+            progress.go_on()?;
+            let revision = main(&next)?;
+            let is_next = |item: &Item<'_>| item.key == next.key;
+            let pair = (one.filter(is_next), other.filter(is_next));
+            // A bump leaves an empty record, and marks its revision as compacted.
+            let is_bump = next.value.is_empty();
+            match pair {
+                _ if revision > to.min(new.revision).max(new.compacted) => break,
+                (None, Some(_)) if revision > to && is_bump => {
+                    self.source = Some(source(last, revision));
+                    break;
+                }
+                _ if revision > to => {}
+                (Some(one), Some(other)) if one.value == other.value => {
+                    (self.records, self.newest) = (self.records + 1, revision);
+                }
+                (Some(one), Some(other)) => {
+                    self.dispute(&Record::decode(&one)?, Some(Record::decode(&other)?.kv))
+                }
+                (Some(_), None) if revision <= new.compacted => is_same = false,
+                (None, Some(_)) if revision <= old.compacted => is_same = false,
+                _ => self.dispute(&Record::decode(&next)?, None),
+            }
+            if pair.0.is_some() {
+                self.own_bump = (is_bump && revision <= to).then_some(revision).or(self.own_bump);
+                one = left.next().transpose()?;
+            }
+            if pair.1.is_some() {
+                (last, other) = (revision, right.next().transpose()?);
+            }
+        }
+        Ok(is_same)
+    }
+
+    /// Compares the keys that a compaction has left. Each shows when it was created, and how often it changed since.
+    fn live_keys(
+        &mut self,
+        (old, to): (&Stored<'a>, i64),
+        new: &Stored<'a>,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        // If `old` is ahead, it takes the role of the later one.
+        let (old, to, new) =
+            if to > new.revision { (new, new.revision, old) } else { (old, to, new) };
+        let then = KeyIndex::build(old.space.bucket(), to, progress)?;
+        let now = KeyIndex::build(new.space.bucket(), to.max(new.compacted), progress)?;
+        each_live(&now, |record| {
+            let kv = record.kv;
+            if kv.create_revision > to {
+                return Ok(());
+            }
+            let earlier = then.get(kv.key)?.map(|it| it.kv);
+            let leads_here = |it: KeyValueRef<'_>| {
+                kv.mod_revision > to
+                    && it.create_revision == kv.create_revision
+                    && it.version < kv.version
+            };
+            if earlier.is_some_and(leads_here) {
+                (self.creations, self.newest) =
+                    (self.creations + 1, self.newest.max(kv.create_revision));
+            } else if earlier != Some(kv) {
+                self.dispute(record, earlier);
+            }
+            Ok(())
+        })?;
+        let is_at_bump = self.source == Some(to) && source(to, new.compacted) == to;
+        if new.compacted > to
+            && !(is_at_bump
+                && now.get(b"")?.is_some_and(|it| it.key.revision.main == new.compacted))
+        {
+            return Ok(());
+        }
+        each_live(&then, |record| {
+            if now.get(record.kv.key)?.is_none() {
+                self.dispute(record, None);
+            }
+            Ok(())
+        })
+    }
+}
+
+fn each_live<'a>(
+    index: &KeyIndex<'a>,
+    mut visit: impl FnMut(&Record<'a>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut result = Ok(());
+    index.for_each_live(|record| {
+        if result.is_ok() && is_readable(record.kv.key) {
+            result = visit(record);
+        }
+    })?;
+    result
+}

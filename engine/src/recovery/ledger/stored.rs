@@ -1,0 +1,106 @@
+//! A db, and its place in a history.
+
+use std::collections::BTreeSet;
+
+use super::subjects::{Subject, Subjects};
+use crate::{
+    base::ids::MemberId,
+    formats::bolt::{self, Bucket, Db, Item},
+    input::member::Opened,
+    keyspace::mvcc::{Error, KeySpace, Record},
+    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
+};
+
+pub struct Stored<'a> {
+    pub space: KeySpace<'a>,
+    pub revision: i64,
+    pub compacted: i64,
+    /// Raft index of its last entry. etcd 3.4 does not store that of a lease.
+    pub index: u64,
+    /// The term of that entry, from etcd 3.5 on.
+    pub term: Option<u64>,
+    pub subjects: Subjects,
+    pub voters: BTreeSet<MemberId>,
+    pub members: BTreeSet<MemberId>,
+    pub removed: BTreeSet<MemberId>,
+    /// Whether its server may have refused even a plain put.
+    pub may_refuse: bool,
+}
+
+impl<'a> Stored<'a> {
+    /// The name of an archive's base has the index that a db of 3.4 may lack.
+    pub fn of(opened: &'a Opened) -> Result<Self, Error> {
+        let stored = Self::read(opened.database()?)?;
+        let named = opened.archived.as_ref().filter(|_| opened.report().is_none());
+        Ok(Self { index: named.map_or(stored.index, |it| it.index), ..stored })
+    }
+
+    pub fn read(db: Db<'a>) -> Result<Self, Error> {
+        let store = Store::new(db);
+        let (space, (meta, _)) = (KeySpace::open(&store)?, MetaRecords::read(&store)?);
+        let listed = members::members(&store)?.records;
+        Ok(Self {
+            revision: space.current_revision(),
+            compacted: space.compact_revision(),
+            space,
+            index: meta.consistent_index.unwrap_or_default(),
+            term: meta.term,
+            subjects: Subjects::read(&store)?,
+            voters: listed.iter().filter(|one| !one.is_learner).map(|one| one.id).collect(),
+            members: listed.iter().map(|one| one.id).collect(),
+            removed: members::removed(&store)?.records.into_iter().collect(),
+            may_refuse: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),
+        })
+    }
+
+    /// Whether no client has left anything in it.
+    pub fn is_blank(&self) -> bool {
+        self.revision <= 1 && self.subjects.records.is_empty()
+    }
+
+    /// Its log began at this revision or later, because an entry makes at most one. More than 1 shows a restore.
+    pub fn least_start(&self) -> i64 {
+        self.revision.saturating_sub_unsigned(self.index).max(1)
+    }
+
+    /// Whether the numbers and the members allow that one log led from this db, at `at`, to `later`.
+    pub fn may_precede(&self, (index, revision): (u64, i64), later: &Self) -> bool {
+        let entries = later.index.checked_sub(index);
+        let is_known = |id: &MemberId| later.members.contains(id) || later.removed.contains(id);
+        // A forced start removes all other members at once.
+        let may_be_forced =
+            self.voters.len() > 1 && self.voters.difference(&later.removed).count() <= 1;
+        entries.is_some_and(|entries| later.revision.abs_diff(revision) <= entries)
+            && self.term.zip(later.term).is_none_or(|(own, later)| own <= later)
+            && self.members.iter().any(is_known)
+            && !may_be_forced
+    }
+
+    /// The records of the key space, in the order of their revisions.
+    pub fn items(&self) -> impl Iterator<Item = Result<Item<'a>, bolt::Error>> + use<'a> {
+        self.space.bucket().map(Bucket::items).into_iter().flatten()
+    }
+
+    pub fn item(&self, key: &[u8]) -> Result<Option<Item<'a>>, bolt::Error> {
+        self.space.bucket().map_or(Ok(None), |bucket| bucket.item(key))
+    }
+
+    /// The first record of a revision.
+    pub fn record(&self, main: i64) -> Result<Option<Record<'a>>, Error> {
+        for tombstone in [false, true] {
+            let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone };
+            if let Some(item) = self.item(&key.encode())? {
+                return Record::decode(&item).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The comparable bytes of a record in any bucket.
+    pub fn value(&self, subject: &Subject) -> Result<Option<&[u8]>, bolt::Error> {
+        match subject {
+            (bucket::KEY, key) => Ok(self.item(key)?.map(|item| item.value)),
+            _ => Ok(self.subjects.records.get(subject).map(Vec::as_slice)),
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! What clients write besides keys: leases, users, roles, and the switch of authentication.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+
+use super::line::NAMED;
+use crate::{
+    formats::bolt::{self, Bucket},
+    formats::pb::{authpb::User, leasepb::Lease, requestpb::InternalRaftRequest},
+    keyspace::schema::{Store, auth, bucket},
+};
+
+/// A bucket, and the key of a record in it.
+pub type Subject = (&'static str, Vec<u8>);
+
+pub fn lease(id: i64) -> Subject {
+    (bucket::LEASE, id.to_be_bytes().to_vec())
+}
+
+fn switch() -> Subject {
+    (bucket::AUTH, auth::ENABLED.into())
+}
+
+/// The record outside the key space that `request` changes.
+pub fn of(request: &InternalRaftRequest) -> Option<Subject> {
+    let leases = [
+        request.lease_grant.as_ref().map(|it| it.id),
+        request.lease_revoke.as_ref().map(|it| it.id),
+    ];
+    let users = [
+        request.auth_user_add.as_ref().map(|it| &it.name),
+        request.auth_user_delete.as_ref().map(|it| &it.name),
+        request.auth_user_change_password.as_ref().map(|it| &it.name),
+        request.auth_user_grant_role.as_ref().map(|it| &it.user),
+        request.auth_user_revoke_role.as_ref().map(|it| &it.name),
+    ];
+    let roles = [
+        request.auth_role_add.as_ref().map(|it| &it.name),
+        request.auth_role_delete.as_ref().map(|it| &it.role),
+        request.auth_role_grant_permission.as_ref().map(|it| &it.name),
+        request.auth_role_revoke_permission.as_ref().map(|it| &it.role),
+    ];
+    let leases = leases.into_iter().flatten().map(lease);
+    let users = users.into_iter().flatten().map(|name| (bucket::AUTH_USERS, name.clone()));
+    let roles = roles.into_iter().flatten().map(|name| (bucket::AUTH_ROLES, name.clone()));
+    let switches = request.auth_enable.is_some() || request.auth_disable.is_some();
+    leases.chain(users).chain(roles).chain(switches.then(switch)).next()
+}
+
+/// Whether `request` can change keys, leases, users or roles.
+pub fn is_write(request: &InternalRaftRequest) -> bool {
+    request.writes().next().is_some() || of(request).is_some()
+}
+
+/// Names the first subjects.
+pub fn names(subjects: &BTreeSet<Subject>) -> Vec<String> {
+    let name = |(name, key): &Subject| match (*name, <[u8; 8]>::try_from(key.as_slice())) {
+        (bucket::LEASE, Ok(id)) => format!("lease {:x}", u64::from_be_bytes(id)),
+        (bucket::AUTH_USERS, _) => format!("user {}", key.escape_ascii()),
+        (bucket::AUTH_ROLES, _) => format!("role {}", key.escape_ascii()),
+        _ => "the switch of authentication".to_owned(),
+    };
+    subjects.iter().take(NAMED).map(name).collect()
+}
+
+/// All subjects of a db.
+pub struct Subjects {
+    /// The part of each record that is equal on all members.
+    pub records: BTreeMap<Subject, Vec<u8>>,
+    /// Each member of 3.4 salts a password itself.
+    passwords: BTreeMap<Subject, Vec<u8>>,
+    /// Counts the changes of users and roles.
+    auth_revision: Vec<u8>,
+}
+
+impl Subjects {
+    pub fn read(store: &Store<'_>) -> Result<Self, bolt::Error> {
+        let (mut records, mut passwords) = (BTreeMap::new(), BTreeMap::new());
+        for name in [bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
+            for item in store.bucket(name)?.iter().flat_map(Bucket::items) {
+                let item = item?;
+                let subject = (name, item.key.to_vec());
+                let part = match name {
+                    bucket::AUTH_USERS => User::decode(item.value).ok().map(|mut user| {
+                        passwords.insert(subject.clone(), std::mem::take(&mut user.password));
+                        user.encode_to_vec()
+                    }),
+                    // A flag of its server decides whether a member stores the remaining time.
+                    bucket::LEASE => {
+                        Lease::decode(item.value).ok().map(|it| it.ttl.to_be_bytes().into())
+                    }
+                    _ => None,
+                };
+                records.insert(subject, part.unwrap_or_else(|| item.value.to_vec()));
+            }
+        }
+        records.extend(auth::enabled(store)?.then(|| (switch(), Vec::new())));
+        let auth_revision = store.value(bucket::AUTH, auth::REVISION)?.unwrap_or_default().to_vec();
+        Ok(Self { records, passwords, auth_revision })
+    }
+
+    pub fn differing(&self, other: &Self) -> BTreeSet<Subject> {
+        let differs = |it: &&Subject| {
+            self.records.get(*it) != other.records.get(*it)
+                || (self.auth_revision != other.auth_revision
+                    && self.passwords.get(*it) != other.passwords.get(*it))
+        };
+        self.records.keys().chain(other.records.keys()).filter(differs).cloned().collect()
+    }
+
+    /// Whether writes can lead from these subjects to the `later` ones. Every change of authentication raises its revision,
+    /// except for switching it on.
+    pub fn may_precede(&self, later: &Self) -> bool {
+        let is_uncounted = |it: &Subject| {
+            it.0 == bucket::LEASE || (*it == switch() && later.records.contains_key(it))
+        };
+        self.auth_revision < later.auth_revision || self.differing(later).iter().all(is_uncounted)
+    }
+}
