@@ -231,7 +231,7 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
 
 /// A crash can leave such a log, so this is no damage. But nothing proves that a crash was the cause.
 #[test]
-fn zeros_before_entries_that_nothing_commits_are_a_warning_without_certainty() {
+fn zeros_before_entries_that_nothing_commits_may_hide_a_loss() {
     let member = member(20, &mut Rng::with_seed(3));
     let dir = tempfile::tempdir().unwrap();
     let place = member.places.iter().find(|place| place.entry == Some(30)).unwrap();
@@ -241,7 +241,8 @@ fn zeros_before_entries_that_nothing_commits_are_a_warning_without_certainty() {
     let db = |index: u64| member.dbs.iter().find(|(to, _)| *to >= index).unwrap();
     write(dir.path(), &log, Some(&db(2).1));
     let (verdict, said, revision) = judged(dir.path());
-    assert_eq!(verdict, "healthy", "{said}");
+    assert_eq!(verdict, "recoverable-with-loss", "{said}");
+    assert!(said.contains("left out: entries 27 to 60"), "{said}");
     assert!(revision < Some(29) && said.contains("unsynced-wal"), "{revision:?}: {said}");
     assert!(
         said.contains("nothing in the log proves") && !said.contains("nothing is lost."),

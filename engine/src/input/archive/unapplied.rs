@@ -14,6 +14,9 @@ pub(crate) struct Unapplied {
 }
 
 impl Unapplied {
+    /// Why a backup is not applied if the caller has chosen another entry.
+    pub const NOT_CHOSEN: &str = "another backup in the same archive, which may be newer";
+
     /// A part whose revisions are unknown.
     pub fn unknown(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
         Self { path: path.into(), last_revision: None, why: why.into() }

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     base::limits::Limits,
     formats::wal::{Log, Segment, SegmentName},
+    input::archive::Unapplied,
     input::datadir,
     input::member::{self, Opened, Options, RunLog},
     keyspace::{mvcc, snapshot::verify},
@@ -73,10 +74,13 @@ impl Ledger {
                 Some(last) => {
                     LedgerLine { revisions: Some((next, last)), ..LedgerLine::left_out(&part.why) }
                 }
+                None if part.why == Unapplied::NOT_CHOSEN => {
+                    LedgerLine::new(LedgerStatus::AsAsked, "another entry was chosen")
+                }
                 None => LedgerLine::unknown(&part.why),
             };
             self.saw(part.last_revision.unwrap_or_default());
-            self.is_unbounded |= part.last_revision.is_none();
+            self.is_unbounded |= line.is_open() && part.last_revision.is_none();
             self.add(&part.path, if part.last_revision.is_some() { "delta" } else { "file" }, line);
         }
         Ok(())

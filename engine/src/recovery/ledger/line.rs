@@ -21,7 +21,7 @@ pub enum LedgerStatus {
     Contained,
     /// The part is a file without records or entries.
     Companion,
-    /// The caller asked for a moment without them.
+    /// The caller asked for a moment or an entry without them.
     AsAsked,
     /// It lacks only entries that the leader of a later term overruled.
     Overruled,
