@@ -74,7 +74,7 @@ fn a_restore_with_the_old_token_is_named_with_what_it_lacks() {
     let findings =
         doctor([&dir.path().join("restored"), &dir.path().join("n2")])["findings"].to_string();
     assert!(
-        findings.contains("a restore began a new log") && findings.contains("held-alone"),
+        findings.contains("a restore with the old token") && findings.contains("to 1 key (since)"),
         "{findings}"
     );
 }
