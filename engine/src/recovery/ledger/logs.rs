@@ -83,7 +83,12 @@ impl Proof<'_, '_> {
         let later = trail::split(entries, index).1;
         let puts = later.iter().filter_map(request).filter(|it| it.put.is_some()).count() as u64;
         let is_unseen = puts == 0 || revision.saturating_add_unsigned(puts) <= self.state.compacted;
-        if log.promised <= self.state.index && highest_named(log) > self.state.revision {
+        // Clients may compare with any number, so that outweighs only a row which a compaction has thinned.
+        let is_thinned = revision <= self.state.compacted;
+        if is_thinned
+            && log.promised <= self.state.index
+            && highest_named(log) > self.state.revision
+        {
             return Ok(None);
         }
         let may_be_forced = !self.state.removed.is_empty() && last.index > log.committed;
