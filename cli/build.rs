@@ -1,6 +1,22 @@
 //! Finds the commit for `--version`. Without a git checkout, the variable `ETCDSNAP_COMMIT` can name it.
 
-use std::{env, path::Path, process::Command};
+use std::{env, process::Command};
+
+/// What the program is made of. Cargo compiles the program again after each run of this script, so the script watches these and not
+/// HEAD. After a commit that leaves them alone, the program still names the earlier commit, which has the same code.
+const SOURCES: [&str; 11] = [
+    "../Cargo.lock",
+    "../Cargo.toml",
+    "../benches/Cargo.toml",
+    "../benches/compare",
+    "../benches/entries.rs",
+    "../benches/lib.rs",
+    "../engine/Cargo.toml",
+    "../engine/src",
+    "Cargo.toml",
+    "build.rs",
+    "src",
+];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=ETCDSNAP_COMMIT");
@@ -9,18 +25,18 @@ fn main() {
 }
 
 fn head() -> Option<String> {
-    // Every commit and checkout extends the log of HEAD.
-    let log = git(&["--git-path", "logs/HEAD"])?;
-    if Path::new(&log).exists() {
-        println!("cargo::rerun-if-changed={log}");
+    let commit = git(&["rev-parse", "--short=12", "HEAD"])?;
+    for source in SOURCES {
+        println!("cargo::rerun-if-changed={source}");
     }
-    git(&["--short=12", "HEAD"])
+    let changes = git(&[&["status", "--porcelain", "--"][..], &SOURCES].concat())?;
+    Some(if changes.is_empty() { commit } else { commit + "-dirty" })
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
     // A copy of the source may lie inside another project's repository, so git must not search for one.
     let output = Command::new("git")
-        .args(["--git-dir=../.git", "rev-parse"])
+        .args(["--git-dir=../.git", "--work-tree=..", "--no-optional-locks"])
         .args(arguments)
         .output()
         .ok()?;
