@@ -65,7 +65,7 @@ impl Context {
         }
         output::replayed(state).iter().for_each(|line| self.warn(&named(line)));
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
-        let uncertain = output::uncertain(state, !judges_logs);
+        let uncertain = output::uncertain(state, judges_logs);
         uncertain.iter().for_each(|line| say(&named(&output::for_terminal(line.as_bytes()))));
         state.archive_damage.iter().for_each(|damage| say(&named(&output::finding(damage))));
         let mut is_damaged = !state.archive_damage.is_empty();

@@ -8,7 +8,7 @@ use etcdsnap_engine::staging::Owner;
 use super::{Evidence, Packing, Parts, owner::owner};
 
 /// The flags that only make sense for data dirs.
-const OF_DATA_DIRS: [&str; 18] = [
+const OF_DATA_DIRS: [&str; 15] = [
     "data_dir",
     "all_members",
     "manifest",
@@ -19,9 +19,6 @@ const OF_DATA_DIRS: [&str; 18] = [
     "initial_advertise_peer_urls",
     "new_wal_dir",
     "owner",
-    "rev",
-    "at",
-    "before",
     "orphan_leases",
     "keep_prefix",
     "drop_prefix",

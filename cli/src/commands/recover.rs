@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    finding::{Code, Finding, counted},
+    finding::{Finding, counted},
     jobs::{
         doctor::Recovery,
         recover::{Cluster, Found, find},
         restore::Restored,
         save::Options,
     },
+    member::Moment,
 };
 use serde::Serialize;
 
@@ -75,7 +76,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     }
     let recovering = Recovering { context, args, found: &found, recovery, warnings };
     let mut answer = match &args.output {
-        Some(out) => recovering.snapshot(out)?,
+        Some(out) => recovering.snapshot(out, cluster.contents.revision)?,
         None if manifests.is_empty() => recovering.data_dirs(&cluster)?,
         None => recovering.nodes(&cluster, &manifests)?,
     };
@@ -162,10 +163,11 @@ impl Recovering<'_> {
         restore::answer(context, &done.restored, &self.json(&done), &end)
     }
 
-    fn snapshot(&self, out: &Path) -> Result<Answer> {
+    fn snapshot(&self, out: &Path, revision: Option<i64>) -> Result<Answer> {
         let Self { context, args, found, recovery, .. } = *self;
         let mut options = Options::default();
         options.reading = input::options(context, &args::Reading::default())?;
+        options.reading.moment = revision.map(Moment::Revision);
         (options.packing, options.compact, options.dry_run) =
             (save::packing(&args.packing)?, args.parts.compact, args.dry_run);
         let saved =
@@ -250,7 +252,7 @@ impl Recovering<'_> {
         );
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
         for repair in &self.recovery.repairs {
-            text += &wrapped("repaired: ", &escape(&repair.message));
+            text += &wrapped("repaired: ", &escape(&doctor::cause(repair).message));
         }
         for finding in &self.recovery.unsettled {
             text += &wrapped("not settled: ", &coded(finding));
@@ -265,11 +267,9 @@ impl Recovering<'_> {
         {
             text += &wrapped("accounted for: ", &escape(&line.in_words()));
         }
-        // Standard error has the place of the damage, and the lines above have the loss.
-        let is_told =
-            |it: &Finding| it.code == Code::WalDamaged && !self.recovery.left_out.is_empty();
-        for finding in self.warnings.iter().filter(|it| !is_told(it)) {
-            text += &finding_line("", &format!("{}: {}", finding.severity, coded(finding)));
+        for finding in &self.warnings {
+            let cause = doctor::cause(finding);
+            text += &finding_line("", &format!("{}: {}", finding.severity, coded(&cause)));
         }
         text
     }

@@ -87,15 +87,15 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
 }
 
 /// Returns messages for stderr that are printed even with `--quiet`, because the answer may not be the one that the
-/// user needs. `has_commit` tells whether the command takes `--commit`.
-pub fn uncertain(state: &StateRead, has_commit: bool) -> Vec<String> {
+/// user needs. A command that `judges_logs` has no `--commit`, and reports their damage itself.
+pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
     let mut lines = Vec::new();
     let Some(report) = &state.report else { return lines };
     if let Some(sentence) = report.uncommitted() {
         let them = if report.entries_uncommitted() == 1 { "it" } else { "them" };
-        lines.push(match has_commit {
-            true => format!("warning: {sentence}; --commit known leaves {them} out"),
-            false => format!("warning: {sentence}"),
+        lines.push(match judges_logs {
+            false => format!("warning: {sentence}; --commit known leaves {them} out"),
+            true => format!("warning: {sentence}"),
         });
     }
     if let Some(count) = state.without_restored {
@@ -123,7 +123,7 @@ pub fn uncertain(state: &StateRead, has_commit: bool) -> Vec<String> {
             counted(report.unsynced, "entry is", "entries are")
         ));
     }
-    if let Some(broken) = &report.broken {
+    if let Some(broken) = report.broken.as_ref().filter(|_| !judges_logs) {
         lines.push(format!("damage: {}", Lacking(broken.clone())));
     }
     lines

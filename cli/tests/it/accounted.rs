@@ -134,6 +134,15 @@ fn deletions_of_a_prefix_are_writes() {
     let [line] = open(&written)[..] else { panic!("{written}") };
     assert_eq!((&line["entries"], &line["keysWritten"]), (&json!([53, 57]), &json!(32)));
     assert_eq!(written["recovery"]["leftOut"][0]["entries"], line["entries"]);
+    for line in ["recover cp1 --output out.db", "doctor cp1"] {
+        let ran = crate::recover::run(dir.path(), line);
+        let told = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
+        assert_eq!(
+            (told.matches("53 to 57").count(), told.matches("offset 0x13e8").count()),
+            (1, 1),
+            "{told}"
+        );
+    }
 }
 
 #[test]
@@ -183,7 +192,7 @@ fn nights_without_a_loss_raise_no_alarm() {
             assert!(list(&written["recovery"]["ledger"]).iter().any(has_line), "{path}: {written}");
         }
         let told = shown(dir.path(), &format!("recover {paths} --all-members out"), 0);
-        assert!(!told.contains("left out:"), "{told}");
+        assert!(!told.contains("left out:") && !told.contains("recover a new"), "{told}");
         let told =
             String::from_utf8(crate::recover::run(dir.path(), &format!("doctor {paths}")).stdout)
                 .unwrap();
@@ -191,6 +200,7 @@ fn nights_without_a_loss_raise_no_alarm() {
             told.starts_with("RECOVERABLE: ") && !told.contains("no longer a member"),
             "{told}"
         );
+        assert!(!(told.contains("do not start it") && told.contains("cp3: HEALTHY")), "{told}");
     }
 }
 
@@ -223,6 +233,8 @@ fn each_stray_file_has_a_line() {
     let statuses =
         list(&written["recovery"]["ledger"]).iter().map(|line| line["status"].as_str().unwrap());
     assert_eq!(Vec::from_iter(statuses), ["contained", "contained", "companion", "contained"]);
+    fs::write(dir.join("cp3/member/snap/db.bak"), [7; 20_000]).unwrap();
+    assert_eq!(open(&said(dir, "recover cp3 --output s.db", 1))[0]["status"], "unknown");
     fs::rename(dir.join("tue.db"), dir.join("cp3/member/snap/db.bak")).unwrap();
     let told = shown(dir, "recover cp3 --output s.db", 1);
     assert!(told.contains("db.bak") && told.contains("user anna"), "{told}");
@@ -241,6 +253,9 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
         shown(dir, "recover n1 --rev 5 --data-dir past", 0)
             .contains("later writes are left out, as asked")
     );
+    let past = said(dir, "recover n1 --rev 5 --bump-revision 100 --output past.db", 0);
+    assert_eq!(past["revision"].as_i64(), past["recovery"]["revision"].as_i64().map(|it| it + 100));
+    assert_eq!(values(&dir.join("past.db")), values(&dir.join("past")));
     let dir = case("disk-full-at-wal-cut");
     let dir = dir.path();
     for name in ["cp1", "cp2", "cp3"] {

@@ -64,6 +64,7 @@ fn every_command_reads_the_same_state_for_each_kind_and_moment() {
                 (format!("save {input} out.db --dry-run"), "keys"),
                 (format!("restore {source} --data-dir out --dry-run"), "keys"),
                 (format!("recover {input} --data-dir out --dry-run"), "keys"),
+                (format!("recover {input} --output out.db --dry-run"), "keys"),
             ] {
                 let ran = run(dir, &format!("{line} {moment} -w json"));
                 let answer: Value = serde_json::from_slice(&ran.stdout).unwrap_or_default();

@@ -13,7 +13,7 @@ use etcdsnap_engine::{
     },
 };
 
-pub use self::render::{render, steps};
+pub use self::render::{cause, render, steps};
 use super::Context;
 use crate::{
     args::{self, Reading},

@@ -117,7 +117,7 @@ fn simple(answer: &Answer, verbose: bool) -> String {
     }
     text = format!("{}\n{text}", head(answer));
     for member in &answer.members {
-        text += &paragraph(member, verbose);
+        text += &paragraph(member, answer.recovery.is_some(), verbose);
     }
     let several = answer.members.len() > 1;
     if let Some(quorum) = &answer.quorum {
@@ -188,7 +188,7 @@ fn tone(verdict: &str) -> Tone {
     }
 }
 
-fn paragraph(member: &MemberAnswer, verbose: bool) -> String {
+fn paragraph(member: &MemberAnswer, has_ledger: bool, verbose: bool) -> String {
     let verdict = output::coloured(&member.verdict.to_uppercase(), tone(member.verdict));
     let mut text = format!("{}: {verdict}\n", escape(&member.path));
     if let Some(error) = &member.error {
@@ -226,9 +226,23 @@ fn paragraph(member: &MemberAnswer, verbose: bool) -> String {
         text += &wrapped("  ", &facts.join(", "));
     }
     for finding in &member.findings {
-        text += &found("  ", finding, verbose);
+        text += &found("  ", &if has_ledger { cause(finding) } else { finding.clone() }, verbose);
     }
     text
+}
+
+/// A finding without the entries that one damaged log lacks. Another input may have them, and otherwise the ledger names them.
+pub fn cause(finding: &Finding) -> Finding {
+    let mut cause = finding.clone();
+    if finding.code == Code::WalDamaged {
+        let clauses = finding.message.split("; ");
+        let clauses = clauses.map(|it| {
+            it.split_once(" are good, ")
+                .map_or(it.to_owned(), |(good, _)| format!("{good} are good"))
+        });
+        cause.message = Vec::from_iter(clauses).join("; ");
+    }
+    cause
 }
 
 fn found(indent: &str, finding: &Finding, verbose: bool) -> String {

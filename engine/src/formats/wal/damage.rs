@@ -115,7 +115,7 @@ impl Damage {
             Self::Record(Error::WrongKind { .. }) => {
                 "a server refuses this log, or silently misreads the record"
             }
-            Self::LostEnd { .. } => "a server starts without the lost entries",
+            Self::LostEnd { .. } => "a server that starts on this log does not notice the loss",
             _ => "a server refuses this log",
         }
     }

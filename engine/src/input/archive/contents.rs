@@ -280,8 +280,7 @@ impl Search<'_> {
             let is_meant =
                 |name: &str| if has_whole { is_whole(name) } else { names::is_meant(name, wanted) };
             for (name, _) in all.extract_if(.., |(name, _)| !is_meant(name)) {
-                let why = Unapplied::NOT_CHOSEN;
-                self.unapplied.push(Unapplied::unknown(names::data_dir(&name).0, why));
+                self.unapplied.push(Unapplied::declined(names::data_dir(&name).0));
             }
         }
         match (all.pop(), all.is_empty()) {

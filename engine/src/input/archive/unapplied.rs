@@ -11,14 +11,21 @@ pub(crate) struct Unapplied {
     pub last_revision: Option<i64>,
     /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
     pub why: String,
+    /// Whether the caller has chosen another entry instead.
+    pub is_declined: bool,
 }
 
 impl Unapplied {
-    /// Why a backup is not applied if the caller has chosen another entry.
-    pub const NOT_CHOSEN: &str = "another backup in the same archive, which may be newer";
+    /// A backup beside the entry that the caller has chosen.
+    pub fn declined(path: impl Into<PathBuf>) -> Self {
+        Self {
+            is_declined: true,
+            ..Self::unknown(path, "another backup in the same archive, which may be newer")
+        }
+    }
 
     /// A part whose revisions are unknown.
     pub fn unknown(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
-        Self { path: path.into(), last_revision: None, why: why.into() }
+        Self { path: path.into(), last_revision: None, why: why.into(), is_declined: false }
     }
 }

@@ -25,6 +25,13 @@ use std::{
 
 use crate::base::{os::MetadataExt as _, staging::IoError};
 
+/// Whether `path` is a directory that holds nothing, as a new file system does.
+pub(crate) fn is_empty_dir(path: &Path) -> bool {
+    path.read_dir().is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))
+    })
+}
+
 /// The type of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

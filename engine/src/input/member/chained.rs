@@ -83,7 +83,7 @@ impl Links {
             let last_revision = Link::of_chunks(dir).map(|link| link.last);
             if last_revision > Some(revision.max(*own.revisions().end())) {
                 let why = "the chunks of an upload that was not finished".to_owned();
-                parts.push(Unapplied { path: dir.clone(), last_revision, why });
+                parts.push(Unapplied { last_revision, ..Unapplied::unknown(dir.clone(), why) });
             }
         }
         parts
@@ -91,7 +91,7 @@ impl Links {
 }
 
 fn part(file: &Stored, why: &str) -> Unapplied {
-    Unapplied { path: file.path.clone(), last_revision: Some(last(file)), why: why.to_owned() }
+    Unapplied { last_revision: Some(last(file)), ..Unapplied::unknown(&file.path, why) }
 }
 
 /// Opens the chain that reaches furthest, or the one of its history that has the revision [`Options::to`].

@@ -62,14 +62,10 @@ impl<'e> Examiner<'e> {
 
     /// The inputs that were refused and may hold data. An empty directory and a ruined file hold none.
     fn unread(&self) -> Vec<usize> {
-        let is_empty = |path: &Path| {
-            path.read_dir().is_ok_and(|mut entries| {
-                entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))
-            })
-        };
         let may_hold = |(place, path): &(usize, &PathBuf)| {
-            self.refused(*place)
-                .is_some_and(|error| error.kind() == ErrorKind::Cannot && !is_empty(path))
+            self.refused(*place).is_some_and(|error| {
+                error.kind() == ErrorKind::Cannot && !datadir::is_empty_dir(path)
+            })
         };
         self.paths.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
     }

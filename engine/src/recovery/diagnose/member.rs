@@ -570,7 +570,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
     if let Some(index) = report.without_snapfile {
         let message = format!(
             "no server starts on these files: the beginning of the log is missing, or the snapfile that replaces it. The db contains \
-             the entries up to {index}, and the log has the rest: recover a new cluster from them"
+             the entries up to {index}, and the log has the rest"
         );
         found.damage(Verdict::Recoverable, Code::WalPurged, message);
     }

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     base::progress::Progress,
+    input::datadir::is_empty_dir,
     input::member::{Base, Opened, Options, RunLog},
 };
 
@@ -259,9 +260,7 @@ impl Ledger {
 
     /// Adds the line of a path that cannot be opened.
     pub(super) fn unread(&mut self, path: &Path, why: &str) {
-        let is_empty = path.read_dir().is_ok_and(|mut entries| {
-            entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))
-        });
+        let is_empty = is_empty_dir(path);
         self.is_unbounded |= !is_empty;
         self.add(
             path,

@@ -13,7 +13,6 @@ use super::{
 use crate::{
     base::limits::Limits,
     formats::wal::{Log, Segment, SegmentName},
-    input::archive::Unapplied,
     input::datadir,
     input::member::{self, Opened, Options, RunLog},
     keyspace::{mvcc, snapshot::verify},
@@ -74,7 +73,7 @@ impl Ledger {
                 Some(last) => {
                     LedgerLine { revisions: Some((next, last)), ..LedgerLine::left_out(&part.why) }
                 }
-                None if part.why == Unapplied::NOT_CHOSEN => {
+                None if part.is_declined => {
                     LedgerLine::new(LedgerStatus::AsAsked, "another entry was chosen")
                 }
                 None => LedgerLine::unknown(&part.why),
@@ -140,7 +139,12 @@ impl Ledger {
                         .highest
                         .map(|_| remains.line(proof, is_whole && is_own(path)))
                         .transpose()?
-                        .unwrap_or(companion);
+                        .unwrap_or_else(|| match is_named_as_data(path) && !bytes.is_empty() {
+                            true => LedgerLine::unknown(
+                                "it has the name of a db or a log, but nothing in it can be read",
+                            ),
+                            false => companion,
+                        });
                     self.saw(remains.highest.unwrap_or_default());
                     self.is_unbounded |= line.is_open();
                     self.add(path, "file", line);
@@ -229,6 +233,15 @@ fn is_within(path: &Path, input: &Input<'_>, owner: &Opened) -> bool {
 fn is_own(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("db.tmp") || name.starts_with("tmp") || name.ends_with(".snap.db")
+}
+
+/// Whether a person has put a db or a segment aside under this name.
+fn is_named_as_data(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let has = |words: &[&str]| name.split(['.', '-', '_']).any(|word| words.contains(&word));
+    let is_about_data =
+        name.starts_with('.') || has(&["tmp", "lock", "log", "txt", "md5", "sha256"]);
+    has(&["db", "wal"]) && !is_about_data && !is_own(path)
 }
 
 fn is_sound(opened: &Opened, proof: &Proof<'_, '_>) -> bool {

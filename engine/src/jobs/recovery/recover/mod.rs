@@ -249,7 +249,7 @@ impl Found {
     }
 
     /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as compacted, for programs
-    /// that restore without a bump of their own.
+    /// that restore without a bump of their own. A moment in `options` selects an earlier revision.
     ///
     /// # Errors
     /// If there is no state to recover, if [`Options::only_data_dirs`] has left it compressed, and as [`save::save`].
@@ -268,10 +268,12 @@ impl Found {
             .into());
         }
         let order = Order::new(&self.sources(), out, options, progress)?;
+        let state = &state.at_moment(&options.reading, progress)?;
         let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
         if bump == 0 {
             return order.save(state, &origin).map_err(|error| state.root_cause(error));
         }
+        // Clients have seen the newest revision, also if an earlier one is written.
         let revision = crate::recovery::restore::raised(recovery.revision, bump)?;
         let saved = raised(state, revision)
             .and_then(|raised| {

@@ -621,6 +621,10 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
                 (Some(verdict), Some(Discount::RolledBack | Discount::Forgetful)) => {
                     verdict.max(Verdict::RecoverableWithLoss).as_str()
                 }
+                // Its files are sound, but it must not start.
+                (Some(verdict), _) if checked.apart.contains(&place) => {
+                    verdict.max(Verdict::Recoverable).as_str()
+                }
                 (Some(verdict), _) => verdict.as_str(),
             },
             error: one.judged.as_ref().err().cloned(),

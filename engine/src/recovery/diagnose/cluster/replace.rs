@@ -18,6 +18,7 @@ use crate::{
     base::ids::MemberId,
     base::shell,
     keyspace::schema::members::Member,
+    recovery::diagnose::Verdict,
     recovery::start_command::{Node, Start},
 };
 
@@ -311,6 +312,9 @@ impl When {
                 "only if the log of {shown} is lost for good; if its server keeps it outside {} with --wal-dir, just start it",
                 one.path.display()
             )),
+            Some(one) if one.verdict() == Some(Verdict::Healthy) => {
+                Self::Always(format!("the data dir of {shown} does not fit the others"))
+            }
             Some(_) => Self::Always(format!("the data dir of {shown} is damaged")),
         }
     }
