@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 pub mod compare;
 mod entries;
+pub mod etcd;
 
 pub use entries::log;
 

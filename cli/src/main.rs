@@ -33,6 +33,10 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    #[cfg(feature = "live")]
+    if let Some(code) = live::take_role() {
+        return code;
+    }
     exit::on_panic(|| {
         allow_open_files();
         let arguments = match args::parse(output::wrapped) {

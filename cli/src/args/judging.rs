@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use etcdsnap_engine::finding::Code;
+use etcdsnap_engine::{finding::Code, shelf::Shard};
 
 use super::{Inputs, code::CodeParser};
 
@@ -25,6 +25,21 @@ pub struct Verify {
     /// Record in this file what was verified, and continue where the last run stopped.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
+    /// Exit with 1 if the newest sound backup of a job, or the newest moment of an archive, is older than this, such as 26h.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub max_age: Option<Duration>,
+    /// Restore the newest sound backup of each job to a temporary directory, start this program of etcd on it, and write a key.
+    #[arg(long, value_name = "ETCD")]
+    pub rehearse: Option<PathBuf>,
+    /// Verify only share I of N of the jobs, counted from 0.
+    #[arg(long, value_name = "I/N")]
+    pub shard: Option<Shard>,
+    /// Write the result to this file for Prometheus' textfile collector, also after a failure.
+    #[arg(long, value_name = "FILE")]
+    pub metrics: Option<PathBuf>,
+    /// Add this label to the metrics. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = super::snapshots::label)]
+    pub metrics_label: Vec<(String, String)>,
 }
 
 fn share(text: &str) -> Result<f64, &'static str> {

@@ -40,7 +40,7 @@ pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Sides, Un
 pub use recover::Recover;
 #[cfg(feature = "serve")]
 pub use serve::{Clients, Serve};
-pub use shelf::{List, Prune};
+pub use shelf::{Keep, List, Prune};
 pub use snapshots::{Compact, Convert, Packing, Redact, Save};
 pub use time::{At, When};
 pub use undo::{Archive, PutBack};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use etcdsnap_engine::shelf::Age;
+use etcdsnap_engine::shelf::{Age, Policy};
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -20,6 +20,20 @@ pub struct List {
 pub struct Prune {
     /// A directory of backups.
     pub dir: PathBuf,
+    /// Which backups stay.
+    #[command(flatten)]
+    pub keep: Keep,
+    /// Also remove backups without a readable manifest, by the times of their files: plain ones, archives, and encrypted ones without their key.
+    #[arg(long)]
+    pub by_file_time: bool,
+    /// Show what would be removed, without removing it.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// The rules that keep backups.
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+pub struct Keep {
     /// Keep the N newest backups.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_last: Option<u64>,
@@ -41,12 +55,21 @@ pub struct Prune {
     /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d (m is months).
     #[arg(long, value_name = "AGE")]
     pub keep_within: Option<Age>,
-    /// Also remove backups without a readable manifest, by the times of their files: plain ones, archives, and encrypted ones without their key.
-    #[arg(long)]
-    pub by_file_time: bool,
-    /// Show what would be removed, without removing it.
-    #[arg(long)]
-    pub dry_run: bool,
+}
+
+impl Keep {
+    /// The rules as the engine takes them.
+    pub fn policy(&self) -> Policy {
+        Policy {
+            last: self.keep_last.unwrap_or_default(),
+            hourly: self.keep_hourly.unwrap_or_default(),
+            daily: self.keep_daily.unwrap_or_default(),
+            weekly: self.keep_weekly.unwrap_or_default(),
+            monthly: self.keep_monthly.unwrap_or_default(),
+            yearly: self.keep_yearly.unwrap_or_default(),
+            within: self.keep_within.unwrap_or_default(),
+        }
+    }
 }
 
 fn count(text: &str) -> Result<u64, std::num::ParseIntError> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::{Reading, When};
+use super::{Keep, Reading, When};
 
 /// Arguments of `save`.
 #[derive(Debug, Default, Args)]
@@ -12,7 +12,7 @@ pub struct Save {
     /// The data dir, member dir or db file of a stopped or crashed member, or a snapshot.
     #[arg(value_name = "PATH")]
     pub first: PathBuf,
-    /// File to write the snapshot to; `-` is standard output.
+    /// File to write the snapshot to; `-` is standard output. In DIR/, it is compressed and named after its time, cluster and revision.
     #[arg(value_name = "OUT")]
     pub second: Option<PathBuf>,
     /// Same as PATH, for compatibility with etcdutl.
@@ -24,6 +24,9 @@ pub struct Save {
     /// Compression and encryption.
     #[command(flatten)]
     pub packing: Packing,
+    /// Prunes DIR/ afterwards.
+    #[command(flatten)]
+    pub keep: Box<Keep>,
     /// Of several --endpoints, ask the healthiest member.
     #[arg(long, conflicts_with_all = ["second", "data_dir"])]
     pub any: bool,

@@ -25,6 +25,7 @@ mod info;
 mod keys;
 mod kube;
 mod leases;
+mod measured;
 mod members;
 mod page;
 mod pages;

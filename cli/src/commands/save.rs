@@ -1,24 +1,25 @@
 //! `save` and `convert`: write a snapshot.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
     jobs::{
         convert,
-        metrics::Metrics,
-        save::{Options, Saved, save},
+        prune::{self, Pruned},
+        save::{Options, Saved, is_shelf, save},
         writing::{Packing, sources},
     },
     time::Time,
 };
+use serde::Serialize;
 
 use super::{
-    Context,
+    Context, measured,
     written::{DRY_RUN, applied, left_out},
 };
 use crate::{
     args::{self, Connection, Format, Reading},
-    exit::Answer,
+    exit::{Answer, say},
     input,
     output::{self, Table, escape},
     secret,
@@ -37,30 +38,100 @@ pub fn run(
         (args.compact, args.read_back, args.dry_run);
     let sources = path.map(|path| sources(path, &options.reading)).unwrap_or_default();
     let metrics = args.metrics.as_ref().filter(|_| !args.dry_run);
-    let mut metrics =
-        metrics.map(|file| Metrics::begin(file, &sources, out, &context.ui)).transpose()?;
-    if let Some(metrics) = &mut metrics {
-        args.metrics_label.iter().try_for_each(|(name, value)| metrics.label(name, value))?;
-    }
+    let metrics = measured::begin(context, metrics, &args.metrics_label, (&sources, out))?;
     let mut kept = None;
-    let answer = packing(&args.packing).and_then(|packing| {
-        options.packing = packing;
-        match (path, connection) {
-            (Some(path), _) => {
-                input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
-                let saved = kept.insert(save(path, out, &options, &context.ui)?);
-                answer(context, saved, output::json(saved)?, &applied(&saved.state, saved.committed))
-            }
-            (None, Some(_)) if args.when.moment().is_some() => bail!("a running member sends only its newest state: save that, then give the file to `save` with --rev, --at or --before"),
-            #[cfg(feature = "live")]
-            (None, Some(connection)) => crate::live::save(context, args, connection, &options, |saved, json, source| {
-                answer(context, kept.insert(saved), json, source)
-            }),
-            _ => bail!("give an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"),
-        }
-    });
-    let measured = metrics.map_or(Ok(()), |metrics| metrics.finish(kept.as_ref()));
+    let answer = write(context, args, connection, options.clone(), &mut kept);
+    let measured =
+        metrics.map_or(Ok(()), |metrics| metrics.finish_save(kept.as_ref(), answer.is_ok()));
     answer.and_then(|answer| Ok(measured.map(|()| answer)?))
+}
+
+/// Saves and prunes. `kept` gets the snapshot, also if pruning fails.
+fn write(
+    context: &Context,
+    args: &args::Save,
+    connection: Option<&Connection>,
+    mut options: Options,
+    kept: &mut Option<Saved>,
+) -> Result<Answer> {
+    if *args.keep != args::Keep::default() {
+        ensure!(
+            is_shelf(args.out()),
+            "the --keep flags prune a folder: end the output with a slash, as in /backups/"
+        );
+        ensure!(!args.keep.policy().is_empty(), "no rule keeps a backup: give a number above 0");
+    }
+    options.packing = packing(&args.packing)?;
+    match (args.source()?, connection) {
+        (Some(path), _) => {
+            input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
+            let saved = &*kept.insert(save(path, args.out(), &options, &context.ui)?);
+            finish(context, (args, &options), saved, saved, &applied(&saved.state, saved.committed))
+        }
+        (None, Some(_)) if args.when.moment().is_some() => bail!(
+            "a running member sends only its newest state: save that, then give the file to `save` with --rev, --at or --before"
+        ),
+        #[cfg(feature = "live")]
+        (None, Some(connection)) => {
+            crate::live::save(context, args, connection, &options, |received, source| {
+                finish(
+                    context,
+                    (args, &options),
+                    kept.insert(received.saved.clone()),
+                    received,
+                    source,
+                )
+            })
+        }
+        _ => bail!(
+            "give an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
+        ),
+    }
+}
+
+/// Prunes the shelf if there are rules for it, and answers.
+fn finish(
+    context: &Context,
+    (args, saving): (&args::Save, &Options),
+    saved: &Saved,
+    json: impl Serialize,
+    source: &str,
+) -> Result<Answer> {
+    #[derive(Serialize)]
+    struct Json<'j, T> {
+        #[serde(flatten)]
+        json: T,
+        pruned: &'j Pruned,
+    }
+    let mut options = prune::Options::default();
+    (options.reading.unpacking, options.policy) =
+        (saving.reading.unpacking.clone(), args.keep.policy());
+    options.reading.access = saving.reading.access;
+    if options.policy.is_empty() {
+        return answer(context, saved, output::json(&json)?, source);
+    }
+    let pruned = prune::prune_beside(saved, &options, &context.ui).with_context(|| {
+        format!("{} was saved, but its shelf was not pruned", saved.output.path.display())
+    })?;
+    let mut text = source.to_owned();
+    for one in &pruned.backups {
+        let path = escape(&one.backup.path.display().to_string());
+        if one.removed {
+            text +=
+                &format!("{}: {path}\n", if pruned.dry_run { "would remove" } else { "removed" });
+        } else if one.backup.damaged
+            || one.backup.problem.is_some()
+            || one.reasons.contains(&"dated in the future")
+        {
+            say(&format!(
+                "warning: {path} stays and counts for no rule: {}",
+                one.reasons.join(", ")
+            ));
+        }
+    }
+    text +=
+        &format!("backups kept: {}\n", pruned.backups.iter().filter(|one| !one.removed).count());
+    answer(context, saved, output::json(&Json { json, pruned: &pruned })?, &text)
 }
 
 /// Writes the same snapshot in another form.
@@ -132,7 +203,10 @@ fn simple(saved: &Saved, path: &str, source: &str) -> String {
         text += &format!("{kind}: zstd level {}, from {plain}\n", packed.level);
     }
     if let Some(digest) = &saved.digest {
-        text += &format!("sha256: {digest}\n");
+        text += &format!("trailer sha256: {digest}\n");
+    }
+    if let Some(digest) = &saved.file_digest {
+        text += &format!("file sha256: {digest}\n");
     }
     text += source;
     text += &left_out(&saved.v2);

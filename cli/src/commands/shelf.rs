@@ -10,7 +10,6 @@ use etcdsnap_engine::{
         list::{self, Backup, Companion},
         prune,
     },
-    shelf::Policy,
 };
 
 use super::Context;
@@ -51,15 +50,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     (options.reading, options.dry_run) =
         (input::options(context, &Reading::default())?, args.dry_run);
     options.by_file_time = args.by_file_time;
-    options.policy = Policy {
-        last: args.keep_last.unwrap_or_default(),
-        hourly: args.keep_hourly.unwrap_or_default(),
-        daily: args.keep_daily.unwrap_or_default(),
-        weekly: args.keep_weekly.unwrap_or_default(),
-        monthly: args.keep_monthly.unwrap_or_default(),
-        yearly: args.keep_yearly.unwrap_or_default(),
-        within: args.keep_within.unwrap_or_default(),
-    };
+    options.policy = args.keep.policy();
     let pruned = prune::prune(&args.dir, &options, &context.ui)?;
     let removed = if pruned.dry_run { "would remove" } else { "removed" };
     let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"]).left();

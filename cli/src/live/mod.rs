@@ -7,13 +7,17 @@ mod certificate;
 mod client;
 mod endpoint;
 mod explain;
+mod rehearse;
 mod save;
 mod session;
 mod settings;
 mod srv;
 mod suggest;
+mod tether;
 mod traits;
 mod trust;
 
+pub use rehearse::Server;
 pub use save::save;
 pub use session::Session;
+pub use tether::take_role;

@@ -5,8 +5,8 @@ use std::{path::Path, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     jobs::{
-        receive::{Receiver, Sender, Transfer},
-        save::{Options, Saved},
+        receive::{Received, Receiver, Sender, Transfer},
+        save::Options,
     },
     progress::Progress as _,
 };
@@ -31,13 +31,13 @@ const ATTEMPTS: u64 = 3;
 /// How often to look for Ctrl-C while a member is silent.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Saves the snapshot of a running member. `answer` gets it with its JSON and a line about the member.
+/// Saves the snapshot of a running member. `answer` gets it with a line about the member.
 pub fn save(
     context: &Context,
     args: &Save,
     connection: &Connection,
     options: &Options,
-    answer: impl FnOnce(Saved, String, &str) -> Result<Answer>,
+    answer: impl FnOnce(&Received, &str) -> Result<Answer>,
 ) -> Result<Answer> {
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
     let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
@@ -62,9 +62,7 @@ pub fn save(
     for error in &received.sender.errors {
         context.warn(&format!("warning: the member reports: {error}"));
     }
-    let (json, source) =
-        (output::json(&received)?, source(&received.sender, received.member_name.as_deref()));
-    answer(received.saved, json, &source)
+    answer(&received, &source(&received.sender, received.member_name.as_deref()))
 }
 
 /// Formats the lines about the member.

@@ -38,6 +38,24 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// For a server that this program has started, and to which the user's flags and variables do not apply.
+    pub fn with_token(token: String) -> Self {
+        let patience = Duration::from_secs(60);
+        Self {
+            endpoints: Vec::new(),
+            ca: None,
+            client: None,
+            server_name: None,
+            skips_verification: false,
+            prefers_tls: false,
+            user: None,
+            token: Some(token),
+            dial_timeout: Duration::from_secs(1),
+            command_timeout: None,
+            keepalive: (patience, patience),
+        }
+    }
+
     pub fn parsed_endpoints(&self) -> Result<Vec<Endpoint>> {
         self.endpoints.iter().map(|one| Endpoint::parse(one, self.prefers_tls)).collect()
     }

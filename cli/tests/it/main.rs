@@ -34,6 +34,7 @@ mod lent;
 mod looks;
 mod mending;
 mod moments;
+mod nightly;
 mod odd_dirs;
 mod outputs;
 mod packed;

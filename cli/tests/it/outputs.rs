@@ -454,7 +454,8 @@ fn save_takes_two_paths_and_prints_a_summary() {
         format!("revision: {}", status["revision"]),
         format!("keys: {}", status["totalKey"]),
         format!("({} bytes)", saved.len()),
-        format!("sha256: {}", first["sha256"].as_str().unwrap()),
+        format!("trailer sha256: {}", first["sha256"].as_str().unwrap()),
+        format!("file sha256: {}", first["fileSha256"].as_str().unwrap()),
         format!("WAL entries applied: {}; not known to be committed: 0", first["entriesReplayed"]),
     ] {
         assert!(said.contains(&line), "{line} in {said}");

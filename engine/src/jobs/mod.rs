@@ -60,7 +60,7 @@ pub use reading::sink::{Long, Sink};
 pub use reading::wording::{PlainWords, Words};
 #[cfg(feature = "kube")]
 pub use recovery::restore_nodes;
-pub use recovery::{doctor, recover, repair_membership, restore};
+pub use recovery::{doctor, recover, rehearsal, repair_membership, restore};
 pub use undo::{archive, deletion, put_back};
 pub use writing::{Output, Planned, Removed};
 

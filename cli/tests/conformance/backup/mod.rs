@@ -12,6 +12,7 @@ pub mod live;
 pub mod live_flags;
 pub mod packings;
 pub mod plaintext;
+pub mod proven;
 pub mod saving;
 pub mod shelf;
 pub mod stores;
@@ -31,6 +32,7 @@ pub fn trials(suite: &mut Suite) {
     in_place::trials(suite);
     shelf::trials(suite);
     live::trials(suite);
+    proven::trials(suite);
     live_flags::trials(suite);
     certificates::trials(suite);
     buckets::trials(suite);

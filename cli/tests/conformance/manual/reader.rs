@@ -60,6 +60,7 @@ impl Reader {
         ];
         desk.ok(FILES)?;
         symlink(ours::command().get_program(), dir.join("bin/etcdsnap"))?;
+        symlink(&programs(Line::V37)?.etcd, dir.join("bin/etcd"))?;
         symlink(&programs(Line::V37)?.etcdctl, dir.join("bin/etcdctl"))?;
         symlink(&programs(Line::V37)?.etcdutl, dir.join("bin/etcdutl"))?;
         symlink(programs(Line::V37)?.etcd.with_file_name(""), dir.join("opt/etcd-3.7"))?;

@@ -23,6 +23,10 @@ impl<T> Staged<T> {
         Self { stage, target, about }
     }
 
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Staged<U> {
+        Staged { stage: self.stage, target: self.target, about: change(self.about) }
+    }
+
     /// The description of the file.
     pub fn about(&self) -> &T {
         &self.about

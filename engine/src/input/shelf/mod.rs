@@ -3,11 +3,16 @@
 //! This module reads no backup. Start at [`Policy`] and [`State`].
 
 mod chain;
+mod job;
 mod names;
+mod own;
 mod policy;
 mod state;
 
 pub(crate) use chain::{Chain, Link, chains};
+pub use job::Shard;
+pub(crate) use job::job;
 pub(crate) use names::{Promise, is_packed, shape};
+pub(crate) use own::Name;
 pub use policy::{Age, Policy};
 pub use state::{Note, State};

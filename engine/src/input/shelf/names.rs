@@ -97,7 +97,7 @@ fn begins_date(runs: &[&str]) -> bool {
     }
 }
 
-fn is_of_calendar(word: &str) -> bool {
+pub(super) fn is_of_calendar(word: &str) -> bool {
     const NAMES: &str = "january february march april may june july august september october november december \
                          monday tuesday wednesday thursday friday saturday sunday";
     NAMES.split(' ').any(|name| {

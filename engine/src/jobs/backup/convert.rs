@@ -74,11 +74,13 @@ pub(crate) fn copy(
 ) -> Result<Written, Error> {
     let (Order { outlet, options, .. }, progress) = (order, order.progress);
     let snapshot_bytes = input.bytes().len() as u64;
-    let bytes = match order.level {
-        _ if options.dry_run => snapshot_bytes,
+    let (bytes, file_digest) = match order.level {
+        _ if options.dry_run => (snapshot_bytes, None),
         Some(level) => {
             let contents = Contents::File { bytes: input.bytes(), sha256 };
-            options.packing.write(level, (input, origin()?), contents, outlet, progress)?.1
+            let stored =
+                options.packing.write(level, (input, origin()?), contents, outlet, progress)?;
+            (stored.bytes, stored.file_digest)
         }
         None => {
             outlet.planned(order.on.as_ref(), snapshot_bytes).check()?;
@@ -90,12 +92,12 @@ pub(crate) fn copy(
                     out.write_all(step).map_err(snapshot::Error::Stream)
                 })
             });
-            written?.1
+            (written?.1, sha256.or_else(|| Some(Digest::of(input.bytes()))))
         }
     };
     let digest = match input.image().trailer() {
         Trailer::Present(digest) => Some(digest),
         Trailer::Absent | Trailer::Odd { .. } => None,
     };
-    Ok(Written { bytes, snapshot_bytes, digest })
+    Ok(Written { bytes, snapshot_bytes, digest, file_digest })
 }

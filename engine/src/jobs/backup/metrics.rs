@@ -1,4 +1,4 @@
-//! Writes the result of a backup for the textfile collector of Prometheus' node exporter.
+//! Writes the result of a backup or a verification for the textfile collector of Prometheus' node exporter.
 
 use std::{
     fs,
@@ -22,6 +22,22 @@ const OF_SUCCESS: [(&str, &str); 4] = [
     ("revision", "Revision of the last snapshot."),
     ("keys", "Live keys in the last snapshot."),
 ];
+
+/// What a verification found.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Counts {
+    /// Backups without damage.
+    pub sound: usize,
+    /// Backups that are damaged or ruined.
+    pub damaged: usize,
+    /// Backups that could not be read.
+    pub unverified: usize,
+    /// Jobs without a recent sound backup, if their age was checked.
+    pub stale_jobs: Option<usize>,
+    /// Backups that a server did not serve, if that was tried.
+    pub failed_rehearsals: Option<usize>,
+}
 
 /// A checked file for the metrics of a backup that has begun.
 #[derive(Debug)]
@@ -92,11 +108,19 @@ impl Metrics {
     /// # Errors
     /// If the file cannot be written.
     pub fn finish(self, saved: Option<&Saved>) -> Result<(), Error> {
+        self.finish_save(saved, saved.is_some())
+    }
+
+    /// Like [`Metrics::finish`], for a run that can still fail after it has saved a snapshot.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn finish_save(self, saved: Option<&Saved>, is_success: bool) -> Result<(), Error> {
         let now = Time::from(SystemTime::now()).seconds().to_string();
-        let seconds = format!("{:.3}", self.started.elapsed().as_secs_f64());
+
         let values = match saved {
             Some(Saved { bytes, revision, keys, .. }) => {
-                [now.clone(), bytes.to_string(), revision.to_string(), keys.to_string()].map(Some)
+                [now, bytes.to_string(), revision.to_string(), keys.to_string()].map(Some)
             }
             None => {
                 let before = fs::read_to_string(self.target.given()).unwrap_or_default();
@@ -106,14 +130,7 @@ impl Metrics {
                 })
             }
         };
-        let of_run = [
-            (
-                ("success", "Whether the last run saved a snapshot."),
-                u8::from(saved.is_some()).to_string(),
-            ),
-            (("last_run_timestamp_seconds", "When the last run ended."), now),
-            (("duration_seconds", "How long the last run took."), seconds),
-        ];
+        let of_run = self.of_run("Whether the last run saved a snapshot.", is_success);
         let of_success =
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
         write_small(
@@ -121,6 +138,49 @@ impl Metrics {
             self.text("save", of_run.into_iter().chain(of_success)).as_bytes(),
             MODE,
         )
+    }
+
+    /// Writes the file for a verification. `counts` is `None` if the run failed as a whole.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn finish_verify(self, counts: Option<Counts>, is_success: bool) -> Result<(), Error> {
+        let counted = counts.into_iter().flat_map(|counts| {
+            [
+                (("sound_backups", "Backups without damage."), Some(counts.sound)),
+                (("damaged_backups", "Backups that are damaged or ruined."), Some(counts.damaged)),
+                (
+                    ("unverified_backups", "Backups that could not be read."),
+                    Some(counts.unverified),
+                ),
+                (("stale_jobs", "Jobs without a recent sound backup."), counts.stale_jobs),
+                (
+                    ("failed_rehearsals", "Backups that etcd did not serve."),
+                    counts.failed_rehearsals,
+                ),
+            ]
+        });
+        let counted = counted.filter_map(|(about, count)| Some((about, count?.to_string())));
+        let of_run = self.of_run("Whether the last run found everything in order.", is_success);
+        self.write("verify", of_run.into_iter().chain(counted))
+    }
+
+    fn of_run(
+        &self,
+        success: &'static str,
+        is_success: bool,
+    ) -> [((&'static str, &'static str), String); 3] {
+        [
+            (("success", success), u8::from(is_success).to_string()),
+            (
+                ("last_run_timestamp_seconds", "When the last run ended."),
+                Time::from(SystemTime::now()).seconds().to_string(),
+            ),
+            (
+                ("duration_seconds", "How long the last run took."),
+                format!("{:.3}", self.started.elapsed().as_secs_f64()),
+            ),
+        ]
     }
 
     /// Replaces the file with the gauges of a `job`: the name and the help of each, and its value.

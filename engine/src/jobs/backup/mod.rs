@@ -2,6 +2,7 @@
 
 pub mod compact;
 pub mod convert;
+mod freshness;
 pub mod list;
 pub mod metrics;
 pub mod moments;

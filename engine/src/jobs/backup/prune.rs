@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::{
     list::Backup,
+    save::Saved,
     shelved::{Depth, Item, Origin, Role, Shelf, series},
     verify,
 };
@@ -18,15 +19,17 @@ use crate::{
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::{IoError, sync_directory},
+    base::time::Time,
     error::{Cause, Error},
     input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
     input::container::Facts,
     input::member,
-    input::shelf::Policy,
+    input::shelf::{Name, Policy},
     jobs::{
         ask_container,
         reading::{input::of_archive, json},
     },
+    keyspace::snapshot::Hashed,
 };
 
 /// What to keep.
@@ -42,6 +45,17 @@ pub struct Options {
     /// Whether backups without a readable manifest count too, by the times of their files. The rules then apply to each series
     /// of names on its own.
     pub by_file_time: bool,
+}
+
+impl Options {
+    fn require_rule(&self) -> Result<(), Error> {
+        match self.policy.is_empty() {
+            true => {
+                Err(Cause::Option("no rule keeps a backup, so nothing was removed".into()).into())
+            }
+            false => Ok(()),
+        }
+    }
 }
 
 /// What happened to the backups, or would happen.
@@ -86,9 +100,7 @@ fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok
 /// # Errors
 /// If the policy is empty, the directory cannot be read, or a backup cannot be deleted.
 pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Pruned, Error> {
-    if options.policy.is_empty() {
-        return Err(Cause::Option("no rule keeps a backup, so nothing was removed".into()).into());
-    }
+    options.require_rule()?;
     let reading = &options.reading;
     let items = Shelf::of(dir, Depth::Top, reading, progress)?.items;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
@@ -112,8 +124,91 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     }
     let mut unverified = Vec::new();
     for group in groups.into_values() {
-        unverified.extend(decide(group, options, progress)?);
+        unverified.extend(decide(group, SystemTime::now().into(), options, progress)?);
     }
+    carry_out(dir, all, unverified, options, progress)
+}
+
+/// Prunes the shelf on which `saved` got its name, after reading that backup again. It only removes backups with such a name and of
+/// the same cluster, and never `saved`. It needs no key: the name of an encrypted backup has its time and revision.
+///
+/// # Errors
+/// If `saved` has another kind of name or is not stored as it was written, and as [`prune`].
+pub fn prune_beside(
+    saved: &Saved,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Pruned, Error> {
+    options.require_rule()?;
+    let (path, reading) = (&saved.output.path, &options.reading);
+    let refused = |why: &str| {
+        Error::new(Cause::Option(format!("{why}, so nothing was removed").into())).at(path)
+    };
+    let (new, dir) = Name::of(path)
+        .zip(path.parent())
+        .ok_or_else(|| refused("the name of the backup has no time, cluster and revision"))?;
+    if !saved.output.dry_run && !is_stored(saved, reading, progress)? {
+        return Err(refused("the new backup differs from what was written"));
+    }
+    let is_own = |other: &Path| {
+        Name::of(other).is_some_and(|name| name.cluster == new.cluster && name != new)
+    };
+    let items = Shelf::only(&is_own, dir, Depth::Top, reading, progress)?.items;
+    let file = Stored { path: path.clone(), bytes: saved.bytes, modified: new.time };
+    let item = Item { file, role: Role::Backup, shape: String::new(), chain: None };
+    let mut all = vec![Judged { is_new: true, ..Judged::by_name(&item, new) }];
+    for item in &items {
+        all.push(
+            match Name::of(&item.file.path)
+                .filter(|name| name.is_encrypted && item.role == Role::Backup)
+            {
+                Some(name) => Judged::by_name(item, name),
+                None => Judged::new(item, options, progress)?,
+            },
+        );
+    }
+    // A name has no fraction of a second.
+    all.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
+    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.is_new));
+    let (group, others): (Vec<_>, Vec<_>) =
+        all.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
+    others.into_iter().for_each(Judged::leave);
+    // What is dated after the new backup comes from a wrong clock, this one or that one, and stays.
+    decide(group, new.time.min(SystemTime::now().into()), options, progress)?;
+    let options = Options { dry_run: options.dry_run || saved.output.dry_run, ..options.clone() };
+    carry_out(dir, all, Vec::new(), &options, progress)
+}
+
+fn is_stored(
+    saved: &Saved,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<bool, Error> {
+    const STEP: u64 = 4 << 20;
+    let path = &saved.output.path;
+    let file = reading.unpacking.bytes(path, progress).map_err(of_archive(path))?;
+    let (mut hashed, mut bytes) = (Hashed::default(), Vec::new());
+    progress.begin("verify", file.size());
+    while hashed.len_bytes() < file.size() {
+        progress.go_on()?;
+        bytes.resize((file.size() - hashed.len_bytes()).min(STEP) as usize, 0);
+        file.read_into(hashed.len_bytes(), &mut bytes).map_err(of_archive(path))?;
+        hashed.add(&bytes);
+        progress.advance(bytes.len() as u64);
+    }
+    Ok(Some(hashed.digest()) == saved.file_digest)
+}
+
+/// Removes the backups that were decided to go.
+fn carry_out(
+    dir: &Path,
+    all: Vec<Judged<'_>>,
+    unverified: Vec<PathBuf>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Pruned, Error> {
+    let reading = &options.reading;
+
     for one in all.iter().filter(|one| one.removed && !options.dry_run) {
         progress.go_on()?;
         // In this order, whatever a kill leaves is the beginning of a chain.
@@ -171,14 +266,15 @@ fn numbered_series(
 /// Applies the policy to one group, which is sorted with the newest first. Returns its newest backup if none is verified.
 fn decide(
     mut backups: Vec<&mut Judged<'_>>,
+    now: Time,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<PathBuf>, Error> {
-    let now = SystemTime::now().into();
-    let (mut at, mut has_sound) = (0, false);
+    let (mut at, mut has_sound) = (0, backups.iter().any(|one| one.is_new));
     'again: loop {
         let times: Vec<_> = backups.iter().map(|one| one.backup.time).collect();
-        for (one, reasons) in backups.iter_mut().zip(options.policy.reasons(&times, now)) {
+        for (one, mut reasons) in backups.iter_mut().zip(options.policy.reasons(&times, now)) {
+            reasons.extend(one.is_new.then_some("new"));
             (one.removed, one.reasons) = (reasons.is_empty(), reasons);
         }
         // An old snapshot that was compressed only lately has a late time.
@@ -256,6 +352,8 @@ struct Judged<'i> {
     reasons: Vec<&'static str>,
     /// Whether it counts although the caller cannot decrypt it.
     is_locked: bool,
+    /// Whether it was just written and verified.
+    is_new: bool,
 }
 
 impl<'i> Judged<'i> {
@@ -275,7 +373,13 @@ impl<'i> Judged<'i> {
         } else {
             Backup::by_manifest(item, reading, progress)?
         };
-        Ok(Self { item, backup, removed: false, reasons: Vec::new(), is_locked })
+        Ok(Self { item, backup, removed: false, reasons: Vec::new(), is_locked, is_new: false })
+    }
+
+    fn by_name(item: &'i Item, name: Name) -> Self {
+        let mut backup = Backup::unread(item);
+        (backup.cluster_id, backup.revision) = (Some(name.cluster), Some(name.revision));
+        Self { item, backup, removed: false, reasons: Vec::new(), is_locked: true, is_new: false }
     }
 
     /// Returns whether the backup is sound. Unless it is to be verified `completely`, its checksums decide.

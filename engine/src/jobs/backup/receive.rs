@@ -136,7 +136,7 @@ pub struct Expected {
 pub struct Receiver<'r>(Order<'r>);
 
 impl<'r> Receiver<'r> {
-    /// Checks `out`, before anything is asked of a member.
+    /// Checks `out`, before anything is asked of a member. It may be a [shelf](super::save::is_shelf).
     ///
     /// # Errors
     /// If `out` cannot be written.
@@ -151,7 +151,7 @@ impl<'r> Receiver<'r> {
             )
             .into());
         }
-        Order::new(&[], out, options, progress).map(Self)
+        Order::for_file_or_shelf(&[], out, options, progress).map(Self)
     }
 
     /// Checks that the snapshot of `sender` fits, as far as its size is known.
@@ -253,7 +253,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, sender, mut file, hasher, last, bytes } = self;
+        let Self { order, sender, mut file, hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -272,6 +272,11 @@ impl Transfer<'_> {
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
         let input = Input::of_source(label, source);
+        let time = options.packing.time();
+        let named =
+            order.is_shelf.then(|| order.named(&input, time, sender.cluster_id)).transpose()?;
+        let order = named.as_ref().unwrap_or(order);
+        let (trailer, sha256) = Digest::with_file(hasher);
         refuse_worse(order, &sender, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
@@ -280,7 +285,7 @@ impl Transfer<'_> {
                 cluster_id: Some(sender.cluster_id),
                 member_id: Some(sender.member_id),
                 etcd_version: Some(sender.etcd_version.clone()),
-                ..Origin::of(&input, &options.reading, options.packing.created, progress)?
+                ..Origin::of(&input, &options.reading, Some(time), progress)?
             })
         };
         let mut saved = match file {
@@ -288,7 +293,7 @@ impl Transfer<'_> {
                 let (synced, verification) =
                     write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
                 synced.map_err(IoError::at("sync", stage.path()))?;
-                let written = Written::plain(bytes, Some(Digest(hasher.finalize().into())));
+                let written = Written::plain(bytes, Some(trailer), Some(sha256));
                 let saved = order.answer(&input, &written, verification)?;
                 stage.commit()?;
                 saved
@@ -296,7 +301,7 @@ impl Transfer<'_> {
             Landing::Temporary(_) if options.compact => order.save(&input, &origin)?,
             Landing::Temporary(_) => {
                 let verification = verify()?;
-                let sha256 = Digest(hasher.chain_update(last).finalize().into());
+
                 order.answer(&input, &copy(order, &input, Some(sha256), &origin)?, verification)?
             }
         };

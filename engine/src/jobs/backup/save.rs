@@ -6,11 +6,13 @@ use serde::Serialize;
 
 use crate::{
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
-    error::Error,
+    base::{ids::ClusterId, time::Time},
+    error::{Cause, Error},
     formats::bolt::Db,
     input::container::Contents,
     input::member::{self, Committed},
     input::v2store::Summary,
+    input::{archive::is_local, shelf::Name},
     jobs::{
         Input, Output, Planned, StateRead,
         reading::input::of_archive,
@@ -53,9 +55,12 @@ pub struct Saved {
     /// How the snapshot was compressed; `None` for a plain one.
     #[serde(flatten)]
     pub packed: Option<Packed>,
-    /// SHA-256 of the database; `None` for a dry run.
+    /// SHA-256 of the database, which is the snapshot's trailer; `None` for a dry run.
     #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
     pub digest: Option<Digest>,
+    /// SHA-256 of the output as it is stored, which `sha256sum` prints; `None` for a dry run.
+    #[serde(rename = "fileSha256", skip_serializing_if = "Option::is_none")]
+    pub file_digest: Option<Digest>,
     /// The store's latest revision.
     pub revision: i64,
     /// Number of live keys.
@@ -82,7 +87,8 @@ pub struct Saved {
 }
 
 /// Verifies the input at `path` and writes its snapshot to `out`, a file, a stream or an object; `-` is standard
-/// output. A file or object appears only when it is complete.
+/// output. A file or object appears only when it is complete. If `out` ends with a slash, the snapshot is compressed, and gets
+/// a name in that folder with its time, cluster and revision.
 ///
 /// # Errors
 /// If the input is damaged, cannot be read or changes meanwhile, or if `out` cannot be written.
@@ -93,13 +99,29 @@ pub fn save(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    let order = Order::new(&sources(path, &options.reading), out, options, progress)?;
+    let order = Order::for_file_or_shelf(&sources(path, &options.reading), out, options, progress)?;
     Input::work_on(path, &options.reading, progress, |input| {
         input.require_sound(&options.reading, progress)?;
         let input = &input.at_moment(&options.reading, progress)?;
-        order
-            .save(input, &|| Origin::of(input, &options.reading, options.packing.created, progress))
+        let origin = |created| Origin::of(input, &options.reading, created, progress);
+        if !order.is_shelf {
+            return order.save(input, &|| origin(options.packing.created));
+        }
+        // A copy of a compressed snapshot keeps its time.
+        let stated = input.manifest().filter(|_| input.report().is_none()).map(|it| &it.facts);
+        let time = stated.map_or_else(|| options.packing.time(), |facts| facts.created);
+        let cluster = input.raft_identity(&options.reading).map(|raft| raft.cluster);
+        let cluster = stated.and_then(|facts| facts.cluster_id).or(cluster).ok_or_else(|| {
+   let message = "the input does not show its cluster, so the snapshot cannot be named after it: name a file, not a directory";
+   Error::new(Cause::Option(message.into())).at(out)
+ })?;
+        order.named(input, time, cluster)?.save(input, &|| origin(Some(time)))
     })
+}
+
+/// Whether `out` names a folder or a prefix, in which a snapshot gets a name of its own.
+pub fn is_shelf(out: &Path) -> bool {
+    out.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
 /// The checked output and options of a snapshot.
@@ -109,6 +131,8 @@ pub(crate) struct Order<'o> {
     pub level: Option<i32>,
     /// The filesystem of the output, with the space that it had before the job.
     pub on: Option<Filesystem>,
+    /// Whether the output is a folder, in which [`Order::named`] must still choose a name.
+    pub is_shelf: bool,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
 }
@@ -132,7 +156,38 @@ impl<'o> Order<'o> {
         if options.read_back {
             outlet.read_back = ReadBack::All;
         }
-        Ok(Self { on: outlet.filesystem(), outlet, level, options, progress })
+        Ok(Self { on: outlet.filesystem(), outlet, level, is_shelf: false, options, progress })
+    }
+
+    /// Like [`Order::new`], but `out` may be a folder or a prefix, with a slash at its end.
+    pub fn for_file_or_shelf(
+        sources: &[&Path],
+        out: &Path,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        if !is_shelf(out) {
+            return Self::new(sources, out, options, progress);
+        }
+        // Creating it could hide a mount that is missing.
+        if is_local(out) && !out.is_dir() {
+            let message = "there is no such directory: create or mount it, or leave out the slash to name a file";
+            return Err(Error::new(Cause::Option(message.into())).at(out));
+        }
+        let is_encrypted = options.packing.recipients.is_some();
+        let any =
+            Name { time: options.packing.time(), cluster: ClusterId(0), revision: 0, is_encrypted };
+        let mut order = Self::new(sources, &out.join(any.to_string()), options, progress)?;
+        (order.is_shelf, order.outlet.output.path) = (true, out.to_owned());
+        Ok(order)
+    }
+
+    /// The order for the snapshot of `input` on this shelf.
+    pub fn named(&self, input: &Input, time: Time, cluster: ClusterId) -> Result<Self, Error> {
+        let is_encrypted = self.options.packing.recipients.is_some();
+        let name = Name { time, cluster, revision: input.revisions()?.0, is_encrypted };
+        let out = self.outlet.output.path.join(name.to_string());
+        Self::new(&[], &out, self.options, self.progress)
     }
 
     /// Verifies `input` and writes its snapshot.
@@ -171,6 +226,7 @@ impl<'o> Order<'o> {
                 .level
                 .map(|level| self.options.packing.packed(level, written.snapshot_bytes)),
             digest: written.digest,
+            file_digest: written.file_digest,
             revision,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: state.report.is_some(),
@@ -200,11 +256,12 @@ pub(crate) struct Written {
     /// The same before compression.
     pub snapshot_bytes: u64,
     pub digest: Option<Digest>,
+    pub file_digest: Option<Digest>,
 }
 
 impl Written {
-    pub fn plain(bytes: u64, digest: Option<Digest>) -> Self {
-        Self { bytes, snapshot_bytes: bytes, digest }
+    pub fn plain(bytes: u64, digest: Option<Digest>, file_digest: Option<Digest>) -> Self {
+        Self { bytes, snapshot_bytes: bytes, digest, file_digest }
     }
 }
 
@@ -220,7 +277,7 @@ impl Saving<'_> {
         } else {
             snapshot::length(&self.db)
         };
-        Ok((Written::plain(bytes, None), verification))
+        Ok((Written::plain(bytes, None, None), verification))
     }
 
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
@@ -230,9 +287,9 @@ impl Saving<'_> {
         let (written, _) =
             outlet.write(input, snapshot::length(&db), progress, |out| match options.compact {
                 true => {
-                    snapshot::compact_stream(&Rewrite::new(db), out, progress).map(Written::from)
+                    snapshot::rewrite_to_stream(&Rewrite::new(db), out, progress).map(Written::from)
                 }
-                false => snapshot::write(&db, out, progress).map(Written::from),
+                false => snapshot::copy(&db, None, out, progress).map(Written::from),
             })?;
         Ok((written, verification))
     }
@@ -260,10 +317,17 @@ impl Saving<'_> {
             Some(_) => Contents::File { bytes: input.bytes(), sha256 },
             None => Contents::Database { metas: &metas, pages },
         };
-        let (digest, bytes) =
-            options.packing.write(level, (input, origin), contents, outlet, progress)?;
+        let stored = options.packing.write(level, (input, origin), contents, outlet, progress)?;
         let snapshot_bytes = snapshot::length(&db);
-        Ok((Written { bytes, snapshot_bytes, digest: digest.or(carried) }, verification))
+        Ok((
+            Written {
+                bytes: stored.bytes,
+                snapshot_bytes,
+                digest: stored.trailer.or(carried),
+                file_digest: stored.file_digest,
+            },
+            verification,
+        ))
     }
 
     /// Writes the live pages to a temporary snapshot, and returns it with its digest. The index needs the places of the records in it.
@@ -285,27 +349,30 @@ impl Saving<'_> {
         if self.options.compact {
             let rewrite = Rewrite::new(*db);
             let write = |progress: &dyn Progress| {
-                snapshot::compact_file(&rewrite, Form::Snapshot, out, read_back, progress)
+                snapshot::rewrite_to_file(&rewrite, Form::Snapshot, out, read_back, progress)
             };
             let (staged, verification) = write_while_verifying(self.progress, write, verify)?;
             return Ok((self.input.publish(staged?, self.progress)?.into(), verification));
         }
-        let known = snapshot::carried_digest(&self.input.image(), db);
+        let image = self.input.image();
+        let known = snapshot::carried_digest(&image, db).filter(|_| image.behind() == 0);
         let write =
-            |progress: &dyn Progress| snapshot::save_file(db, known, out, read_back, progress);
+            |progress: &dyn Progress| snapshot::copy_to_file(db, known, out, read_back, progress);
         let (staged, verification) = write_while_verifying(self.progress, write, verify)?;
-        Ok((self.input.publish(staged?, self.progress)?.into(), verification))
+        let (saved, file_digest) = self.input.publish(staged?, self.progress)?;
+        // With a known digest, the output equals the input.
+        Ok(((saved, file_digest.or(verification.file_digest)).into(), verification))
     }
 }
 
-impl From<snapshot::Saved> for Written {
-    fn from(saved: snapshot::Saved) -> Self {
-        Self::plain(saved.bytes, Some(saved.digest))
+impl From<(snapshot::Saved, Option<Digest>)> for Written {
+    fn from((saved, file_digest): (snapshot::Saved, Option<Digest>)) -> Self {
+        Self::plain(saved.bytes, Some(saved.digest), file_digest)
     }
 }
 
-impl From<snapshot::Compacted> for Written {
-    fn from(compacted: snapshot::Compacted) -> Self {
-        Self::plain(compacted.bytes, compacted.digest)
+impl From<(snapshot::Compacted, Option<Digest>)> for Written {
+    fn from((compacted, file_digest): (snapshot::Compacted, Option<Digest>)) -> Self {
+        Self::plain(compacted.bytes, compacted.digest, file_digest)
     }
 }

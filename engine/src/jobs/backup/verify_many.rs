@@ -4,10 +4,13 @@ use std::{
     collections::BTreeSet,
     hash::{BuildHasher as _, RandomState},
     path::{Path, PathBuf},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
+pub use super::freshness::Job;
 use super::{
+    freshness::Jobs,
     shelved::{Companion, Depth, Role, Shelf},
     verify::{self, Verified, verify},
 };
@@ -15,9 +18,10 @@ use crate::{
     base::progress::Progress,
     error::{Error, ErrorKind},
     input::archive::{self, is_local, is_url},
+    input::continuous::Run,
     input::datadir::{self, locate},
     input::member,
-    input::shelf::{Note, State},
+    input::shelf::{Chain, Note, Shard, State, job},
     jobs::{
         Answered, ask_container,
         reading::input::of_archive,
@@ -38,6 +42,34 @@ pub struct Options {
     pub max_duration: Option<Duration>,
     /// A file that remembers where the next run continues. Without it, a part begins at a random chunk.
     pub state: Option<PathBuf>,
+    /// Verify only this share of the jobs, and open no file of the others. The continuous archives on a shelf are jobs too.
+    pub shard: Option<Shard>,
+    /// Whether to find the newest sound backup of each job. The continuous archives on a shelf are then verified too.
+    pub with_jobs: bool,
+}
+
+impl Options {
+    fn with_archives(&self) -> bool {
+        self.with_jobs || self.shard.is_some()
+    }
+}
+
+/// What a run found besides the result of each input.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The files on the shelves that are no backups.
+    pub companions: Vec<Companion>,
+    /// The jobs, with [`Options::with_jobs`].
+    pub jobs: Vec<Job>,
+}
+
+/// An input to verify.
+struct Listed {
+    path: PathBuf,
+    job: PathBuf,
+    /// Its deltas, or why it cannot be listed.
+    chain: Result<Option<Arc<Chain>>, Error>,
 }
 
 /// Like [`verify_shelves`], without the companions.
@@ -62,45 +94,52 @@ pub fn verify_shelves(
     paths: &[PathBuf],
     options: &Options,
     progress: &dyn Progress,
-    mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
+    report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
 ) -> Result<Vec<Companion>, Error> {
+    Ok(verify_jobs(paths, options, progress, report)?.companions)
+}
+
+/// Like [`verify_shelves`], with the jobs.
+///
+/// # Errors
+/// As [`verify_shelves`].
+pub fn verify_jobs(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+    mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
+) -> Result<Summary, Error> {
     let (started, reading) = (Instant::now(), &options.each.reading);
-    let (mut inputs, mut chains, mut companions) = (Vec::new(), Vec::new(), Vec::new());
-    for path in paths {
-        match shelf(path, reading, progress) {
-            Ok(Some(shelf)) => {
-                companions.extend(shelf.companions);
-                shelf.items.into_iter().for_each(|item| {
-                    inputs.push(item.file.path);
-                    chains.push(Ok(item.chain));
-                });
-            }
-            alone => {
-                inputs.push(path.clone());
-                chains.push(alone.map(|_| None));
-            }
-        }
-    }
+    let (mut companions, mut jobs) = (Vec::new(), Jobs::default());
+    let listed = Vec::from_iter(
+        paths.iter().flat_map(|path| list(path, options, &mut companions, progress)),
+    );
+    let inputs = Vec::from_iter(listed.iter().map(|one| one.path.clone()));
     let sources: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
     let state_file = options.state.as_deref();
     let target = state_file.map(|file| file_target(&sources, file, progress)).transpose()?;
     let mut state = state_file.map(State::read).transpose()?;
     let stored = |path: &Path| reading.unpacking.stored(path).map_err(of_archive(path));
-    for (done, (path, chain)) in inputs.iter().zip(chains).enumerate() {
+    for (done, Listed { path, job, chain }) in listed.into_iter().enumerate() {
+        let (path, mut options) = (&path, options.clone());
         let left = options.max_duration.map(|all| all.saturating_sub(started.elapsed()));
         let time = left.map(|left| left / u32::try_from(inputs.len() - done).unwrap_or(u32::MAX));
         let verify = |chain| {
-            let mut options = options.clone();
             options.each.reading.chain = chain;
             // Without its note, a part of a backup that is known to be damaged would be called sound.
             let file = if state.is_some() { stored(path)? } else { None };
             let note = state.as_mut().zip(file).map(|(state, file)| state.note(&file));
             verify_one(path, &options, time, note, progress)
         };
-        match chain.and_then(verify) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => break,
-            verified => report(path, verified),
+        let verified = chain.and_then(verify);
+        if verified.as_ref().is_err_and(|error| error.kind() == ErrorKind::Interrupted) {
+            break;
         }
+        if options.with_jobs {
+            let answer = verified.as_ref().ok().map(|it| &it.answer);
+            jobs.add(&job, path, answer, &options.each.reading, SystemTime::now().into());
+        }
+        report(path, verified);
     }
     if let (Some(target), Some(mut state)) = (target, state) {
         let sources = BTreeSet::from_iter(sources);
@@ -108,15 +147,63 @@ pub fn verify_shelves(
         write_small(&target, &serde_json::to_vec_pretty(&state).unwrap_or_default(), 0o600)?;
     }
     progress.go_on()?;
-    Ok(companions)
+    Ok(Summary { companions, jobs: jobs.into_vec() })
+}
+
+/// The inputs of this shard that `top` is or holds.
+fn list(
+    top: &Path,
+    options: &Options,
+    companions: &mut Vec<Companion>,
+    progress: &dyn Progress,
+) -> Vec<Listed> {
+    // Shards may mount the shelf at different places.
+    let below = |path: &Path| path.strip_prefix(top).unwrap_or(path).to_owned();
+    let is_own = |job: &Path| options.shard.is_none_or(|shard| shard.has(job));
+    // Folders such as `cluster-1` and `cluster-2` are not two nights of one job.
+    let job_of = |path: &Path, shown: PathBuf| {
+        if path.is_dir() { job(&shown.join("member")) } else { job(&shown) }
+    };
+    let mut shelf = match shelf(top, &|path| is_own(&job_of(path, below(path))), options, progress)
+    {
+        Ok(Some(shelf)) => shelf,
+        alone => {
+            let is_archive = options.with_archives()
+                && member::is_continuous(top, &options.each.reading.unpacking);
+            let job = if is_archive { top.to_owned() } else { job_of(top, top.to_owned()) };
+            // Each shard must fail if the shelf is missing.
+            let is_input = || {
+                is_archive
+                    || top.join("member").is_dir()
+                    || matches!(options.each.reading.unpacking.stored(top), Ok(Some(_)))
+            };
+            let is_wanted = is_own(&job) || alone.is_err() || !is_input();
+            return Vec::from_iter(is_wanted.then(|| Listed {
+                path: top.to_owned(),
+                job,
+                chain: alone.map(|_| None),
+            }));
+        }
+    };
+    shelf.archives.retain(|_| options.with_archives());
+    let is_run = |path: &Path| Run::format_of(path).is_some() && options.with_archives();
+    companions.extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path)));
+    let items = shelf.items.into_iter().map(|item| {
+        let path = item.file.path;
+        Listed { job: top.join(job_of(&path, below(&path))), path, chain: Ok(item.chain) }
+    });
+    let archives = shelf.archives.into_iter().filter(|path| is_own(&below(path)));
+    items.chain(archives.map(|path| Listed { job: path.clone(), path, chain: Ok(None) })).collect()
 }
 
 /// Returns `None` if `path` is no shelf. Its verification then says what it is.
 fn shelf(
     path: &Path,
-    reading: &member::Options,
+    is_wanted: &dyn Fn(&Path) -> bool,
+    options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Shelf>, Error> {
+    let reading = &options.each.reading;
     let may_be_shelf = match is_url(path) {
         true => matches!(reading.unpacking.stored(path), Ok(None)),
         false => match locate(path) {
@@ -129,12 +216,17 @@ fn shelf(
         },
     };
     let may_be_shelf = may_be_shelf && !member::is_continuous(path, &reading.unpacking);
-    let shelf = match may_be_shelf.then(|| Shelf::of(path, Depth::All, reading, progress)) {
-        // A URL whose list is denied may be the name of a missing object.
-        Some(Err(error)) if error.archive().is_some_and(archive::Error::is_denied) => None,
-        shelf => shelf.transpose()?,
-    };
-    Ok(shelf.filter(|shelf| shelf.items.iter().any(|item| item.role != Role::DataDir)))
+    let shelf =
+        match may_be_shelf.then(|| Shelf::only(is_wanted, path, Depth::All, reading, progress)) {
+            // A URL whose list is denied may be the name of a missing object.
+            Some(Err(error)) if error.archive().is_some_and(archive::Error::is_denied) => None,
+            shelf => shelf.transpose()?,
+        };
+    Ok(shelf.filter(|shelf| {
+        shelf.has_more
+            || options.with_archives() && !shelf.archives.is_empty()
+            || shelf.items.iter().any(|item| item.role != Role::DataDir)
+    }))
 }
 
 fn verify_one(

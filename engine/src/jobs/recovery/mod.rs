@@ -2,6 +2,7 @@
 
 pub mod doctor;
 pub mod recover;
+pub mod rehearsal;
 pub mod repair_membership;
 pub mod restore;
 #[cfg(feature = "kube")]

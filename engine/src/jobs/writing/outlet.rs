@@ -77,7 +77,7 @@ impl<'o> Outlet<'o> {
         fill: impl FnOnce(&mut Counted<'_>) -> Result<T, snapshot::Error>,
     ) -> Result<(T, u64), Error> {
         let fill = |out: &mut (dyn Write + Send)| {
-            let mut out = Counted { out, bytes: 0 };
+            let mut out = Counted { out, bytes: 0, hashed: None };
             let filled = fill(&mut out);
             // An interruption may have arrived as an I/O error.
             progress.go_on()?;
@@ -112,11 +112,16 @@ impl<'o> Outlet<'o> {
 pub struct Counted<'c> {
     out: &'c mut (dyn Write + Send),
     bytes: u64,
+    /// Hashes them too, if it is set.
+    pub(super) hashed: Option<snapshot::Hashed>,
 }
 
 impl Write for Counted<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.out.write(bytes).inspect(|len| self.bytes += *len as u64)
+        let len = self.out.write(bytes)?;
+        self.bytes += len as u64;
+        self.hashed.iter_mut().for_each(|hashed| hashed.add(bytes.get(..len).unwrap_or(bytes)));
+        Ok(len)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! Compresses and encrypts a snapshot on its way out.
 
-use std::{io::Write, path::Path};
+use std::{io::Write, path::Path, time::SystemTime};
 
 use serde::Serialize;
 
@@ -15,7 +15,7 @@ use crate::{
         Input,
         writing::manifest_facts::{Origin, describe},
     },
-    keyspace::snapshot::{self, Digest},
+    keyspace::snapshot::{self, Digest, Hashed},
 };
 
 /// Whether a snapshot is compressed and encrypted.
@@ -44,7 +44,20 @@ pub struct Packed {
     pub snapshot_bytes: u64,
 }
 
+/// A compressed snapshot as it was written.
+pub(in crate::jobs) struct Stored {
+    pub bytes: u64,
+    /// The digest of the database, if one was appended.
+    pub trailer: Option<Digest>,
+    pub file_digest: Option<Digest>,
+}
+
 impl Packing {
+    /// The creation time of a snapshot that is taken now.
+    pub(in crate::jobs) fn time(&self) -> Time {
+        self.created.unwrap_or_else(|| SystemTime::now().into())
+    }
+
     /// Returns the zstd level for `out`, or `None` for a plain snapshot.
     pub(in crate::jobs) fn level_for(&self, out: &Path) -> Result<Option<i32>, Error> {
         let ends_in =
@@ -69,8 +82,7 @@ impl Packing {
         Packed { kind, level, snapshot_bytes }
     }
 
-    /// Writes `contents`, which must have the pages of the verified `input`. Returns the digest if one was appended, and
-    /// the number of bytes written.
+    /// Writes `contents`, which must have the pages of the verified `input`.
     pub(in crate::jobs) fn write(
         &self,
         level: i32,
@@ -78,20 +90,25 @@ impl Packing {
         contents: Contents<'_>,
         outlet: &Outlet<'_>,
         progress: &dyn Progress,
-    ) -> Result<(Option<Digest>, u64), Error> {
+    ) -> Result<Stored, Error> {
         /// Room for the manifest and the header of an encrypted file, however small the snapshot is.
         const FRAMING: u64 = 1 << 20;
         let (facts, keys) = describe(&input.db()?, origin, progress)?;
         let compress = |out: &mut (dyn Write + Send)| {
             container::write(contents, &facts, &keys, level, out, progress)
         };
-        outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
+        let written = outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
+            out.hashed = Some(Hashed::default());
             let written = match &self.recipients {
-                Some(recipients) => recipients.encrypt(out, compress),
+                Some(recipients) => recipients.encrypt(&mut *out, compress),
                 None => compress(out),
             };
-            written.map(|written| written.trailer).map_err(snapshot::Error::Stream)
-        })
+            Ok((
+                written.map_err(snapshot::Error::Stream)?.trailer,
+                out.hashed.as_ref().map(Hashed::digest),
+            ))
+        });
+        written.map(|((trailer, file_digest), bytes)| Stored { bytes, trailer, file_digest })
     }
 }
 

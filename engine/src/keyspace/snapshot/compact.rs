@@ -62,6 +62,17 @@ pub fn compact_file(
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<Compacted>, Error> {
+    Ok(rewrite_to_file(rewrite, form, target, read_back, progress)?.map(|(compacted, _)| compacted))
+}
+
+/// Like [`compact_file`]. For a snapshot, it also returns the digest of the whole file.
+pub(crate) fn rewrite_to_file(
+    rewrite: &Rewrite<'_>,
+    form: Form,
+    target: &Path,
+    read_back: ReadBack,
+    progress: &dyn Progress,
+) -> Result<Staged<(Compacted, Option<Digest>)>, Error> {
     let target = Target::find(target)?;
     let path = target.require_file()?;
     let read_back = replacing(&target, read_back);
@@ -85,14 +96,14 @@ pub fn compact_file(
             Err(error) => error.into(),
         })?;
     let hasher = hasher.and_then(Arc::into_inner).and_then(|hasher| hasher.into_inner().ok());
-    let digest = hasher.map(|hasher| Digest(hasher.finalize().into()));
+    let (digest, file) = hasher.map(Digest::with_file).unzip();
     if let Some(digest) = digest {
         stage.handle().write_all_at(&digest.0, size_bytes).map_err(at)?;
         progress.step(Step::Sync, stage.path());
         stage.handle().sync_all().map_err(at)?;
     }
     let compacted = Compacted { bytes: form.len(size_bytes), digest, records_removed };
-    Ok(Staged::new(stage, path.to_path_buf(), compacted))
+    Ok(Staged::new(stage, path.to_path_buf(), (compacted, file)))
 }
 
 /// Writes `rewrite` as a snapshot to `out`, which need not be a file. Reads the source twice, because the metas at the
@@ -105,16 +116,25 @@ pub fn compact_stream(
     out: &mut impl Write,
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
+    Ok(rewrite_to_stream(rewrite, out, progress)?.0)
+}
+
+/// Like [`compact_stream`], with the digest of all that was written.
+pub(crate) fn rewrite_to_stream(
+    rewrite: &Rewrite<'_>,
+    out: &mut impl Write,
+    progress: &dyn Progress,
+) -> Result<(Compacted, Option<Digest>), Error> {
     let metas = rewrite.metas(progress)?;
     let mut stream = Hashing { out, hasher: Sha256::new() };
     stream.write_all(&metas).map_err(Error::Stream)?;
     let (mut unsealed, written) = rewrite.write(&mut stream, progress)?;
     unsealed.get_mut().flush().map_err(Error::Stream)?;
     let bytes = unsealed.summary().size_bytes;
-    let digest = Digest(stream.hasher.clone().finalize().into());
+    let (digest, file) = Digest::with_file(stream.hasher.clone());
     stream.out.write_all(&digest.0).and_then(|()| stream.out.flush()).map_err(Error::Stream)?;
     let bytes = Form::Snapshot.len(bytes);
-    Ok(Compacted { bytes, digest: Some(digest), records_removed: written.removed })
+    Ok((Compacted { bytes, digest: Some(digest), records_removed: written.removed }, Some(file)))
 }
 
 /// Returns an error if there is not enough space. The exact size is only computed if the upper limit does not fit.

@@ -16,12 +16,13 @@ mod verify;
 
 pub use crate::keyspace::status_hash::status_hash;
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
+pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::verify_with_scratch;
 pub use error::Error;
 pub use save::{Saved, write};
 pub use save::{carried_digest, length, save_file};
-pub(crate) use save::{parts, write_file};
+pub(crate) use save::{copy, copy_to_file, parts, write_file};
 pub(crate) use status::status_and_index;
 pub use status::{Status, status};
 pub use trailer::{Digest, Image, Trailer};

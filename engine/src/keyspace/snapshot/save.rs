@@ -39,7 +39,7 @@ pub struct Saved {
 /// # Errors
 /// If writing fails, the file ends before the high water mark, or the work was interrupted.
 pub fn write(db: &Db<'_>, out: &mut impl Write, progress: &dyn Progress) -> Result<Saved, Error> {
-    copy(db, None, out, progress)
+    Ok(copy(db, None, out, progress)?.0)
 }
 
 /// The digest in `image`, if a new snapshot of `db` would be identical to `image`. Only use it if the image has been
@@ -50,24 +50,24 @@ pub fn carried_digest(image: &Image<'_>, db: &Db<'_>) -> Option<Digest> {
     (same_end && image.database().starts_with(&meta_pages(db))).then_some(digest)
 }
 
-/// Writes metas, pages and digest. If the digest is not known, it is computed in parallel.
-fn copy(
+/// Writes metas, pages and digest. If the digest is not known, it is computed in parallel, and so is that of the whole file.
+pub(crate) fn copy(
     db: &Db<'_>,
     known: Option<Digest>,
     out: &mut impl Write,
     progress: &dyn Progress,
-) -> Result<Saved, Error> {
+) -> Result<(Saved, Option<Digest>), Error> {
     let size = db.size_bytes();
     progress.begin("write", size);
     let (metas, rest) = parts(db)?;
     let steps = || std::iter::once(metas.as_slice()).chain(rest.chunks(STEP));
     let stop = AtomicBool::new(false);
     let interrupted = || progress.interrupted() || stop.load(Ordering::Relaxed);
-    let digest = std::thread::scope(|scope| -> Result<Digest, Error> {
+    let digest = std::thread::scope(|scope| -> Result<(Digest, Option<Digest>), Error> {
         let hash = || {
             let mut hasher = Sha256::new();
             steps().take_while(|_| !interrupted()).for_each(|step| hasher.update(step));
-            Digest(hasher.finalize().into())
+            Digest::with_file(hasher)
         };
         let hashing = known.is_none().then(|| scope.spawn(hash));
         let written = steps().try_for_each(|step| -> Result<(), Error> {
@@ -80,13 +80,14 @@ fn copy(
         let hashed = hashing.map(|hashing| hashing.join());
         written?;
         match (known, hashed) {
-            (Some(digest), _) | (None, Some(Ok(digest))) if !progress.interrupted() => Ok(digest),
+            (Some(digest), _) if !progress.interrupted() => Ok((digest, None)),
+            (None, Some(Ok((digest, file)))) if !progress.interrupted() => Ok((digest, Some(file))),
             _ => Err(Interrupted.into()),
         }
     });
-    let digest = digest?;
+    let (digest, file) = digest?;
     out.write_all(&digest.0).and_then(|()| out.flush()).map_err(Error::Stream)?;
-    Ok(Saved { bytes: size + TRAILER as u64, digest })
+    Ok((Saved { bytes: size + TRAILER as u64, digest }, file))
 }
 
 /// The meta pages of a snapshot of `db`, and all its other pages.
@@ -131,6 +132,17 @@ pub fn save_file(
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<Saved>, Error> {
+    Ok(copy_to_file(db, known, target, read_back, progress)?.map(|(saved, _)| saved))
+}
+
+/// Like [`save_file`], with the answer of [`copy`].
+pub(crate) fn copy_to_file(
+    db: &Db<'_>,
+    known: Option<Digest>,
+    target: &Path,
+    read_back: ReadBack,
+    progress: &dyn Progress,
+) -> Result<Staged<(Saved, Option<Digest>)>, Error> {
     let target = Target::find(target)?;
     let path = target.require_file()?;
     Space::of([(&Filesystem::of(path), length(db))]).iter().try_for_each(Space::check)?;

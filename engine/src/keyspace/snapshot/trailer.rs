@@ -29,6 +29,12 @@ impl Digest {
     pub fn of(bytes: &[u8]) -> Digest {
         Digest(Sha256::digest(bytes).into())
     }
+
+    /// The digest of the database that `hasher` has seen, and that of the file that ends with this digest.
+    pub(crate) fn with_file(hasher: Sha256) -> (Digest, Digest) {
+        let trailer = Digest(hasher.clone().finalize().into());
+        (trailer, Digest(hasher.chain_update(trailer.0).finalize().into()))
+    }
 }
 
 impl fmt::Display for Digest {

@@ -7,7 +7,7 @@ use crate::{
     base::source::Access,
     base::time::Time,
     input::archive::{HEAD, is_database, is_local},
-    input::member,
+    input::{member, shelf::Name},
     jobs::ask_container,
 };
 
@@ -47,7 +47,10 @@ impl<'i> Known<'i> {
             && is_local(path)
             && (item.file.bytes <= SMALL || is_mapped());
         let origin = is_cheap.then(|| Origin::read(item, reading, &Silent).ok()).flatten();
-        Self { item, place, time: item.time(), origin: origin.unwrap_or_default(), cluster: None }
+        let name = Name::of(path);
+        let origin =
+            origin.unwrap_or(Origin { revision: name.map(|it| it.revision), ..Origin::default() });
+        Self { item, place, time: item.time(), origin, cluster: name.map(|it| it.cluster) }
     }
 }
 

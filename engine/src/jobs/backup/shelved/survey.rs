@@ -17,7 +17,7 @@ use crate::{
     input::continuous::Run,
     input::datadir::{Located, is_member, locate, size_bytes},
     input::member,
-    input::shelf::{self, Chain, Link, Promise, chains},
+    input::shelf::{self, Chain, Link, Name, Promise, chains},
     jobs::{
         Input,
         reading::{input::of_archive, json, meant::backups_beside},
@@ -78,7 +78,12 @@ impl Item {
     /// When it was written, as far as that is known without reading it.
     pub fn time(&self) -> Time {
         let named = || Link::of(&self.file.path).map(|link| Time::from_seconds(link.created));
-        self.chain.as_ref().map(|chain| chain.time).or_else(named).unwrap_or(self.file.modified)
+        self.chain
+            .as_ref()
+            .map(|chain| chain.time)
+            .or_else(named)
+            .or_else(|| Some(Name::of(&self.file.path)?.time))
+            .unwrap_or(self.file.modified)
     }
 }
 
@@ -90,6 +95,8 @@ pub(in crate::jobs) struct Shelf {
     pub companions: Vec<Companion>,
     /// The continuous archives. Their runs are among the companions.
     pub archives: BTreeSet<PathBuf>,
+    /// Whether it has files that the caller did not want.
+    pub has_more: bool,
 }
 
 impl Shelf {
@@ -103,7 +110,19 @@ impl Shelf {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
+        Self::only(&|_| true, dir, depth, reading, progress)
+    }
+
+    /// Like [`Shelf::of`], but opens no file unless its path `is_wanted`.
+    pub fn only(
+        is_wanted: &dyn Fn(&Path) -> bool,
+        dir: &Path,
+        depth: Depth,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
         let mut survey = Survey {
+            is_wanted,
             top: dir,
             depth,
             reading,
@@ -129,6 +148,7 @@ impl Shelf {
 }
 
 struct Survey<'s> {
+    is_wanted: &'s dyn Fn(&Path) -> bool,
     top: &'s Path,
     depth: Depth,
     reading: &'s member::Options,
@@ -149,7 +169,7 @@ impl Survey<'_> {
             );
             return Ok(());
         }
-        let folder = match self.reading.unpacking.folder(dir, self.depth == Depth::All) {
+        let mut folder = match self.reading.unpacking.folder(dir, self.depth == Depth::All) {
             Ok(folder) => folder,
             // Its backups are unknown, so it must not pass in silence.
             Err(_) if level > 0 && is_local(dir) => return self.directory(dir, Role::Ruin),
@@ -158,6 +178,7 @@ impl Survey<'_> {
             }
             Err(error) => return Err(of_archive(dir)(error)),
         };
+        folder.files.retain(|file| self.wants(&file.path));
         let (chains, orphans) = chains(&folder.files);
         for delta in orphans {
             match chains.is_empty() {
@@ -175,6 +196,12 @@ impl Survey<'_> {
         }
         folder.others.into_iter().for_each(|path| self.skip(path, "a link or a special file"));
         folder.folders.into_iter().try_for_each(|path| self.subfolder(path, level + 1))
+    }
+
+    fn wants(&mut self, path: &Path) -> bool {
+        let is_wanted = (self.is_wanted)(path);
+        self.shelf.has_more |= !is_wanted;
+        is_wanted
     }
 
     fn subfolder(&mut self, path: PathBuf, level: usize) -> Result<(), Error> {
@@ -209,6 +236,9 @@ impl Survey<'_> {
     }
 
     fn directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
+        if !self.wants(path) {
+            return Ok(());
+        }
         let db = locate(path).ok().map(|Located { db, .. }| db).filter(|db| db.exists());
         let modified = db.as_deref().unwrap_or(path).metadata().and_then(|it| it.modified());
         let modified = modified.map_err(IoError::at("open", path))?.into();

@@ -1,0 +1,232 @@
+//! The nightly job without a server: names, pruning, ages and shards. Guards against a shelf that loses its newest backup, and against
+//! an old or unchecked backup that raises no alarm.
+
+use std::{collections::BTreeSet, fs, path::Path, time::SystemTime};
+
+use serde_json::Value;
+
+use crate::{
+    facts::case,
+    parts::sh,
+    recover::{run, said, shown},
+};
+
+const DAY: u64 = 86_400;
+const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+
+fn now() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()
+}
+
+/// `a` is an archive with the revisions up to 53, and `n1` a member of another cluster.
+fn two_clusters() -> tempfile::TempDir {
+    let dir = case("archive-before-with-wal-dir");
+    crate::facts::case_into("quorum-committed-37", dir.path());
+    fs::create_dir(dir.path().join("shelf")).unwrap();
+    dir
+}
+
+fn saved(dir: &Path, words: &str) -> String {
+    said(dir, &format!("save {words}"), 0)["path"].as_str().unwrap().to_owned()
+}
+
+fn shelf(dir: &Path) -> BTreeSet<String> {
+    let files = fs::read_dir(dir.join("shelf")).unwrap();
+    files.map(|file| format!("shelf/{}", file.unwrap().file_name().display())).collect()
+}
+
+fn lines(dir: &Path, words: &str, code: i32) -> Vec<Value> {
+    let ran = run(dir, &format!("verify {words} -w json"));
+    assert_eq!(ran.status.code(), Some(code), "{words}: {ran:?}");
+    serde_json::Deserializer::from_slice(&ran.stdout).into_iter().map(Result::unwrap).collect()
+}
+
+#[test]
+fn each_kind_of_output_has_the_digest_that_sha256sum_prints() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    for line in [
+        "save n1 plain.db",
+        "save plain.db copy.db",
+        "save plain.db small.db --compact",
+        "save n1 shelf/",
+        "save plain.db small.zst --compact",
+        &format!("save plain.db out.age --encrypt {RECIPIENT}"),
+        "convert small.zst back.db",
+        "convert n1/member/snap/db raw.db",
+    ] {
+        let answer = said(dir, line, 0);
+        assert_ne!(answer["sha256"], answer["fileSha256"]);
+        sh(
+            dir,
+            &format!("echo {} {} | sha256sum -c --quiet", answer["fileSha256"], answer["path"]),
+        );
+    }
+}
+
+#[test]
+fn thirty_nights_never_lose_the_newest_sound_backup() {
+    for flags in
+        ["--keep-last 1", &format!("--keep-daily 3 --encrypt {RECIPIENT}"), "--keep-within 2d"]
+    {
+        let dir = two_clusters();
+        let dir = dir.path();
+        sh(dir, "cp -r a broken; truncate -s 900 broken/*/base*");
+        let first = now() - 500 * DAY;
+        let strangers = ["n1 shelf/", "a shelf/by-hand.db.zst"]
+            .map(|words| saved(dir, &format!("{words} --created {}", first - DAY)));
+        let mut highest = (0, String::new());
+        for night in 0..30 {
+            let clock = match night {
+                7 | 8 => first + (night + 400) * DAY,
+                13 | 14 => night * DAY,
+                19 => now() + 30 * DAY,
+                _ => first + night * DAY,
+            };
+            let (before, words) = (shelf(dir), format!("shelf/ {flags} --created {clock}"));
+            if [3, 4, 5, 9, 15].contains(&night) {
+                assert!(!run(dir, &format!("save broken {words}")).status.success());
+                assert_eq!(shelf(dir), before);
+                continue;
+            }
+            // The cluster is restored to an early revision with its old id.
+            let revision = if night < 24 { night + 20 } else { night - 20 };
+            let newest = saved(dir, &format!("a --rev {revision} {words}"));
+            assert!(newest.contains(&format!("-r{revision}.db.zst")), "{newest}");
+            highest = highest.max((revision, newest.clone()));
+            let after = shelf(dir);
+            assert!(
+                strangers.iter().chain([&newest, &highest.1]).all(|it| after.contains(it)),
+                "{night}: {after:?}"
+            );
+            if night == 11 {
+                fs::write(dir.join(newest), "").unwrap();
+            }
+        }
+        // Two strangers, those from the future, the ruin and the highest revision stay beside those of the rule.
+        let by_rule: usize = flags.split(' ').nth(1).unwrap()[..1].parse().unwrap();
+        assert_eq!(shelf(dir).len(), 5 + by_rule.min(2) + by_rule, "{:#?}", shelf(dir));
+    }
+}
+
+#[test]
+fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    let cluster = said(dir, "doctor n1", 0)["members"][0]["clusterId"].as_str().unwrap().to_owned();
+    let old = saved(dir, "n1 shelf/ --created 1700000000");
+    assert_eq!(old, format!("shelf/etcd-20231114T221320Z-{cluster:0>16}-r9.db.zst"));
+    shown(dir, "save n1 plain.db", 0);
+    for (words, code, told) in [
+        ("n1 out.zst --keep-last 1", 2, "end the output with a slash"),
+        ("n1 shelf/ --keep-last 0", 2, "no rule keeps"),
+        ("n1 unmounted/", 2, "create or mount it"),
+        ("plain.db shelf/", 2, "does not show its cluster"),
+        ("n1 shelf/ --keep-last 1 --dry-run", 0, &format!("would remove: {old}")),
+        ("n1 out.zst --metrics none/m.prom -q", 0, "no metrics are written"),
+    ] {
+        let said = shown(dir, &format!("save {words}"), code);
+        assert!(said.contains(told) && shelf(dir) == [old.clone()].into(), "{said}");
+    }
+}
+
+#[test]
+fn each_job_needs_a_sound_backup_that_is_neither_old_nor_from_the_future() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    let stale = |count: usize, code: i32| {
+        let lines = lines(dir, "shelf --max-age 26h --metrics shelf/m.prom", code);
+        assert_eq!(lines.iter().filter(|it| it["fresh"] == false).count(), count, "{lines:#?}");
+        sh(
+            dir,
+            &format!(
+                "grep -qx 'etcdsnap_verify_stale_jobs {count}' shelf/m.prom; grep -qx 'etcdsnap_verify_success {}' shelf/m.prom",
+                u8::from(code == 0)
+            ),
+        );
+    };
+    stale(1, 2);
+    saved(dir, &format!("n1 shelf/ --created {}", now() + DAY));
+    assert!(shown(dir, "verify shelf --max-age 26h", 1).contains("dated in the future"));
+    let old = saved(dir, &format!("n1 shelf/ --created {}", now() - 27 * 3600));
+    stale(1, 1);
+    // After a recovery, the job has another cluster.
+    let new = saved(dir, &format!("a shelf/ --created {}", now() - 25 * 3600));
+    stale(0, 0);
+    sh(
+        dir,
+        &format!(
+            "for day in 2020-01-0 daily/2020/01/0 at-2020010; do mkdir -p shelf/${{day}}1 shelf/${{day}}2; cp {old} shelf/${{day}}1; cp {new} shelf/${{day}}2; done"
+        ),
+    );
+    stale(0, 0);
+    sh(
+        dir,
+        &format!(
+            "mkdir shelf/c-100001 shelf/c-100002; cp {old} shelf/c-100001; cp {new} shelf/c-100002"
+        ),
+    );
+    stale(1, 1);
+    saved(dir, "n1 shelf/events-1.db");
+    stale(1, 1);
+    sh(dir, &format!("touch -d '2 days ago' shelf/events-1.db; truncate -s -900 {new}"));
+    stale(3, 1);
+    sh(dir, "grep -qx 'etcdsnap_verify_damaged_backups 1' shelf/m.prom");
+}
+
+#[test]
+fn an_archive_is_as_old_as_its_newest_moment() {
+    let dir = case("archive-stale");
+    let dir = dir.path();
+    sh(dir, "mkdir shelf; cp -r a shelf; tar cf a.tar a");
+    for path in ["a", "shelf", "a.tar"] {
+        let answer = said(dir, &format!("verify {path} --max-age 1s"), 1);
+        assert!(answer["sound"] == true && answer["fresh"] == false, "{answer}");
+        assert!(
+            answer["job"]["time"].as_str().unwrap().starts_with("2026-12-28T04:13:20"),
+            "{answer}"
+        );
+    }
+}
+
+#[test]
+fn eight_shards_verify_each_backup_of_a_thousand_clusters_once() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    saved(dir, "n1 one.zst");
+    let mut all = Vec::new();
+    for cluster in 0..1000 {
+        fs::create_dir(dir.join(format!("shelf/cluster-{cluster}"))).unwrap();
+        all.extend(
+            (1..=1 + usize::from(cluster < 20))
+                .map(|day| format!("shelf/cluster-{cluster}/2026-01-0{day}.db.zst")),
+        );
+    }
+    all.iter().for_each(|path| fs::hard_link(dir.join("one.zst"), dir.join(path)).unwrap());
+    let shard =
+        |root: &str, index: usize| lines(dir, &format!("{root} --shard {index}/8 --max-age 1d"), 0);
+    let shards = Vec::from_iter((0..8).map(|index| shard("shelf", index)));
+    let paths = |lines: &[Value]| {
+        Vec::from_iter(
+            lines.iter().map(|it| it["path"].as_str().unwrap().replace("moved", "shelf")),
+        )
+    };
+    let mut verified = paths(&shards.concat());
+    verified.sort();
+    all.sort();
+    assert_eq!(verified, all);
+    let jobs = Vec::from_iter(
+        shards.iter().map(|lines| lines.iter().filter(|it| it["fresh"] == true).count()),
+    );
+    assert_eq!(
+        jobs,
+        [115, 126, 117, 155, 129, 113, 119, 126],
+        "a job must keep its shard in every release"
+    );
+    sh(dir, "mv shelf moved");
+    assert_eq!(paths(&shard("moved", 3)), paths(&shards[3]));
+    assert_eq!((0..8).map(|index| shard("moved/cluster-99", index).len()).sum::<usize>(), 1);
+    for words in ["shelf --shard 0/2", "shelf --shard 1/2", "moved --shard 8/8"] {
+        shown(dir, &format!("verify {words}"), 2);
+    }
+}

@@ -1,0 +1,112 @@
+//! Finds the newest sound backup of each job, and says whether it is recent.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde::Serialize;
+
+use super::{moments::moments, verify::Verified};
+use crate::{
+    base::{progress::Silent, time::Time},
+    input::{
+        datadir::locate,
+        member,
+        shelf::{Link, Name},
+    },
+    jobs::{ask_container, reading::json},
+};
+
+/// How far the clock of the writer may be ahead.
+const SKEW: Duration = Duration::from_secs(60);
+
+/// The backups in one folder whose names have one pattern, or a continuous archive.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Job {
+    /// The folder and the pattern.
+    #[serde(serialize_with = "json::path")]
+    pub name: PathBuf,
+    /// Its newest sound backup; without one, its last input. One that is dated in the future counts as the oldest.
+    #[serde(skip)]
+    pub newest: PathBuf,
+    /// The options that read that backup with its deltas.
+    #[serde(skip)]
+    pub reading: member::Options,
+    /// Whether any of its backups was found sound.
+    pub has_sound: bool,
+    /// When that backup was taken, or `None` if nothing shows it.
+    pub time: Option<Time>,
+    /// What shows that: `manifest`, `archive`, `name`, or `file`, whose time a copy can change.
+    pub time_from: Option<&'static str>,
+    /// How long ago that was, or `None` if it is unknown or in the future.
+    pub age_seconds: Option<u64>,
+}
+
+impl Job {
+    /// Whether it has a sound backup that is known to be at most this old.
+    pub fn is_within(&self, max_age: Duration) -> bool {
+        self.age_seconds.is_some_and(|age| age <= max_age.as_secs())
+    }
+}
+
+/// Collects the jobs while their backups are verified.
+#[derive(Default)]
+pub(super) struct Jobs(BTreeMap<PathBuf, Job>);
+
+impl Jobs {
+    pub fn add(
+        &mut self,
+        name: &Path,
+        path: &Path,
+        verified: Option<&Verified>,
+        reading: &member::Options,
+        now: Time,
+    ) {
+        let sound = verified.filter(|it| it.sound);
+        let (time, time_from) = sound.and_then(|it| taken(it, reading)).unzip();
+        let past = time.filter(|time| *time <= now.plus(SKEW));
+        let age_seconds = past.map(|time| now.since(time.min(now)).as_secs());
+        let job = Job {
+            name: name.to_owned(),
+            newest: path.to_owned(),
+            reading: reading.clone(),
+            has_sound: sound.is_some(),
+            time,
+            time_from,
+            age_seconds,
+        };
+        let rank = |job: &Job| (job.has_sound, job.age_seconds.is_some(), job.time);
+        if self.0.get(name).is_none_or(|known| rank(known) <= rank(&job)) {
+            self.0.insert(name.to_owned(), job);
+        }
+    }
+
+    pub fn into_vec(self) -> Vec<Job> {
+        self.0.into_values().collect()
+    }
+}
+
+/// When a sound backup was taken, and what shows that.
+fn taken(verified: &Verified, reading: &member::Options) -> Option<(Time, &'static str)> {
+    let path = &verified.path;
+    if verified.checks.iter().any(|check| check.name == "moments") {
+        return Some((moments(path, reading, &Silent).ok()?.spans.last()?.to, "archive"));
+    }
+    if let Some(stated) =
+        ask_container(path, reading, &Silent, |_, facts, _| Ok(Some(facts.created))).ok()?
+    {
+        return Some((stated.answer, "manifest"));
+    }
+    let delta = reading.chain.as_ref().and_then(|chain| chain.deltas.last());
+    let link = Link::of(delta.map_or(path, |delta| &delta.path));
+    let named =
+        link.map(|link| Time::from_seconds(link.created)).or_else(|| Some(Name::of(path)?.time));
+    named.map(|time| (time, "name")).or_else(|| {
+        let file = if path.is_dir() { locate(path).ok()?.db } else { path.clone() };
+        Some((reading.unpacking.stored(&file).ok()??.modified, "file"))
+    })
+}

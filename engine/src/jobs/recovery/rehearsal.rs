@@ -1,0 +1,78 @@
+//! Restores a backup for a server that only has to prove that it boots. The caller runs that server.
+
+use std::path::Path;
+
+use super::restore::{Known, Options, restore_input};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::member,
+    jobs::{Input, inspect::hashkv::HashKv, reading::input::of_archive, writing::restore_plan},
+    keyspace::mvcc::hash_kv,
+    recovery::restore,
+};
+
+/// An open backup.
+#[derive(Debug)]
+pub struct Rehearsal {
+    input: Input,
+    reading: member::Options,
+}
+
+impl Rehearsal {
+    /// Opens the backup at `path` as a restore does.
+    ///
+    /// # Errors
+    /// If it is damaged or cannot be read.
+    pub fn open(
+        path: &Path,
+        reading: &member::Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let input = Input::open(path, reading, progress)?;
+        input.require_sound(reading, progress)?;
+        Ok(Self { input, reading: reading.clone() })
+    }
+
+    /// The length of its db.
+    pub fn db_bytes(&self) -> u64 {
+        self.input.bytes().len() as u64
+    }
+
+    /// What the server must answer. This comes from the backup, so it also checks the restore.
+    ///
+    /// # Errors
+    /// If a page or a record is damaged.
+    pub fn expected(&self, progress: &dyn Progress) -> Result<HashKv, Error> {
+        let found = hash_kv(&self.input.key_space(progress)?, Some(0), progress)?;
+        Ok(HashKv {
+            hash: found.hash,
+            hash_revision: found.revision,
+            compact_revision: found.compact_revision,
+        })
+    }
+
+    /// Creates the temporary data dir of `plan`. Unless that `is_in_memory`, the rules for plaintext apply to it.
+    ///
+    /// # Errors
+    /// If plaintext must not go to a disk, and as [`restore`](super::restore::restore).
+    pub fn restore(
+        self,
+        plan: restore::Options,
+        is_in_memory: bool,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        let Self { input, reading } = self;
+        if reading.unpacking.has_plaintext() && !is_in_memory {
+            reading
+                .unpacking
+                .plaintext
+                .require_disk()
+                .map_err(of_archive(&input.located().path))?;
+        }
+        let options = Options { reading, plan, ..Options::default() };
+        let plan = restore_plan(&[], &options.plan, progress)?;
+        let restored = restore_input(&input, &plan, &options, &Known::default(), progress);
+        restored.map(drop).map_err(|error| input.root_cause(error))
+    }
+}
