@@ -22,6 +22,8 @@ pub fn said(hint: Hint) -> String {
         Hint::DbOrLog => "--no-wal reads only the db; --from-wal reads only the log".to_owned(),
         Hint::LogAlone => "`etcdsnap recover DATA-DIR BACKUP` continues the backup that was restored; --from-wal reads only the writes since".to_owned(),
         Hint::OtherEnd => "choose another --to".to_owned(),
+        Hint::Quota => "make room with a compaction (`etcdctl compact REVISION`) and a defragmentation (`etcdctl defrag --cluster`), or raise etcd's --quota-backend-bytes. If the input is that server's data dir, copy it first".to_owned(),
+        Hint::ApiServer => "`etcdsnap kube get --clean` prints them for kubectl".to_owned(),
         Hint::Moments => "`etcdsnap info` lists the moments".to_owned(),
         Hint::GoOnTo(to) | Hint::PiecesTo(to) => format!("add --to {to} to use the intact part"),
         Hint::PagesOnly => "`etcdsnap check`, `pages`, `page` and `buckets` work with any bbolt file".to_owned(),

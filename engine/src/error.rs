@@ -96,6 +96,10 @@ pub enum Hint {
     PiecesTo(u64),
     /// List the moments of the continuous archive.
     Moments,
+    /// Compact and defragment the server, raise its quota, or write fewer keys.
+    Quota,
+    /// Write the objects through the API server of Kubernetes.
+    ApiServer,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

@@ -78,6 +78,9 @@ pub struct PutBack {
     /// Also write Kubernetes objects. This skips admission control and IP allocation.
     #[arg(long)]
     pub bypass_api_server: bool,
+    /// The server's quota, if it does not tell it, as before etcd 3.6. Keys that may pass the quota are refused.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    pub quota_backend_bytes: Option<u64>,
     /// Show what would change on the server, without writing anything.
     #[arg(long)]
     pub dry_run: bool,

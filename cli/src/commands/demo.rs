@@ -12,7 +12,7 @@ use etcdsnap_engine::{
     jobs::{put_back::Target, serve},
     pb::{
         kvpb::{DeleteRangeRequest, PutRequest},
-        rpcpb::{LeaseTimeToLiveRequest, TxnResponse},
+        rpcpb::{LeaseTimeToLiveRequest, StatusResponse, TxnResponse},
         txnpb::TxnRequest,
     },
     serve::Served,
@@ -105,6 +105,10 @@ fn undo(context: &Context, text: &mut String, snapshot: &Path) -> Result<()> {
 struct InMemory(Served);
 
 impl Target for InMemory {
+    fn statuses(&self) -> io::Result<Vec<StatusResponse>> {
+        Ok(vec![StatusResponse { db_size_quota: -1, ..StatusResponse::default() }])
+    }
+
     fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse> {
         self.0.txn(request).map_err(io::Error::other)
     }

@@ -4,11 +4,10 @@ use std::{collections::BTreeSet, ffi::OsString, os::unix::ffi::OsStrExt as _};
 
 use anyhow::{Result, bail};
 use etcdsnap_engine::{
-    finding::counted,
     jobs::{
         StateRead,
         keys::Which,
-        put_back::{Done, Options, Outcome, Taken, Target, take},
+        put_back::{Done, Options, Outcome, QuotaDoubt, Taken, Target, take},
     },
     shell,
 };
@@ -33,6 +32,8 @@ struct Summary<'s> {
     kept: usize,
     skipped: usize,
     keys: &'s [Done],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota_warning: Option<String>,
 }
 
 /// Puts the keys back, and lists them, also if it fails on the way. The exit code is 1 if it skipped one.
@@ -49,6 +50,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         if args.exact { Which::Key } else { Which::Prefix }(args.prefix.as_bytes().to_vec());
     (options.overwrite, options.detach_leases, options.dry_run) =
         (args.overwrite, args.detach_leases, args.dry_run);
+    options.quota_bytes = args.quota_backend_bytes;
     let lost = deletion::Lost {
         context,
         path: &args.path,
@@ -74,8 +76,17 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
             "warning: the WAL lacks its beginning: keys that were last written before it are missing, and a put that the server refused counts as written",
         );
     }
-    let mut keys = Vec::new();
-    let ended = taken.put_back(target, &options, &context.ui, &mut |done| keys.push(done));
+    let (mut keys, mut quota_warning) = (Vec::new(), None);
+    let warn = &mut |doubt: QuotaDoubt| {
+        let next = match doubt {
+            QuotaDoubt::SizeUnknown => "with authentication, that may need the role root",
+            _ => "give it with --quota-backend-bytes, because beyond it no client can write",
+        };
+        say(&format!("warning: {doubt}; {next}"));
+        quota_warning = Some(doubt.to_string());
+    };
+    let ended = taken
+        .put_back_with_warning(target, &options, &context.ui, warn, &mut |done| keys.push(done));
     let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
     if ended.is_ok() && keys.iter().all(|done| done.outcome == Outcome::Equal) {
@@ -102,14 +113,15 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         kept,
         skipped,
         keys: &keys,
+        quota_warning,
     };
     Ok(Answer::new(render(context.global.format, &summary, &answered.state)?, exit))
 }
 
 /// Names the way through the API server, if the keys hold objects.
 fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Result<()> {
+    let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
     let objects = Vec::from_iter(taken.objects());
-    let Some((first, _)) = objects.first() else { return Ok(()) };
     let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
     let namespaces = BTreeSet::from_iter(
         named().map(|one| if one.resource == "namespaces" { one.name } else { one.namespace }),
@@ -119,7 +131,9 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
     );
     let types = Vec::from_iter(types).join(",");
     let chosen = match (Vec::from_iter(namespaces).as_slice(), Vec::from_iter(named()).as_slice()) {
-        ([namespace], _) if types == "namespaces" => vec!["all", "-n", namespace],
+        ([namespace], _) if types == "namespaces" && !args.overwrite => {
+            vec!["all", "-n", namespace]
+        }
         ([""], [one]) => vec![&types, one.name],
         ([namespace], [one]) => vec![&types, one.name, "-n", namespace],
         ([namespace], _) if !namespace.is_empty() => vec![&types, "-n", namespace],
@@ -146,12 +160,16 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
         moment.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?.into()])).flatten(),
     );
     line.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
+    // `kubectl apply` would keep the fields that a bad change has added.
+    let (verb, other) = match args.overwrite {
+        true => ("replace", "`kubectl create` for those that were deleted"),
+        false => ("create", "`kubectl replace` for those that still exist"),
+    };
     let message = format!(
-        "nothing was written: {} of Kubernetes, such as {}. Create them through the API server, which checks them and allocates their addresses; --bypass-api-server writes them anyway",
-        counted(objects.len() as u64, "key holds an object", "keys hold objects"),
-        shown_key(first, false)
+        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}; --bypass-api-server writes them anyway",
+        refusal.cause()
     );
-    Err(Next { message, command: format!("{} | kubectl create -f -", shell::line(line)) }.into())
+    Err(Next { message, command: format!("{} | kubectl {verb} -f -", shell::line(line)) }.into())
 }
 
 /// What became of a key, and why.

@@ -113,12 +113,23 @@ impl<'s> Session<'s> {
     {
         let patience = self.settings.command_timeout.unwrap_or(patience);
         self.run(async {
-            let mut failed = 0;
+            let (mut failed, mut learners) = (0_u32, 0);
             loop {
                 let mut client = self.client().await?;
                 let (error, is_anonymous) =
                     match client.ask_within(patience, path, request.clone()).await {
                         Ok(answer) => return Ok(answer),
+                        Err(status) if status.message().ends_with("not supported for learner") => {
+                            self.client.lock().unwrap_or_else(PoisonError::into_inner).0 = None;
+                            learners += 1;
+                            ensure!(
+                                learners < self.endpoints.len() * (failed as usize + 1),
+                                "{}: {}; name a voting member that runs with --endpoints",
+                                client.endpoint.given,
+                                status.message()
+                            );
+                            continue;
+                        }
                         // Authentication may have been switched on since.
                         Err(status) => (
                             failure_of(&status, needs),
@@ -163,6 +174,23 @@ impl Member for Session<'_> {
 }
 
 impl Target for Session<'_> {
+    fn statuses(&self) -> io::Result<Vec<StatusResponse>> {
+        let patience = self.settings.command_timeout.unwrap_or(ANSWER);
+        self.run(async {
+            // That no member can be reached is an error, not an unknown size.
+            self.client().await?;
+            let mut all = Vec::new();
+            for endpoint in &self.endpoints {
+                if let Ok(mut client) = self.connect(endpoint).await
+                    && let Ok(status) = client.ask_within(patience, STATUS, Nothing {}).await
+                {
+                    all.push(status);
+                }
+            }
+            Ok(all)
+        })
+    }
+
     fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse> {
         self.ask((4, ANSWER, WRITING), "/etcdserverpb.KV/Txn", request)
     }

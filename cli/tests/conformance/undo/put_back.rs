@@ -5,12 +5,13 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use super::{put, serve};
+use super::{eventually, put, serve};
 use crate::support::{
     api_server::case,
     facts::keys_at,
-    gateway::key,
+    gateway::{int, key},
     peers::{Line, Needs},
+    server::{Member, Spec, free_url},
     suite::Suite,
     workdir::Desk,
 };
@@ -29,6 +30,20 @@ pub fn trials(suite: &mut Suite) {
             move |dir| limits(line, dir),
         );
     }
+    for line in Line::swept(&[Line::V34, Line::V37]) {
+        let (needs, tag) = (|| Needs::lines(&[line]).and_tools(&["zstd"]), line.tag());
+        suite.add(format!("undo::keys_stay_within_the_quota_of_{tag}"), needs(), move |dir| {
+            quota(line, dir)
+        });
+        suite.add(format!("undo::a_learner_of_{tag}_is_passed_over"), needs(), move |dir| {
+            learner(line, dir)
+        });
+    }
+    suite.add(
+        "undo::the_estimate_for_the_quota_covers_what_a_db_grows",
+        Needs::lines(&[Line::V37]),
+        growth,
+    );
     suite.add(
         "undo::the_advice_after_a_compaction_works",
         Needs::lines(&[Line::V36]).and_tools(&["zstd"]),
@@ -82,6 +97,98 @@ fn limits(line: Line, dir: &Path) -> Result<()> {
     ensure!(all()? == wanted);
     desk.flip("b.db", |len| len - 1)?;
     desk.expect(back, 1, &["sha256"]).map(drop)
+}
+
+fn delete_all(member: &Member) -> Result<i64> {
+    let all = json!({"key": key(b"/"), "range_end": key(b"0")});
+    int(&member.gateway().call("kv/deleterange", &all)?["header"]["revision"])
+}
+
+fn make_room(member: &Member, revision: i64) -> Result<()> {
+    member.gateway().call("kv/compaction", &json!({"revision": revision, "physical": true}))?;
+    member.gateway().call("maintenance/defragment", &json!({})).map(drop)
+}
+
+/// A hash commits the db, so its size then includes every write.
+fn db_size(member: &Member) -> Result<i64> {
+    member.gateway().call("maintenance/hash", &json!({}))?;
+    int(&member.gateway().call("maintenance/status", &json!({}))?["dbSize"])
+}
+
+fn quota(line: Line, dir: &Path) -> Result<()> {
+    let (mut desk, flag) = (case("put-back-quota", dir)?, "--quota-backend-bytes=16777216");
+    let member = serve(line, &mut desk, &[flag])?;
+    let back = format!(
+        "etcdsnap put-back backup.db --prefix /shop/ $E {}",
+        if line < Line::V36 { flag } else { "" }
+    );
+    desk.expect(&back, 0, &["100 created"])?;
+    eventually(|| (db_size(&member)? > 10_000_000).then_some(()).context("a commit"))?;
+    // Keys that the server has need no room.
+    desk.expect(&back, 0, &["100 kept"])?;
+    let revision = delete_all(&member)?;
+    for more in ["--dry-run", ""] {
+        desk.expect(
+            &format!("{back} {more}"),
+            2,
+            &["nothing was written", "quota", "compaction", "defragmentation"],
+        )?;
+    }
+    ensure!(put(&member.gateway(), "other", "client")? == revision + 1);
+    make_room(&member, revision + 1)?;
+    desk.expect(&back, 0, &["100 created"])?;
+    put(&member.gateway(), "other", "client").map(drop)
+}
+
+/// The sizes are those that waste most of a page.
+fn growth(dir: &Path) -> Result<()> {
+    let mut desk = Desk::new(dir);
+    let member = serve(Line::V37, &mut desk, &[])?;
+    for (keys, sizes) in [
+        (600, [10, 10]),
+        (300, [1250, 1250]),
+        (300, [2050, 2050]),
+        (300, [10, 4100]),
+        (6, [700_000, 700_000]),
+    ] {
+        for number in 0..keys {
+            put(&member.gateway(), &format!("/{number:03}"), &"x".repeat(sizes[number % 2]))?;
+        }
+        desk.ok("rm -f b.db; etcdsnap save $E b.db")?;
+        make_room(&member, delete_all(&member)?)?;
+        let (before, back) = (db_size(&member)?, "etcdsnap put-back b.db --prefix / $E");
+        desk.ok(back)?;
+        let grown = db_size(&member)? - before;
+        make_room(&member, delete_all(&member)?)?;
+        let quota = db_size(&member)? + grown;
+        desk.expect(&format!("{back} --quota-backend-bytes {quota}"), 2, &["quota"])
+            .with_context(|| format!("{sizes:?} took {grown}"))?;
+    }
+    Ok(())
+}
+
+fn learner(line: Line, dir: &Path) -> Result<()> {
+    let mut desk = case("put-back-learner", dir)?;
+    let (voter, url) = (serve(line, &mut desk, &[])?, free_url()?);
+    eventually(|| {
+        voter.gateway().call("cluster/member/add", &json!({"peerURLs": [url], "isLearner": true}))
+    })?;
+    let learner = Member::spawn(Spec {
+        name: "m2".to_owned(),
+        initial_cluster: format!("{},m2={url}", voter.spec.initial_cluster),
+        extra: vec!["--initial-cluster-state=existing".to_owned()],
+        ..Spec::single(line, &dir.join("learner"), &url)
+    })?;
+    eventually(|| {
+        (learner.gateway().call("maintenance/status", &json!({}))?["isLearner"] == true)
+            .then_some(())
+            .context("a learner")
+    })?;
+    let back = format!("etcdsnap put-back backup.db --prefix / --endpoints {}", learner.client_url);
+    desk.expect(&back, 2, &["learner", "name a voting member"])?;
+    desk.expect(&format!("{back},{}", voter.client_url), 0, &["created /a"])?;
+    ensure!(keys_at(&voter.gateway(), 0)?.1.len() == 1);
+    Ok(())
 }
 
 /// Runs the command that `question` recommends.

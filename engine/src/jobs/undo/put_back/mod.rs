@@ -4,16 +4,23 @@
 //! can be repeated at any point.
 
 mod logged;
+mod quota;
 mod write;
 
 use std::{io, path::Path};
 
 use serde::Serialize;
 
+pub use quota::QuotaDoubt;
+
 use crate::{
     base::progress::Progress,
     error::Error,
-    formats::pb::{kvpb::PutRequest, rpcpb::TxnResponse, txnpb::TxnRequest},
+    formats::pb::{
+        kvpb::PutRequest,
+        rpcpb::{StatusResponse, TxnResponse},
+        txnpb::TxnRequest,
+    },
     input::member,
     jobs::{
         Answered, Input, KeyName, ask,
@@ -29,6 +36,10 @@ pub trait Target {
     fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse>;
     /// Whether the lease exists, and has not expired.
     fn has_lease(&self, id: i64) -> io::Result<bool>;
+    /// Calls `Maintenance.Status` on each known member, and returns the answers that came. Without any, the quota is not checked.
+    fn statuses(&self) -> io::Result<Vec<StatusResponse>> {
+        Ok(Vec::new())
+    }
 }
 
 /// Which keys go back, and how.
@@ -47,6 +58,8 @@ pub struct Options {
     pub detach_leases: bool,
     /// Whether to only read from the server.
     pub dry_run: bool,
+    /// The quota of a server that does not tell it. If it does, the smaller one counts.
+    pub quota_bytes: Option<u64>,
 }
 
 /// What became of a key.
@@ -153,10 +166,30 @@ impl Taken {
         )
     }
 
+    /// Guards the store of an API server. Call it before [`Taken::put_back`], which writes any key.
+    ///
+    /// # Errors
+    /// With [`Hint::ApiServer`](crate::Hint::ApiServer), if there are [`Taken::objects`].
+    #[cfg(feature = "kube")]
+    pub fn require_no_objects(&self) -> Result<(), Error> {
+        use crate::{
+            base::{finding::counted, text::visible},
+            error::{Cause, Hint},
+        };
+        let mut objects = self.objects();
+        let Some((first, _)) = objects.next() else { return Ok(()) };
+        let keys = counted(1 + objects.count() as u64, "key holds an object", "keys hold objects");
+        let why = format!("{keys} of Kubernetes, such as {}", visible(first));
+        Err(Error::new(Cause::Option(why.into()))
+            .while_doing("nothing was written")
+            .hint(Hint::ApiServer))
+    }
+
     /// Writes the keys to `target`, and tells `done` about each.
     ///
     /// # Errors
-    /// If the server fails or refuses, or the work was interrupted. The keys that `done` got stay.
+    /// If the server fails or refuses, or the work was interrupted. The keys that `done` got stay. With
+    /// [`Hint::Quota`](crate::Hint::Quota) and before any write, if the keys may pass the quota of a member.
     pub fn put_back(
         &self,
         target: &dyn Target,
@@ -164,6 +197,22 @@ impl Taken {
         progress: &dyn Progress,
         done: &mut dyn FnMut(Done),
     ) -> Result<(), Error> {
+        self.put_back_with_warning(target, options, progress, &mut |_| {}, done)
+    }
+
+    /// Like [`Taken::put_back`]. Calls `warn` before the first write if the quota could not be checked.
+    ///
+    /// # Errors
+    /// As [`Taken::put_back`].
+    pub fn put_back_with_warning(
+        &self,
+        target: &dyn Target,
+        options: &Options,
+        progress: &dyn Progress,
+        warn: &mut dyn FnMut(QuotaDoubt),
+        done: &mut dyn FnMut(Done),
+    ) -> Result<(), Error> {
+        quota::check(&self.puts, target, options, progress)?.into_iter().for_each(warn);
         for key in &self.uncertain {
             done(Done { key: KeyName(key.clone()), outcome: Outcome::Uncertain, detached: false });
         }

@@ -1,0 +1,121 @@
+//! Keeps the keys from filling a member's db. A write beyond the quota raises an alarm that stops the writes of all clients.
+
+use std::{collections::HashSet, fmt};
+
+use super::{Options, Outcome, Target, write};
+use crate::{
+    base::{progress::Progress, text::size},
+    error::{Cause, Error, Hint},
+    formats::pb::{kvpb::PutRequest, rpcpb::StatusResponse},
+};
+
+/// etcd's quota without `--quota-backend-bytes`.
+const DEFAULT_BYTES: u64 = 2 << 30;
+/// From this size on, an unknown quota gets a warning.
+const NEAR_BYTES: u64 = DEFAULT_BYTES / 10 * 9;
+const PAGE_BYTES: u64 = 4096;
+/// What a record needs besides its key and value: its header on the page, its revision, and its other fields.
+const RECORD_BYTES: u64 = 72;
+
+/// Why the keys are written although nothing shows that they fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QuotaDoubt {
+    /// No member tells the size of its db.
+    SizeUnknown,
+    /// A member does not tell its quota, and its db may grow to so many bytes, which is near etcd's default or above it.
+    NearDefault(u64),
+}
+
+impl fmt::Display for QuotaDoubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SizeUnknown => f.write_str(
+                "the quota was not checked: the server does not tell the size of its db",
+            ),
+            Self::NearDefault(bytes) => write!(
+                f,
+                "the db may grow to {}, and the server does not tell its quota, which is 2 GiB by default",
+                size(*bytes)
+            ),
+        }
+    }
+}
+
+/// Refuses `puts` if those that would be written may not fit.
+pub(super) fn check(
+    puts: &[PutRequest],
+    target: &dyn Target,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<QuotaDoubt>, Error> {
+    let members = target.statuses().map_err(Cause::Server)?;
+    if members.is_empty() {
+        return Ok(Some(QuotaDoubt::SizeUnknown));
+    }
+    if let Ok(None) = judge(&members, growth(puts.iter()), options) {
+        return Ok(None);
+    }
+    // Only the keys that the server lacks count, and it takes a pass to learn which those are.
+    let (trial, mut written) = (Options { dry_run: true, ..options.clone() }, HashSet::new());
+    write::all(puts, target, &trial, progress, &mut |done| {
+        written.extend(
+            matches!(done.outcome, Outcome::Created | Outcome::Replaced).then_some(done.key.0),
+        );
+    })?;
+    if written.is_empty() {
+        return Ok(None);
+    }
+    judge(&members, growth(puts.iter().filter(|put| written.contains(&put.key))), options)
+}
+
+/// etcd compares its quota with the size that includes free pages, and those may be too scattered for a large value.
+fn judge(
+    members: &[StatusResponse],
+    growth: u64,
+    options: &Options,
+) -> Result<Option<QuotaDoubt>, Error> {
+    let mut doubt = None;
+    for member in members {
+        let now = member.db_size.unsigned_abs();
+        let told = match member.db_size_quota {
+            0 => None,
+            // A negative quota is switched off.
+            bytes => Some(u64::try_from(bytes).unwrap_or(u64::MAX)),
+        };
+        match (told.into_iter().chain(options.quota_bytes).min(), now.saturating_add(growth)) {
+            (Some(quota), then) if then >= quota => {
+                let [growth, now, used, quota] =
+                    [growth, now, member.db_size_in_use.unsigned_abs(), quota].map(size);
+                let why = format!(
+                    "the keys need up to {growth}, and the db has {now} ({used} in use) of its quota of {quota}, beyond which etcd refuses the writes of all clients"
+                );
+                return Err(Error::new(Cause::Option(why.into()))
+                    .while_doing("nothing was written")
+                    .hint(Hint::Quota));
+            }
+            (None, then @ NEAR_BYTES..) => doubt = Some(QuotaDoubt::NearDefault(then)),
+            _ => {}
+        }
+    }
+    Ok(doubt)
+}
+
+/// Estimates generously by how many bytes a db grows.
+fn growth<'p>(puts: impl Iterator<Item = &'p PutRequest>) -> u64 {
+    let (mut leaves, mut largest) = (0, 0);
+    let (mut last_bytes, mut last_records) = (0_u64, 0);
+    for put in puts {
+        let record = (put.key.len() + put.value.len()) as u64 + RECORD_BYTES;
+        // etcd fills a leaf to 90%, but bbolt gives it at least two records, and whole pages.
+        if last_records >= 2 && last_bytes + record > PAGE_BYTES * 9 / 10 {
+            leaves += last_bytes.next_multiple_of(PAGE_BYTES);
+            (last_bytes, last_records) = (0, 0);
+        }
+        (last_bytes, last_records) = (last_bytes + record, last_records + 1);
+        largest = largest.max(record);
+    }
+    leaves += last_bytes.next_multiple_of(PAGE_BYTES);
+    // Branches take their share. A commit also copies the last leaf, with up to four records, and frees the old copy only later.
+    leaves + leaves / 10 + (2 * leaves).min(12 * largest) + 16 * PAGE_BYTES
+}
