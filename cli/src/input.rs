@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    args::{At, Global, InputAt, Reading, Sides, When},
+    args::{At, Global, InputAt, Period, Reading, Sides, When},
     context::Context,
     exit::say,
     output::{escape, interval},
@@ -96,6 +96,20 @@ pub fn revision(
     say_chosen(context, at, selected.at, LEFT_OUT);
     *reading = selected.reading;
     Ok(selected.revision)
+}
+
+/// Returns the beginning of a period, and its end, which `at` may give too.
+pub fn period(context: &Context, period: Period, at: At) -> Result<(Option<Time>, At)> {
+    say_understood(context, At { at: period.since, before: None });
+    let (since, at) = (period.since.map(|it| it.time), At { at: period.until.or(at.at), ..at });
+    if let Some((since, end)) = since.zip(at.at.or(at.before)) {
+        ensure!(
+            since <= end.time,
+            "--since {since} is after the end, {}: swap the two times",
+            end.time
+        );
+    }
+    Ok((since, at))
 }
 
 /// Returns the options for two states.

@@ -4,7 +4,7 @@ use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 
-use super::{At, File, Input, ReadingWhole, Sides, When};
+use super::{At, File, Input, Period, ReadingWhole, Sides, When};
 
 /// Arguments of `keys`.
 #[derive(Debug, Args)]
@@ -104,6 +104,9 @@ pub struct History {
     /// How to print changes.
     #[command(flatten)]
     pub values: Values,
+    /// Selects changes by their time.
+    #[command(flatten)]
+    pub period: Period,
 }
 
 /// Arguments of `log`.
@@ -121,7 +124,7 @@ pub struct Log {
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
     pub from: Option<i64>,
     /// Last revision to list.
-    #[arg(long, value_name = "R", conflicts_with_all = ["rev", "at", "before"], value_parser = clap::value_parser!(i64).range(1..))]
+    #[arg(long, value_name = "R", conflicts_with_all = ["rev", "at", "before", "until"], value_parser = clap::value_parser!(i64).range(1..))]
     pub to: Option<i64>,
     /// Selects the moment to read.
     #[command(flatten)]
@@ -132,6 +135,9 @@ pub struct Log {
     /// How to print changes.
     #[command(flatten)]
     pub values: Values,
+    /// Selects changes by their time.
+    #[command(flatten)]
+    pub period: Period,
 }
 
 /// Arguments of `diff`.

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, Format, Reading, Sides};
+use super::{At, Format, Period, Reading, Sides};
 
 /// Questions about the Kubernetes objects in a file.
 #[derive(Debug, Subcommand)]
@@ -16,7 +16,7 @@ pub enum Kube {
     Get(Box<Get>),
     /// List deleted objects, and print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too. TYPE `all` includes Events. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too, and a deleted namespace is printed as it was when its deletion began. TYPE `all` includes Events. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
     /// Show which resources, namespaces and objects use the space.
@@ -194,6 +194,9 @@ pub struct Deleted {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
+    /// Selects changes by their time.
+    #[command(flatten)]
+    pub period: Period,
 }
 
 /// Formats of `kube deleted`.
@@ -236,6 +239,9 @@ pub struct History {
     /// Like --write-out.
     #[arg(short, long, value_enum, value_name = "FORM")]
     pub output: Option<Format>,
+    /// Selects changes by their time.
+    #[command(flatten)]
+    pub period: Period,
 }
 
 /// Arguments of `kube diff`.
@@ -270,6 +276,9 @@ pub struct Audit {
     /// Include the values of Secrets.
     #[arg(long)]
     pub show_secrets: bool,
+    /// Selects changes by their time.
+    #[command(flatten)]
+    pub period: Period,
 }
 
 /// Which fields and values of objects are shown.

@@ -42,5 +42,5 @@ pub use recover::Recover;
 pub use serve::{Clients, Serve};
 pub use shelf::{Keep, List, Prune};
 pub use snapshots::{Compact, Convert, Packing, Redact, Save};
-pub use time::{At, When};
+pub use time::{At, Period, When};
 pub use undo::{Archive, PutBack};

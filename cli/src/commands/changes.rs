@@ -32,7 +32,9 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     options.reading = input::options(context, &args.input.reading)?.keeping_open();
     options.key = args.key.as_bytes().to_vec();
     let path = &args.input.path;
-    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
+    let (since, at) = input::period(context, args.period, args.at)?;
+    options.since = since;
+    options.revision = input::revision(context, path, &mut options.reading, (args.rev, at))?;
     options.no_values = without_values(format, values);
     let lost =
         Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
@@ -42,9 +44,10 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     );
     let changes = &answered.answer.changes;
     if changes.is_empty() {
-        context.warn("there is no record of this key");
+        let when = since.map(|since| format!(" since {since}")).unwrap_or_default();
+        context.warn(&format!("there is no record of this key{when}"));
     }
-    lost.after_history(&answered.state, changes);
+    lost.after_history(&answered.state, &answered.answer);
     let key = &answered.answer.key;
     Ok(Answer::sound(match format {
         Format::Json => output::json(&answered)?,
@@ -68,7 +71,9 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     let (values, mut format) = (args.values, context.global.format);
     let mut options = of_all::Options::default();
     options.reading = input::options(context, &args.reading.reading())?;
-    let last = (args.to.unwrap_or(args.when.rev), args.when.at);
+    let (since, at) = input::period(context, args.period, args.when.at)?;
+    options.since = since;
+    let last = (args.to.unwrap_or(args.when.rev), at);
     let last = input::revision(context, &args.path, &mut options.reading, last)?;
     options.span = Span { from: args.from, to: (last > 0).then_some(last) };
     options.prefix = args.prefix.as_bytes().to_vec();
@@ -105,7 +110,7 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     };
     let answered = of_all::log(&args.path, &options, &context.ui, render, begin)?;
     let answer = context.told(answered).answer;
-    if args.from.is_none() && answer.head.compact_revision > 0 {
+    if args.from.is_none() && since.is_none() && answer.head.compact_revision > 0 {
         context.warn(&format!(
             "history is compacted to revision {0}: before it only what was live then is left; --from {0} begins there",
             answer.head.compact_revision

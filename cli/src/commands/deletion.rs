@@ -8,7 +8,7 @@ use std::{
 
 use etcdsnap_engine::{
     Cause, Error,
-    jobs::{Change, StateRead, deletion::deletion, keys::Which},
+    jobs::{Change, StateRead, deletion::deletion, history::History, keys::Which},
     member::{Moment, Options},
     mvcc, shell,
 };
@@ -44,12 +44,13 @@ impl Lost<'_> {
         }
     }
 
-    /// For the `changes` of a key.
-    pub fn after_history(&self, state: &StateRead, changes: &[Change]) {
-        match changes {
+    /// For the `history` of a key.
+    pub fn after_history(&self, state: &StateRead, history: &History) {
+        match history.changes.as_slice() {
             // With a time, the revision may be one of an earlier history.
-            [.., _, Change { record: None, revision, .. }]
+            [.., Change { record: None, revision, .. }]
                 if state.is_continuous()
+                    && *revision > history.compact_revision
                     && matches!(self.reading.moment, None | Some(Moment::Revision(_))) =>
             {
                 self.say_command(self.which, &["--rev", &(revision - 1).to_string()]);

@@ -41,6 +41,7 @@ mod packed;
 mod parts;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
+mod periods;
 mod placed;
 mod places;
 mod recover;
@@ -58,5 +59,6 @@ mod strays;
 mod sweep;
 mod terminal;
 mod times;
+mod undoing;
 mod v2_data;
 mod wal;

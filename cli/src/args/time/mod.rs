@@ -53,6 +53,17 @@ impl When {
     }
 }
 
+/// Selects changes by their time.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Period {
+    /// Only what may have happened at this time or later, such as -10m. A continuous archive is then read from the nearest base.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    pub since: Option<Moment>,
+    /// Only what may have happened by this time; the same as --at.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["rev", "at", "before"], allow_hyphen_values = true, value_parser = time)]
+    pub until: Option<Moment>,
+}
+
 /// A time from the command line.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {

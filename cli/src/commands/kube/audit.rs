@@ -16,7 +16,7 @@ use crate::{
 /// Prints one event per line, in every format.
 pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     let mut options = Options::default();
-    options.objects = objects::options(context, &args.input)?;
+    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     options.secrets = args.show_secrets;
     let render = |event: Event| Piece::json(&event);
     let found = audit(&args.input.path, &options, &context.ui, render, |_| LongText::lines())?;
@@ -35,7 +35,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
         let changes = counted(found.timeless, "change", "changes");
         context.warn(&format!("left out: {changes}, of whose time nothing is known"));
     }
-    if found.events.head.compact_revision > 0 {
+    if options.since.is_none() && found.events.head.compact_revision > 0 {
         context.warn(&format!(
             "note: the history is compacted to revision {}: of changes before it, only the last one of each object is left",
             found.events.head.compact_revision

@@ -28,7 +28,7 @@ use crate::{
 /// Lists deleted objects.
 pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     let mut options = Options::default();
-    options.objects = objects::options(context, &args.input)?;
+    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     options.arguments.clone_from(&args.asked);
     options.namespace.clone_from(&args.namespace);
     options.clean = args.clean;
@@ -135,11 +135,12 @@ fn document(deleted: &Deleted) -> String {
 
 /// Reports what is missing from the answer, and returns the exit code.
 fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
+    let since = args.period.since.map(|it| format!(" since {}", it.time)).unwrap_or_default();
     for missing in &summary.missing {
         let name = for_terminal(missing.name.as_bytes());
         context.warn(&match missing.exists {
             true => format!("warning: {name} is not deleted: `kube get --clean` prints it"),
-            false => format!("warning: {name}: no deleted object with this name was found"),
+            false => format!("warning: {name}: no deleted object with this name was found{since}"),
         });
     }
     for (reason, objects) in &summary.unreadable {
@@ -151,7 +152,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let mut notes = Vec::new();
     let left_out = summary.existing_left_out + summary.remade_left_out;
     if summary.objects + left_out == 0 && summary.missing.is_empty() {
-        notes.push("no deleted objects were found".to_owned());
+        notes.push(format!("no deleted objects were found{since}"));
     }
     if summary.lost > 0 {
         let lost = counted(summary.lost, "object", "objects");
@@ -180,9 +181,16 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         ));
     }
     notes.iter().for_each(|note| context.warn(&format!("note: {note}")));
-    restoring::say_remade(context, summary.remade_left_out);
+    if args.clean || args.namespace.is_some() {
+        summary
+            .terminations
+            .iter()
+            .for_each(|one| restoring::say_termination(context, one, args.clean));
+    }
+    restoring::say_caveats(context, summary.remade_left_out, &summary.caveats);
     restoring::say_claims(context, &summary.claims);
-    let is_whole = summary.missing.is_empty() && summary.unreadable.is_empty();
+    let is_partial = args.clean && summary.terminations.iter().any(|one| one.partial);
+    let is_whole = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
     if is_whole { Exit::Sound } else { Exit::Damage }
 }
 

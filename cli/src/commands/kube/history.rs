@@ -20,7 +20,7 @@ const SHOWN: usize = 3;
 /// Prints the versions of objects.
 pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let mut options = Options::default();
-    options.objects = objects::options(context, &args.input)?;
+    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     options.arguments.clone_from(&args.asked);
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());
     options.shown = fields::shown(args.shown);
@@ -37,6 +37,10 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         _ => LongText::lines(),
     };
     let found = history(&args.input.path, &options, &context.ui, render, begin)?;
+    let tail = match format {
+        Format::Json => output::json_about(&serde_json::Map::new(), [&found.state])?,
+        _ => String::new(),
+    };
     let found = objects::told(context, found).answer;
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
@@ -65,7 +69,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
     let exit = if is_whole { Exit::Sound } else { Exit::Damage };
-    Ok(Answer::long(found.versions.sink.finish("", true)?, exit))
+    Ok(Answer::long(found.versions.sink.finish(&tail, true)?, exit))
 }
 
 fn verb(version: &Version) -> &'static str {

@@ -4,11 +4,12 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::{Answered, Closed, StateRead, kube::Options},
+    time::Time,
 };
 
 use super::Context;
 use crate::{
-    args::kube::Input,
+    args::{At, Period, kube::Input},
     input,
     output::{escape, for_terminal},
 };
@@ -18,9 +19,19 @@ pub const PREFIXES: usize = 5;
 
 /// Converts the arguments to the engine's options.
 pub fn options(context: &Context, args: &Input) -> Result<Options> {
+    options_at(context, args, args.objects.at)
+}
+
+/// Returns the options for the end of a period, and its beginning.
+pub fn during(context: &Context, args: &Input, period: Period) -> Result<(Options, Option<Time>)> {
+    let (since, at) = input::period(context, period, args.objects.at)?;
+    Ok((options_at(context, args, at)?, since))
+}
+
+fn options_at(context: &Context, args: &Input, at: At) -> Result<Options> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.objects.reading)?;
-    let revision = (args.objects.rev, args.objects.at);
+    let revision = (args.objects.rev, at);
     options.revision = input::revision(context, &args.path, &mut options.reading, revision)?;
     options.encryption_config = args.objects.encryption_config.clone();
     options.prefix = args.objects.etcd_prefix.clone();

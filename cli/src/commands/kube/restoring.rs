@@ -2,7 +2,10 @@
 
 use etcdsnap_engine::{
     finding::counted,
-    jobs::kube::{Claim, Restoring},
+    jobs::{
+        kube::{Caveats, Claim, Restoring},
+        kube_deleted::Termination,
+    },
     shell,
 };
 
@@ -11,18 +14,21 @@ use crate::output::escape;
 
 /// Makes a volume forget the claim that was deleted, and keeps it reserved for a new one of the same name.
 const RELEASE: &str = r#"{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}"#;
-/// Maximum number of definitions in a note.
-const DEFINITIONS: usize = 10;
+/// Maximum number of names in a note.
+const NAMES: usize = 10;
 
 /// Reports what is left out of a namespace, and what its objects need from the cluster.
 pub fn say(context: &Context, restoring: &Restoring) {
-    say_remade(context, restoring.remade_left_out);
+    if let Some(began) = restoring.terminating_since {
+        context.warn(&format!("warning: the namespace has been terminating since {began}, so this state may lack objects; `kube deleted -n` names the moment before"));
+    }
+    say_caveats(context, restoring.remade_left_out, &restoring.caveats);
     if restoring.events_left_out > 0 {
         let events = counted(restoring.events_left_out, "Event is", "Events are");
         context.warn(&format!("note: {events} left out"));
     }
     if !restoring.definitions.is_empty() {
-        let definitions = objects::some(&restoring.definitions, DEFINITIONS);
+        let definitions = objects::some(&restoring.definitions, NAMES);
         context.warn(&format!(
             "note: the cluster needs the definitions of {definitions}; `kube get PATH crd/NAME --clean` prints one"
         ));
@@ -30,13 +36,74 @@ pub fn say(context: &Context, restoring: &Restoring) {
     say_claims(context, &restoring.claims);
 }
 
-/// Reports how many objects are left out because the cluster recreates them.
-pub fn say_remade(context: &Context, objects: u64) {
-    if objects > 0 {
-        let objects = counted(objects, "object is", "objects are");
-        context.warn(&format!(
-            "note: {objects} left out because the cluster creates them again; naming their TYPE prints them"
+/// Reports what does not come back as it was. The cluster recreates so many `remade` objects.
+pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
+    let note = |text: String| context.warn(&format!("note: {}", escape(&text)));
+    if remade > 0 {
+        let objects = counted(remade, "object is", "objects are");
+        let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
+        note(format!(
+            "{objects} left out because the cluster creates them again ({kinds}); naming their TYPE prints them"
         ));
+    }
+    if !caveats.without_owner.is_empty() {
+        let names = objects::some(&caveats.without_owner, NAMES);
+        note(format!(
+            "without the reference to their owner, which gets a new uid: {names}. Check that their controllers adopt them"
+        ));
+    }
+    for claim in &caveats.ephemeral_claims {
+        note(format!(
+            "claim {claim} was an ephemeral volume, and keeps a new Pod of the same name from starting. Remove it unless you need its data"
+        ));
+    }
+    for release in &caveats.helm_releases {
+        note(format!(
+            "kubectl becomes the manager of the fields of the Helm release {release}. With Helm 4, use `helm upgrade --force-conflicts` and `helm rollback --force-conflicts` from then on"
+        ));
+    }
+    for (service, address) in &caveats.chosen_addresses {
+        note(format!(
+            "Service {service} gets another address than {address}, which may have been chosen on purpose. To keep it, add `clusterIP: {address}` to its spec before you apply it"
+        ));
+    }
+}
+
+/// Names the moment at which a namespace began to terminate, and what was deleted before.
+pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
+    let namespace = escape(&one.namespace);
+    let began = one.began.map_or("an unknown time".to_owned(), |began| began.to_string());
+    let place = match (one.revision, one.raft_index) {
+        // The output is that state already.
+        _ if clean => String::new(),
+        (Some(revision), _) => format!(
+            ", with revision {revision}; the state before is --rev {}",
+            revision.saturating_sub(1)
+        ),
+        (None, Some(index)) => format!(", with entry {index} of the WAL"),
+        (None, None) => String::new(),
+    };
+    context.warn(&format!("note: namespace {namespace} began to terminate at {began}{place}"));
+    if !one.earlier_left_out.is_empty() {
+        let names = objects::some(&one.earlier_left_out, NAMES);
+        context.warn(&format!("note: left out, because they were deleted before that: {names}; naming their TYPE prints them"));
+    }
+    if !one.maybe_earlier.is_empty() {
+        let names = objects::some(&one.maybe_earlier, NAMES);
+        context.warn(&format!(
+            "warning: these may have been deleted on purpose before that, so check them: {names}"
+        ));
+    }
+    if one.revision.is_none() && one.raft_index.is_none() {
+        context.warn(&format!("warning: the input does not show that moment, so objects of namespace {namespace} may be missing; an earlier backup has them"));
+    }
+    if one.partial {
+        context.warn(&format!(
+            "warning: objects of namespace {namespace} may be missing: give an earlier --since"
+        ));
+    }
+    if one.unfinished {
+        context.warn(&format!("warning: namespace {namespace} is still terminating, and what it still has is not listed: run this again when it is gone"));
     }
 }
 

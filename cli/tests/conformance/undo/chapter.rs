@@ -8,7 +8,6 @@ use serde_json::json;
 
 use super::{Archiver, caught_up, eventually, put, serve};
 use crate::support::{
-    api_server::{Cluster, case},
     authority::Authority,
     facts::keys_at,
     gateway::key,
@@ -24,7 +23,6 @@ pub const CHAPTER: &str = "cli/docs/undo.md";
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["zstd"]);
-    suite.add("undo::a_namespace_comes_back_as_the_chapter_says", needs().and_kube(), namespace);
     suite.add("undo::a_prefix_comes_back_beside_a_writer", needs(), prefix);
     suite.add(
         "undo::the_sidecar_works_with_tls_and_users",
@@ -33,8 +31,8 @@ pub fn trials(suite: &mut Suite) {
     );
 }
 
-/// The blocks for the unit, a look, a prefix, a namespace and a restore, with the test's paths.
-fn blocks() -> Result<[String; 5]> {
+/// The blocks for the unit, a look, a prefix, a namespace, a change and a restore, with the test's paths.
+pub(super) fn blocks() -> Result<[String; 6]> {
     let blocks = Page::read(CHAPTER)?.parts.into_iter().filter_map(|(_, part)| match part {
         Part::Block { language, body } if language != "yaml" => Some(body),
         _ => None,
@@ -51,7 +49,7 @@ fn blocks() -> Result<[String; 5]> {
     Vec::from_iter(blocks).try_into().ok().context("each block needs a test")
 }
 
-fn start(desk: &Desk, unit: &str) -> Result<Archiver> {
+pub(super) fn start(desk: &Desk, unit: &str) -> Result<Archiver> {
     Archiver::start(
         desk,
         unit.lines()
@@ -60,12 +58,12 @@ fn start(desk: &Desk, unit: &str) -> Result<Archiver> {
     )
 }
 
-fn at(block: &str, time: Time) -> String {
+pub(super) fn at(block: &str, time: Time) -> String {
     block.replace("'10 minutes ago'", &time.to_string())
 }
 
 fn prefix(dir: &Path) -> Result<()> {
-    let (mut desk, [unit, look, back, _, restore]) = (Desk::new(dir), blocks()?);
+    let (mut desk, [unit, look, back, _, _, restore]) = (Desk::new(dir), blocks()?);
     let member = serve(Line::V36, &mut desk, &[])?;
     let (gateway, archiver) = (member.gateway(), start(&desk, &unit)?);
     let name = |number| format!("/shop/cfg/{number:03}");
@@ -88,46 +86,6 @@ fn prefix(dir: &Path) -> Result<()> {
     ensure!(keys_at(&gateway, 0)?.1.into_iter().map(|kv| kv.value).eq(wanted));
     desk.ok(&at(&restore, time))?;
     ensure!(desk.ok("etcdsnap get restored --prefix / --print-value-only")? == "old\n".repeat(400));
-    archiver.stop().map(drop)
-}
-
-fn namespace(dir: &Path) -> Result<()> {
-    let (mut desk, [unit, _, _, back, _]) = (case("namespace-from-backup", dir)?, blocks()?);
-    desk.ok("mv enc.json encryption.json; etcdsnap restore backup.db --data-dir data")?;
-    let member = serve(Line::V36, &mut desk, &[])?;
-    let archiver = start(&desk, &unit.replace("--keep", "--base-every 5s --keep"))?;
-    let cluster = Cluster::above(dir, &member.client_url)?;
-    let _controllers = cluster.controller_manager()?;
-    let shell = |script: &str| desk.ok(&format!("{}; {script}", cluster.kubectl_function()));
-    shell("kubectl -n shop create configmap recent --from-literal=made=today")?;
-    let state = || {
-        shell(
-            "kubectl -n shop get deploy,svc,secret,widget,pvc,cm -o name; kubectl -n shop get cm/recent secret/db -o jsonpath={..data}",
-        )
-    };
-    let (before, time) = (eventually(state)?, caught_up(&desk, "a")?);
-    shell("kubectl delete namespace shop --timeout=150s")?;
-    member.gateway().call(
-        "kv/compaction",
-        &json!({"revision": put(&member.gateway(), "x", "")?, "physical": true}),
-    )?;
-    let bases = || archiver.said().matches("its HashKV is the member's").count();
-    let so_far = bases();
-    shell("kubectl create configmap newer")?;
-    eventually(|| (bases() > so_far + 1).then_some(()).with_context(|| archiver.said()))?;
-    let listed = shell(&at(&back, time))?;
-    ensure!(
-        listed.lines().any(|line| line.contains("recent") && line.contains("history")),
-        "{listed}"
-    );
-    eventually(|| state().and_then(|now| (now == before).then_some(()).context(now)))?;
-    shell("kubectl get configmap newer; kubectl -n shop delete configmap recent")?;
-    desk.expect("etcdsnap kube history a configmap/recent -n shop", 0, &["today", "delete"])?;
-    let refused = desk.run(&format!(
-        "etcdsnap put-back a --prefix /registry/configmaps/shop/recent --before {time} $E"
-    ))?;
-    shell(refused.stderr_text().split_once("next: ").with_context(|| refused.to_string())?.1)?;
-    ensure!(state()? == before);
     archiver.stop().map(drop)
 }
 

@@ -3,6 +3,8 @@
 mod chapter;
 mod failures;
 mod lives;
+mod namespace;
+mod periods;
 mod put_back;
 mod storm;
 
@@ -34,6 +36,8 @@ pub fn trials(suite: &mut Suite) {
     lives::trials(suite);
     failures::trials(suite);
     put_back::trials(suite);
+    namespace::trials(suite);
+    periods::trials(suite);
 }
 
 /// Starts a member on `data`. `$E` is its flag `--endpoints`.

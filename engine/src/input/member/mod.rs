@@ -28,8 +28,10 @@ mod strays;
 mod unapplied;
 mod v2;
 
+#[cfg(feature = "kube")]
+pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
-pub(crate) use archived::{Archived, Goal, RunLog, Start};
+pub(crate) use archived::{Archived, Changes, Goal, RunLog, Start};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kind::{InputKind, LogClaim};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts,
+    Changes, DbState, Error, InputKind, Moment, NotReplayed, Opened, WalFacts,
     by_kind::open_as,
     foreign_files::foreign_files,
     mended::{Values, with_conf, with_values},
@@ -60,8 +60,8 @@ pub struct Options {
     pub moment: Option<Moment>,
     /// What was uncertain when a time became the revision of `moment`.
     pub(crate) doubts: Vec<Finding>,
-    /// For a continuous archive: the job needs the changes since this revision of the keys with this prefix.
-    pub(crate) changes: Option<(i64, Vec<u8>)>,
+    /// For a continuous archive: the changes that the job lists.
+    pub(crate) changes: Option<Changes>,
     /// What the job needs of an archive.
     pub(crate) unpack: Unpack,
     /// The records of a member's db that get another value.
@@ -143,8 +143,8 @@ impl Options {
     }
 
     /// The same for a job that lists changes, also those that a compaction has removed from the member.
-    pub(crate) fn with_changes(&self, from: i64, prefix: &[u8]) -> Self {
-        Self { changes: Some((from, prefix.to_vec())), ..self.clone() }
+    pub(crate) fn with_changes(&self, changes: Changes) -> Self {
+        Self { changes: Some(changes), ..self.clone() }
     }
 
     /// Opens the raft files among `files`, which may be in an archive.

@@ -3,10 +3,12 @@
 //! Start at [`select`], which decides what a moment means for any input.
 
 mod selection;
+mod since;
 mod state;
 
 pub(crate) use selection::select_as;
 pub use selection::{Selected, select};
+pub(crate) use since::Since;
 pub(crate) use state::{exactly, require_within_newest};
 
 use std::path::Path;

@@ -5,10 +5,13 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::{
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     error::Error,
-    input::{clock::Clock, member},
-    jobs::{Answered, Change, KeyName, ask, not_negative},
+    input::{
+        clock::Clock,
+        member::{self, Changes},
+    },
+    jobs::{Answered, Change, KeyName, ask, at::Since, not_negative},
     keyspace::mvcc,
 };
 
@@ -24,6 +27,9 @@ pub struct Options {
     pub revision: i64,
     /// Whether to omit values.
     pub no_values: bool,
+    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
+    /// nearest base.
+    pub since: Option<Time>,
 }
 
 /// All changes of a key that compaction has left, the oldest first.
@@ -52,19 +58,25 @@ pub fn history(
     progress: &dyn Progress,
 ) -> Result<Answered<History>, Error> {
     let revision = not_negative(options.revision)?;
-    let reading = options.reading.at_revision(revision).with_changes(0, &options.key);
+    let key = options.key.clone();
+    let wanted = Changes { since: options.since, ..Changes::of(move |one| one == key) };
+    let reading = options.reading.at_revision(revision).with_changes(wanted);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
         let found = mvcc::log::history(&space, &options.key, Some(revision), progress)?;
         let (shown, committed) = ((false, !options.no_values), input.committed());
         let clock = Clock::read(input, progress)?;
-        let changes = found.iter().map(|record| Change::of(record, shown, committed, &clock));
-        Ok(History {
+        let since = Since::of(options.since, input, &space, &clock);
+        let found = found.iter().filter(|record| record.key.revision.main >= since.first);
+        let changes = found.map(|record| Change::of(record, shown, committed, &clock));
+        let history = History {
             key: KeyName(options.key.clone()),
             revision,
             compact_revision: space.compact_revision(),
             changes: changes.collect(),
-        })
+        };
+        Ok((history, since))
     })
+    .map(Since::noted)
 }

@@ -3,10 +3,13 @@
 use std::path::Path;
 
 use crate::{
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     error::{Cause, Error},
-    input::{clock::Clock, member},
-    jobs::{Answered, Change, Long, Sink, ask, reading::sink::full},
+    input::{
+        clock::Clock,
+        member::{self, Changes},
+    },
+    jobs::{Answered, Change, Long, Sink, StateRead, ask, at::Since, reading::sink::full},
     keyspace::mvcc::{
         has_prefix,
         log::{Span, changes},
@@ -25,6 +28,9 @@ pub struct Options {
     pub prefix: Vec<u8>,
     /// Whether to omit values.
     pub no_values: bool,
+    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
+    /// nearest base.
+    pub since: Option<Time>,
 }
 
 /// Facts that are known before the first change.
@@ -55,33 +61,49 @@ pub fn log<T: Send, S: Sink<T>>(
         return Err(Cause::Option(message.into()).into());
     }
     let Span { from, to } = options.span;
-    let reading = options
-        .reading
-        .at_revision(to.unwrap_or_default())
-        .with_changes(from.unwrap_or_default(), &options.prefix);
+    let prefix = options.prefix.clone();
+    let wanted = Changes {
+        from: from.unwrap_or_default(),
+        since: options.since,
+        ..Changes::of(move |key| has_prefix(key, &prefix))
+    };
+    let reading = options.reading.at_revision(to.unwrap_or_default()).with_changes(wanted);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let head = Head { compact_revision: space.compact_revision() };
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
+        let since = Since::of(options.since, input, &space, &clock);
+        let state = StateRead { doubts: reading.doubts.clone(), ..StateRead::of(input) };
+        let findings = [state.findings(), since.findings.clone()].concat();
+        // The later of two beginnings counts, and an archive was only read from there.
+        let span =
+            Span { from: from.filter(|from| options.since.is_none() || *from >= since.first), to };
         changes(
             &space,
-            &options.span,
+            &span,
             progress,
             |records| {
                 let mut made = Vec::new();
                 for record in records {
                     let record = record?;
-                    if has_prefix(record.kv.key, &options.prefix) {
+                    if record.key.revision.main >= since.first
+                        && has_prefix(record.kv.key, &options.prefix)
+                    {
                         let shown = (true, !options.no_values);
                         let change = Change::of(&record, shown, committed, &clock);
-                        made.push(render(Change { committed: Some(committed), ..change }));
+                        made.push(render(Change {
+                            committed: Some(committed),
+                            input_findings: findings.clone(),
+                            ..change
+                        }));
                     }
                 }
                 Ok(made)
             },
             |made| made.into_iter().try_for_each(|made| sink.push(made)).map_err(full),
         )?;
-        Ok(Long { head, sink })
+        Ok((Long { head, sink }, since))
     })
+    .map(Since::noted)
 }

@@ -1,5 +1,6 @@
 //! Reads the Kubernetes objects of an input.
 
+mod caveats;
 mod export;
 mod get;
 mod namespace;
@@ -17,6 +18,7 @@ use crate::{
     kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration},
 };
 
+pub use caveats::Caveats;
 pub use export::{Exported, Unreadable, export, export_namespace};
 pub(in crate::jobs) use get::known_resources;
 pub use get::{GetOptions, Got, get};

@@ -23,8 +23,11 @@ use super::{
 use crate::{
     base::{progress::Progress, time::Time},
     error::Error,
-    input::{clock::Clock, member::Committed},
-    jobs::{Answered, Long, Sink, reading::sink::full},
+    input::{
+        clock::Clock,
+        member::{Changes, Committed},
+    },
+    jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
     kubernetes::kube::{
         Object, ObjectKey,
         changes::{Author, author, authors},
@@ -40,6 +43,9 @@ pub struct Options {
     pub objects: objects::Options,
     /// Whether to include the values of Secrets.
     pub secrets: bool,
+    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
+    /// nearest base.
+    pub since: Option<Time>,
 }
 
 /// An audit event in the format of `audit.k8s.io/v1`.
@@ -133,7 +139,10 @@ pub fn audit<T: Send, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Audit<S>>, Error> {
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    let reading = options.objects.reading.with_changes(0, b"");
+    let reading = options
+        .objects
+        .reading
+        .with_changes(Changes { since: options.since, ..Changes::default() });
     ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
@@ -146,13 +155,16 @@ pub fn audit<T: Send, S: Sink<T>>(
             committed: input.committed(),
             by: by.as_ref(),
             secrets: options.secrets,
+            since: options.since,
         };
+        let since = Since::of(options.since, input, space, &reader.clock);
         let mut sink = begin(&head);
         let (expired, timeless) = (AtomicU64::new(0), AtomicU64::new(0));
         let mut unreadable = BTreeMap::new();
         walk(
             (space, view),
             &layout.prefixes,
+            since.first,
             progress,
             |key| !key.is_internal(),
             |change| {
@@ -175,8 +187,9 @@ pub fn audit<T: Send, S: Sink<T>>(
             },
         )?;
         let (expired, timeless) = (expired.into_inner(), timeless.into_inner());
-        Ok(Audit { events: Long { head, sink }, expired, timeless, unreadable })
+        Ok((Audit { events: Long { head, sink }, expired, timeless, unreadable }, since))
     })
+    .map(Since::noted)
 }
 
 struct Reader<'a> {
@@ -184,6 +197,7 @@ struct Reader<'a> {
     committed: Committed,
     by: Option<&'a Configuration>,
     secrets: bool,
+    since: Option<Time>,
 }
 
 impl Reader<'_> {
@@ -221,8 +235,8 @@ impl Reader<'_> {
         }
         let is_first = change.before.is_none() && change.record.kv.version > 1;
         let known = object.as_ref().filter(|_| is_first);
-        let mut events =
-            known.map_or_else(Vec::new, |object| earlier(change, object, author.as_ref()));
+        let mut events = known
+            .map_or_else(Vec::new, |object| earlier(change, object, author.as_ref(), self.since));
         let shown = object.filter(|_| !change.key.is_secret() || self.secrets);
         if let Some(mut object) = shown.filter(|_| verb != "delete") {
             object.set_resource_version(revision);
@@ -330,14 +344,20 @@ impl Of<'_> {
 
 /// Returns the events of compacted versions that the object's metadata still describes: its creation, and the last
 /// change by each client except `last`, which wrote this version.
-fn earlier(change: &Change<'_>, object: &Object, last: Option<&Author>) -> Vec<Event> {
+fn earlier(
+    change: &Change<'_>,
+    object: &Object,
+    last: Option<&Author>,
+    since: Option<Time>,
+) -> Vec<Event> {
     let created =
         object.metadata().and_then(|metadata| metadata.get("creationTimestamp")?.as_str());
     let created = created.unwrap_or_default();
     let event = |time: &str, revision, id: &dyn Fn(&str) -> String, verb, author| {
         // API servers truncate times to seconds.
         let time = Time::parse(time)?;
-        let span = [Some(time), Some(time.plus(Duration::from_secs(1)))];
+        let latest = Some(time.plus(Duration::from_secs(1))).filter(|end| Some(*end) > since)?;
+        let span = [Some(time), Some(latest)];
         let (key, object) = (&change.key, Some(object));
         let of = Of { key, object, revision, time, span };
         let mut event = of.event(id(of.uid()), verb, author);

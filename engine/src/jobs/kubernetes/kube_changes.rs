@@ -101,7 +101,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Passes each change of the `wanted` objects below `prefixes` to `render`, and the results to `take`, up to the
+/// Passes each change of the `wanted` objects below `prefixes` to `render`, and the results to `take`, from revision `first` up to the
 /// revision of `view`. Skips changes for which `render` returns `None`.
 ///
 /// Only keeps versions that a later one follows, so that memory grows with the history and not with the number of
@@ -112,6 +112,7 @@ impl<'a> Change<'a> {
 pub(crate) fn walk<'a, T: Send>(
     (space, view): (&KeySpace<'a>, &View<'a>),
     prefixes: &Prefixes,
+    first: i64,
     progress: &dyn Progress,
     wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
     render: impl Fn(&Change<'a>) -> Option<T> + Sync,
@@ -145,7 +146,9 @@ pub(crate) fn walk<'a, T: Send>(
                     true => last_of.remove(record.kv.key),
                     false => last_of.insert(record.kv.key, record),
                 };
-                all.push(Change { key, record, before });
+                all.extend(
+                    Some(Change { key, record, before }).filter(|it| it.revision() >= first),
+                );
             }
             let mut rest = all.as_slice();
             while !rest.is_empty() {

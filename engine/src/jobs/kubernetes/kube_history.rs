@@ -13,13 +13,14 @@ use super::{
     kube_changes::{Change, walk},
     kube_read::configuration,
     kube_store::{Store, ask_store},
+    kube_wanted::{Wanted, names},
 };
 use crate::{
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
     input::member::Committed,
-    jobs::{Answered, Long, Sink, reading::sink::full},
+    jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
     kubernetes::kube::{
         self, Object, ObjectKey,
         changes::{Author, Changes, FieldChange, Owned, Shown, author, compare, owned},
@@ -43,6 +44,9 @@ pub struct Options {
     pub namespace: Option<String>,
     /// Fields to show.
     pub shown: Shown,
+    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
+    /// nearest base.
+    pub since: Option<Time>,
 }
 
 /// The range of revisions that was searched.
@@ -157,7 +161,12 @@ pub fn history<T: Send, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<History<S>>, Error> {
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
-    let reading = options.objects.reading.with_changes(0, b"");
+    let wanted = Wanted {
+        arguments: options.arguments.clone(),
+        namespace: options.namespace.clone(),
+        by_default: |key| !is_busy(key),
+    };
+    let reading = wanted.reading(&options.objects, options.since);
     ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
@@ -173,11 +182,13 @@ pub fn history<T: Send, S: Sink<T>>(
             shown: options.shown,
             is_named: chosen.is_named(),
         };
+        let since = Since::of(options.since, input, space, &reader.clock);
         let mut sink = begin(&head);
         let (mut found, mut left_out, mut unreadable) = (0, 0, BTreeMap::new());
         walk(
             (space, view),
             &layout.prefixes,
+            since.first,
             progress,
             |key| chosen.has(key),
             |change| {
@@ -199,8 +210,9 @@ pub fn history<T: Send, S: Sink<T>>(
             },
         )?;
         let missing = chosen.missing();
-        Ok(History { versions: Long { head, sink }, found, left_out, missing, unreadable })
+        Ok((History { versions: Long { head, sink }, found, left_out, missing, unreadable }, since))
     })
+    .map(Since::noted)
 }
 
 struct Reader<'a> {
@@ -306,10 +318,7 @@ impl<'o> Chosen<'o> {
         if self.asked.is_empty() {
             return is_there(false) && !is_busy(key);
         }
-        let found = self.asked.iter().find(|(one, _)| {
-            (&*one.resource.group, &*one.resource.plural) == (key.group, key.resource)
-                && one.name.as_deref().is_none_or(|name| name == key.name)
-        });
+        let found = self.asked.iter().find(|(one, _)| names(one, key));
         let Some((_, seen)) = found.filter(|_| is_there(true)) else { return false };
         seen.store(true, Ordering::Relaxed);
         true

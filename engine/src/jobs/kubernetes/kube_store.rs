@@ -210,6 +210,7 @@ fn discover<'k>(
 /// The state of an input at a revision, and where it has objects.
 pub(crate) struct Store<'a> {
     pub(crate) input: &'a Input,
+    /// The history. Of a continuous archive, it may have fewer keys than `view`.
     pub(crate) space: &'a KeySpace<'a>,
     pub(crate) view: &'a View<'a>,
     pub(crate) layout: &'a Layout<'a>,
@@ -237,13 +238,30 @@ pub(crate) fn ask_store<T>(
 ) -> Result<Answered<T>, Error> {
     not_negative(options.revision)?;
     let answered = ask(path, &reading.at_revision(options.revision), progress, |input: &Input| {
-        let space = input.key_space(progress)?;
-        let view = View::at(&space, Some(options.revision), progress)?;
-        let layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
-        let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
-        Ok((answer, layout.coverage))
+        with_store(input, options, progress, &question)
     })?;
     let Answered { answer: (answer, coverage), committed, mut state } = answered;
     state.kube = coverage;
     Ok(Answered { answer, committed, state })
+}
+
+/// Like [`ask_store`], for an input that is open.
+pub(super) fn with_store<T>(
+    input: &Input,
+    options: &Options,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Result<(T, Coverage), Error> {
+    let space = input.key_space(progress)?;
+    // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
+    let newest =
+        input.archived.as_ref().and_then(|it| it.joined.as_ref()?.newest.clone()).map(Input);
+    let view = match &newest {
+        Some(newest) => newest.view(Some(options.revision), progress)?,
+        None => View::at(&space, Some(options.revision), progress)?,
+    };
+    let layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
+    let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
+    newest.iter().try_for_each(Input::settle)?;
+    Ok((answer, layout.coverage))
 }

@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 
 use super::json::base64_or_null;
 use crate::{
-    base::ids::MemberId,
+    base::{finding::Finding, ids::MemberId},
     input::clock::{Bounds, Clock},
     input::member::Committed,
     jobs::KeyName,
@@ -42,6 +42,9 @@ pub struct Change {
     /// How much of the whole state is known to be committed. Only a log has this, because it has no other place for it.
     #[serde(flatten)]
     pub committed: Option<Committed>,
+    /// The findings about the whole input, also only in a log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub input_findings: Vec<Finding>,
 }
 
 /// The type of a change.
@@ -114,6 +117,7 @@ impl Change {
             proposer: made_by.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
             committed: None,
+            input_findings: Vec::new(),
         }
     }
 }

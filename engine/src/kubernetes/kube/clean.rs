@@ -43,6 +43,27 @@ const REMADE: [&str; 8] = [
     "openshift.io/token-secret.name",
     "service.beta.openshift.io/originating-service-name",
 ];
+/// The built-in controllers, by group and kind, with the kinds that they make from their own specification. The old runs of a
+/// CronJob or BuildConfig count too: they would run a second time.
+const MAKERS: [(&str, &str, &[&str]); 12] = [
+    ("", "Node", &["Pod"]),
+    ("", "Pod", &["ResourceClaim"]),
+    ("", "ReplicationController", &["Pod"]),
+    ("apps", "DaemonSet", &["ControllerRevision", "Pod"]),
+    ("apps", "Deployment", &["ReplicaSet"]),
+    ("apps", "ReplicaSet", &["Pod"]),
+    ("apps", "StatefulSet", &["ControllerRevision", "Pod"]),
+    ("apps.openshift.io", "DeploymentConfig", &["ReplicationController"]),
+    ("batch", "CronJob", &["Job"]),
+    ("batch", "Job", &["Pod"]),
+    ("build.openshift.io", "Build", &["Pod"]),
+    ("build.openshift.io", "BuildConfig", &["Build"]),
+];
+/// The label with the maker of an EndpointSlice, and its values for the built-in controllers.
+const SLICES: (&str, [&str; 2]) = (
+    "/metadata/labels/endpointslice.kubernetes.io~1managed-by",
+    ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"],
+);
 /// ConfigMaps that the control plane puts into every namespace.
 const ROOT_CAS: [&str; 2] = ["kube-root-ca.crt", "openshift-service-ca.crt"];
 /// Labels with the uid of a Job. The API server adds them to the Job's pods, and rejects them in new objects.
@@ -83,17 +104,25 @@ impl Object {
         }
     }
 
-    /// Returns whether the cluster recreates this object if it is deleted: a controller owns it, or the control plane
-    /// created it.
+    /// Returns the group and the kind of the owner that controls this object.
+    pub(crate) fn controller(&self) -> Option<(&str, &str)> {
+        let mut owners = self.metadata()?.get("ownerReferences")?.as_array()?.iter();
+        let owner = owners.find(|owner| owner.get("controller") == Some(&Value::Bool(true)))?;
+        let text = |name| owner.get(name).and_then(Value::as_str).unwrap_or_default();
+        Some((text("apiVersion").split_once('/').unwrap_or_default().0, text("kind")))
+    }
+
+    /// Returns whether a built-in controller or the control plane recreates this object if it is deleted. An owner alone does not
+    /// show that: an operator would generate another password, and a StatefulSet would claim an empty volume.
     pub fn is_remade(&self) -> bool {
         let Some(metadata) = self.metadata() else { return false };
-        let owners = metadata.get("ownerReferences").and_then(Value::as_array);
-        let mut owners = owners.into_iter().flatten();
+        let (controller, slicer) = (self.controller(), self.text_at(SLICES.0));
         let has = |name: &str| {
             let maps = ["labels", "annotations"].into_iter().filter_map(|map| metadata.get(map));
             maps.into_iter().any(|map| map.get(name).is_some())
         };
-        owners.any(|owner| owner.get("controller") == Some(&Value::Bool(true)))
+        MAKERS.iter().any(|&(group, kind, made)| controller == Some((group, kind)) && made.contains(&self.kind()))
+            || (self.kind() == "EndpointSlice" && slicer.is_some_and(|one| SLICES.1.contains(&one)))
             || REMADE.iter().any(|name| has(name))
             || (self.kind() == "ConfigMap" && ROOT_CAS.contains(&self.name()))
             // Before 1.33, no label marks the Endpoints of a Service with a selector.

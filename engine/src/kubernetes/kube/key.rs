@@ -128,6 +128,11 @@ impl<'k> ObjectKey<'k> {
         (self.group, self.resource) == ("apiextensions.k8s.io", "customresourcedefinitions")
     }
 
+    /// Returns whether Kubernetes itself has this resource.
+    pub(super) fn is_built_in(&self) -> bool {
+        GROUPS.get(self.resource) == Some(&self.group)
+    }
+
     /// Returns whether this is `namespace` or an object in it.
     pub(crate) fn belongs_to(&self, namespace: &str) -> bool {
         namespace == if self.is_namespace() { self.name } else { self.namespace }

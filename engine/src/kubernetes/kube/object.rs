@@ -9,6 +9,7 @@ use super::{
     protobuf::Decoder,
     types::Types,
 };
+use crate::base::time::Time;
 
 /// Maximum length of a value in bytes. An API server cannot send more than 2 MiB to etcd. In memory, a hostile object can
 /// need a hundred times its length.
@@ -72,6 +73,16 @@ impl Object {
 
     pub(crate) fn json_mut(&mut self) -> &mut Value {
         &mut self.json
+    }
+
+    /// Returns the text at a JSON pointer, unless it is empty.
+    pub(crate) fn text_at(&self, pointer: &str) -> Option<&str> {
+        self.json.pointer(pointer)?.as_str().filter(|text| !text.is_empty())
+    }
+
+    /// Returns when a client asked to delete the object. For a Pod, it is the end of the grace period.
+    pub(crate) fn terminating_since(&self) -> Option<Time> {
+        Time::parse(self.text_at("/metadata/deletionTimestamp")?)
     }
 
     /// Returns the paths of fields that may look different from the API server's JSON, because no version of

@@ -28,7 +28,9 @@ impl<'k> ObjectKey<'k> {
             "serviceaccounts" | "clusterroles" | "roles" => 0,
             // A LimitRange changes pods that are created after it. A ResourceQuota blocks the creation of objects until its
             // usage is calculated.
-            "limitranges" | "resourcequotas" => 2,
+            "limitranges" | "resourcequotas" => 3,
+            // An operator that sees its resource before its Secrets and claims makes new ones.
+            _ if !self.namespace.is_empty() && !self.is_built_in() => 2,
             _ => 1,
         };
         (rank, self.namespace, within, self.resource, self.group, self.name)

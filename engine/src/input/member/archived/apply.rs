@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use super::Moment;
+use super::{Moment, changes::Joined};
 use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
     formats::{bolt, pb::entry::Decoded},
@@ -33,6 +33,8 @@ pub(crate) struct Archived {
     pub applied: u64,
     /// The compaction mark of the base. The state still has all later records.
     pub base_compacted: i64,
+    /// Set if the state has the changes of several bases.
+    pub joined: Option<Joined>,
     pub(super) times: Arc<Times>,
     /// When its last entry was written, unless that is in the base.
     pub(super) last: Option<(Time, Time)>,
@@ -131,6 +133,7 @@ impl Start {
             revision,
             highest: revision,
             applied: 0,
+            joined: None,
             times: Arc::default(),
             last: None,
             next: None,

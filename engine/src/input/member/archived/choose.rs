@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use super::{Archived, Goal, Start, continued, earlier, history};
+use super::{Archived, Changes, Goal, Start, continued, earlier, history};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::{progress::Progress, time::Time},
@@ -48,12 +48,10 @@ pub(in crate::input::member) fn open(
     let (start, mut opened, mut reached) = chooser.state(&mut remarks)?;
     remarks.extend(chooser.remarks(&start, &reached));
     let wal = continued::wal(&chooser.goal, (&start, &runs), &mut reached, options)?;
-    if let Some((from, prefix)) = &options.changes {
+    if let Some(changes) = &options.changes {
         // The conditions in the WAL's transactions may read any key.
-        let wanted = &(
-            *from,
-            if matches!(wal, continued::Wal::Applied(_)) { Vec::new() } else { prefix.clone() },
-        );
+        let keys = changes.keys.clone().filter(|_| !matches!(wal, continued::Wal::Applied(_)));
+        let wanted = &Changes { keys, ..changes.clone() };
         opened = history::joined(
             &runs,
             (&start, opened, &mut reached),

@@ -2,11 +2,11 @@
 //!
 //! Only one stretch of the log is in memory at a time.
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use prost::Message as _;
 
-use super::{Archived, Goal, Start, apply::Times, choose::warning};
+use super::{Archived, Changes, Goal, Start, apply::Times, changes::Joined, choose::warning};
 use crate::{
     base::{
         finding::{Code, Finding},
@@ -19,15 +19,15 @@ use crate::{
     formats::pb::mvccpb::KeyValue,
     input::continuous::Run,
     input::member::{Error, Opened, Options},
-    keyspace::mvcc::{KeySpace, Record, View, has_prefix, is_readable},
+    keyspace::mvcc::{KeySpace, Record, View, is_readable},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
-/// Gives the `newest` state the changes since revision `from` of the keys with `prefix`.
+/// Gives the `newest` state the `changes`, from the nearest base before them.
 pub(super) fn joined(
     runs: &[Run],
     (last, newest, reached): (&Start, Opened, &mut Archived),
-    (from, prefix): &(i64, Vec<u8>),
+    changes: &Changes,
     remarks: &mut Vec<Finding>,
     options: &Options,
     progress: &dyn Progress,
@@ -40,8 +40,12 @@ pub(super) fn joined(
     }
     starts.retain(|start| start.base.index < last.base.index);
     starts.push(last.clone());
-    starts.drain(..starts.partition_point(|start| start.base.revision < *from).saturating_sub(1));
-    if runs.iter().any(|run| run.history < last.run.history) {
+    // After a step back of the clock, a later base may seem early enough too.
+    let earlier = starts.iter().take_while(|start| changes.follow(start)).count();
+    starts.drain(..earlier.saturating_sub(1));
+    if (earlier == 0 || changes.since.is_none())
+        && runs.iter().any(|run| run.history < last.run.history)
+    {
         let message = "the changes before the cluster was restored are left out: for them, give an earlier time or the folder of an earlier run";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
     }
@@ -49,8 +53,17 @@ pub(super) fn joined(
     let unwritten = |error: io::Error| Error::of_archive(path, error.into());
     let mut writer =
         Writer::new(options.unpacking.spool().map_err(unwritten)?, Default::default())?;
-    let mut joiner =
-        Joiner { prefix, revision: 0, compacted: None, live: BTreeSet::new(), remarks, progress };
+    let (first, newest) = (&starts.first().unwrap_or(last).base, Arc::new(newest));
+    let filter = changes.keys.as_ref().and_then(|choose| choose(&newest, progress));
+    let mut joiner = Joiner {
+        is_wanted: &|key| filter.as_ref().is_none_or(|has| has(key)),
+        evidence_to: if changes.with_evidence && earlier == 0 { first.revision } else { 0 },
+        revision: 0,
+        compacted: None,
+        live: BTreeSet::new(),
+        remarks,
+        progress,
+    };
     let (store, mut times) = (Store::new(newest.database()?), Times::new());
     let mut names = bucket::ALL;
     // The keys decide about the compaction mark in the bucket `meta`.
@@ -86,7 +99,12 @@ pub(super) fn joined(
     newest.check()?;
     let source =
         spool.source(path, options.access).map_err(|error| Error::of_archive(path, error))?;
-    Ok(Opened::alone(newest.located, source))
+    reached.joined = Some(Joined {
+        base_revision: first.revision,
+        base_time: first.time,
+        newest: filter.is_some().then(|| Arc::clone(&newest)),
+    });
+    Ok(Opened::alone(newest.located.clone(), source))
 }
 
 type Put<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
@@ -111,7 +129,9 @@ fn copy(
 }
 
 struct Joiner<'j> {
-    prefix: &'j [u8],
+    is_wanted: &'j dyn Fn(&[u8]) -> bool,
+    /// Up to this revision, the uncompacted records of all keys are kept.
+    evidence_to: i64,
     /// The last revision that was added, and its keys.
     revision: i64,
     live: BTreeSet<Vec<u8>>,
@@ -137,7 +157,7 @@ impl Joiner<'_> {
         let mut vanished = BTreeSet::new();
         if self.compacted.is_some() && compacted > self.revision {
             let then = View::at(&space, Some(compacted), self.progress).map_err(failed)?;
-            let kept = then.keys(self.prefix);
+            let kept = then.keys(b"");
             vanished.extend(
                 self.live
                     .iter()
@@ -157,10 +177,13 @@ impl Joiner<'_> {
             let item = item?;
             let Record { key, kv } = Record::decode(&item).map_err(failed)?;
             let main = key.revision.main;
+            if main <= self.revision {
+                continue;
+            }
+            let (is_wanted, is_evidence) =
+                ((self.is_wanted)(kv.key), compacted < main && main <= self.evidence_to);
             // The last record gives the db its revision.
-            if main <= self.revision
-                || !(has_prefix(kv.key, self.prefix) || main == space.last_record())
-            {
+            if !is_wanted && !is_evidence && main != space.last_record() {
                 continue;
             }
             if main > compacted {
@@ -174,10 +197,7 @@ impl Joiner<'_> {
             put(item.key, item.value)?;
             if key.tombstone {
                 self.live.remove(kv.key);
-            } else if has_prefix(kv.key, self.prefix)
-                && is_readable(kv.key)
-                && !self.live.contains(kv.key)
-            {
+            } else if is_wanted && is_readable(kv.key) && !self.live.contains(kv.key) {
                 self.live.insert(kv.key.to_vec());
             }
         }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::{
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     error::{Cause, Error},
     jobs::{
-        kubernetes::kube::decode,
+        kubernetes::kube::{Caveats, decode},
         kubernetes::kube_read::{self, Stored},
         kubernetes::kube_store::Store,
     },
@@ -28,6 +28,12 @@ pub struct Restoring {
     pub definitions: Vec<String>,
     /// The claims that were bound to a volume.
     pub claims: Vec<Claim>,
+    /// What does not come back as it was.
+    #[serde(flatten)]
+    pub caveats: Caveats,
+    /// When the deletion of the namespace began, if this state is later. It may then lack objects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub terminating_since: Option<Time>,
 }
 
 /// A PersistentVolumeClaim that names its volume. It stays pending until that volume exists and is free.
@@ -80,18 +86,21 @@ pub(super) fn restorable<'k>(
     let (events, keys): (Vec<_>, Vec<_>) =
         keys(store, namespace)?.into_iter().partition(|(_, key)| key.is_event());
     let facts = read(store, &keys, configuration, progress, |object| {
-        (object.is_remade(), Claim::of(&object))
+        let is_remade = object.is_remade();
+        let caveats = if is_remade { Caveats::of_remade(&object) } else { Caveats::of(&object) };
+        (is_remade, Claim::of(&object), caveats, object.terminating_since())
     })?;
     let mut restoring = Restoring { events_left_out: events.len() as u64, ..Restoring::default() };
     let mut kept = Vec::new();
     for (named, facts) in keys.into_iter().zip(facts) {
-        match facts.unwrap_or_default() {
-            (true, _) => restoring.remade_left_out += 1,
-            (false, claim) => {
-                kept.push(named);
-                restoring.claims.extend(claim);
-            }
+        let (is_remade, claim, caveats, terminating_since) = facts.unwrap_or_default();
+        restoring.caveats.add(caveats);
+        restoring.claims.extend(claim);
+        restoring.remade_left_out += u64::from(is_remade);
+        if named.1.is_namespace() {
+            restoring.terminating_since = terminating_since;
         }
+        kept.extend((!is_remade).then_some(named));
     }
     add_policies(store, &mut restoring.claims, configuration, progress)?;
     let resources: BTreeSet<_> =

@@ -2,7 +2,7 @@
 //!
 //! `search` looks for them in the history of the database, in log entries whose revisions are compacted, and on pages
 //! that the database no longer uses. `lives` collects the findings by key, and `settle` assigns them to objects. `show`
-//! selects and decodes the objects.
+//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost.
 //!
 //! Start reading at [`deleted`].
 
@@ -10,23 +10,26 @@ mod lives;
 mod search;
 mod settle;
 mod show;
+mod termination;
 
 use std::{collections::BTreeMap, path::Path};
 
 use serde::Serialize;
 
 pub use lives::FoundIn;
+pub use termination::Termination;
 
 use super::{
-    kube::{Claim, Head, Options as Objects, add_policies},
+    kube::{Caveats, Claim, Head, Options as Objects, add_policies},
     kube_read::configuration,
     kube_store::{Store, ask_store},
+    kube_wanted::Wanted,
 };
 use crate::{
-    base::progress::Progress,
+    base::{progress::Progress, time::Time},
     error::Error,
     input::clock::{Bounds, Clock},
-    jobs::{Answered, Long, Sink},
+    jobs::{Answered, Long, Sink, at::Since},
     kubernetes::kube::{Object, PREFIX},
 };
 use search::Search;
@@ -44,8 +47,12 @@ pub struct Options {
     pub namespace: Option<String>,
     /// Whether to prepare the objects for `kubectl apply`. This removes fields that it would reject, and keeps only the
     /// newest object with each name. Objects that exist again are returned only if `arguments` name them. If
-    /// `arguments` name no type, objects that the cluster recreates by itself are left out.
+    /// `arguments` name no type, objects that the cluster recreates by itself are left out, and a deleted namespace is as it
+    /// was when its deletion began.
     pub clean: bool,
+    /// Include only the deletions that may have been written at this time or later. A continuous archive is then read from the
+    /// nearest base.
+    pub since: Option<Time>,
 }
 
 /// An object that was deleted.
@@ -120,6 +127,12 @@ pub struct Summary {
     /// With [`Options::clean`], the returned claims whose volume is not among the returned objects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,
+    /// With [`Options::clean`], what does not come back as it was.
+    #[serde(flatten)]
+    pub caveats: Caveats,
+    /// The last deletion of each namespace, unless the arguments name a type.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub terminations: Vec<Termination>,
 }
 
 /// A name that no deleted object has.
@@ -148,7 +161,12 @@ pub fn deleted<T: Send, S: Sink<T>>(
 ) -> Result<Answered<Long<Summary, S>>, Error> {
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
-    let reading = options.objects.reading.with_changes(0, b"");
+    let wanted = Wanted {
+        arguments: if options.names_type() { options.arguments.clone() } else { Vec::new() },
+        namespace: options.namespace.clone(),
+        by_default: |_| true,
+    };
+    let reading = wanted.reading(&options.objects, options.since);
     ask_store(path, (&options.objects, &reading), progress, |store| {
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
@@ -172,9 +190,12 @@ pub fn deleted<T: Send, S: Sink<T>>(
             store.require_objects()?;
         }
         let clock = Clock::read(input, progress)?;
+        let since = Since::of(options.since, input, space, &clock);
         let mut sink = begin(&Head { revision: view.revision(), prefixes: in_use });
-        let mut summary = show::show(&search, &objects, options, &clock, &render, &mut sink)?;
+        let mut summary =
+            show::show(&search, &objects, options, (&clock, since.first), &render, &mut sink)?;
         add_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
-        Ok(Long { head: summary, sink })
+        Ok((Long { head: summary, sink }, since))
     })
+    .map(Since::noted)
 }

@@ -14,8 +14,9 @@ use crate::{
     input::clock::{Bounds, Clock},
     jobs::{
         Sink,
-        kubernetes::kube::{Claim, Places, decode, read, refused, resources},
+        kubernetes::kube::{Caveats, Claim, Places, decode, read, refused, resources},
         kubernetes::kube_read::{BATCH, Stored},
+        kubernetes::kube_wanted::names,
         reading::sink::full,
     },
     kubernetes::kube::{
@@ -27,18 +28,20 @@ use crate::{
 
 /// A deleted object.
 #[derive(Clone, Copy)]
-struct Item<'k, 'i> {
-    etcd_key: &'k [u8],
-    key: ObjectKey<'k>,
-    life: &'k Life<'i>,
+pub(super) struct Item<'k, 'i> {
+    pub(super) etcd_key: &'k [u8],
+    pub(super) key: ObjectKey<'k>,
+    pub(super) life: Life<'i>,
 }
 
 /// Converts deleted objects to [`Deleted`].
-struct Shower<'s, 'i> {
-    search: &'s Search<'i>,
-    objects: &'s Objects<'i>,
-    options: &'s Options,
+pub(super) struct Shower<'s, 'i> {
+    pub(super) search: &'s Search<'i>,
+    pub(super) objects: &'s Objects<'i>,
+    pub(super) options: &'s Options,
     clock: &'s Clock,
+    /// The first revision that may be as late as [`Options::since`].
+    pub(super) first: i64,
     resources: Resources,
 }
 
@@ -46,22 +49,30 @@ struct Shower<'s, 'i> {
 ///
 /// # Errors
 /// If an argument is invalid, a page or record is damaged, the work was interrupted, or the sink fails.
-pub(super) fn show<T: Send, S: Sink<T>>(
-    search: &Search<'_>,
-    objects: &Objects<'_>,
+pub(super) fn show<'i, T: Send, S: Sink<T>>(
+    search: &Search<'i>,
+    objects: &Objects<'i>,
     options: &Options,
-    clock: &Clock,
+    (clock, first): (&Clock, i64),
     render: &(impl Fn(Deleted) -> T + Sync),
     sink: &mut S,
 ) -> Result<Summary, Error> {
     let item = |(etcd_key, life)| Some(Item { etcd_key, key: search.object(etcd_key)?, life });
-    let ended = objects.ended.iter().map(|(key, life)| (key.as_ref(), life));
+    let ended = objects.ended.iter().map(|(key, life)| (key.as_ref(), *life));
     let items: Vec<Item<'_, '_>> = ended.filter_map(item).collect();
-    let shower =
-        Shower { search, objects, options, clock, resources: known(search, objects, &items)? };
+    let shower = Shower {
+        search,
+        objects,
+        options,
+        clock,
+        first,
+        resources: known(search, objects, &items)?,
+    };
     let asked = Asked::parse(&options.arguments, &shower.resources).map_err(refused)?;
-    let mut chosen: Vec<Item<'_, '_>> =
-        items.into_iter().filter(|item| options.includes(item.key, &asked)).collect();
+    let mut chosen: Vec<Item<'_, '_>> = items
+        .into_iter()
+        .filter(|item| options.includes(item.key, &asked) && shower.is_recent(&item.life))
+        .collect();
     chosen.sort_by_key(|item| item.key.apply_order());
     let mut summary = Summary {
         missing: missing(search, options, &asked, &chosen),
@@ -71,6 +82,11 @@ pub(super) fn show<T: Send, S: Sink<T>>(
     };
     if options.clean {
         keep_newest(&mut chosen);
+    }
+    if !options.names_type() {
+        summary.terminations = shower.terminations(&mut chosen)?;
+    }
+    if options.clean {
         summary.existing_left_out = leave_out_existing(search, &asked, &mut chosen)?;
         summary.has_definitions = has_definitions(&chosen);
     }
@@ -79,12 +95,14 @@ pub(super) fn show<T: Send, S: Sink<T>>(
     for batch in chosen.chunks(BATCH) {
         search.progress.go_on()?;
         let shown = batch.par_iter().map(|item| {
-            let Some(deleted) = shower.show(item)? else { return Ok(None) };
+            let (deleted, caveats) = shower.show(item)?;
+            let Some(deleted) = deleted else { return Ok((None, caveats)) };
             let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
             let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
-            Ok(Some((facts, claim, render(deleted))))
+            Ok((Some((facts, claim, render(deleted))), caveats))
         });
-        for shown in shown.collect::<Result<Vec<_>, Error>>()? {
+        for (shown, caveats) in shown.collect::<Result<Vec<_>, Error>>()? {
+            summary.caveats.add(caveats);
             let Some(((reason, is_lost, exists_again), claim, piece)) = shown else {
                 summary.remade_left_out += 1;
                 continue;
@@ -126,7 +144,7 @@ fn known(
 }
 
 /// Decodes the version that was found; `None` if only the name is left.
-fn object(
+pub(super) fn object(
     search: &Search<'_>,
     objects: &Objects<'_>,
     Item { etcd_key, key, life }: &Item<'_, '_>,
@@ -140,15 +158,12 @@ fn object(
 
 impl Options {
     /// Returns whether the arguments name a type.
-    fn names_type(&self) -> bool {
+    pub(super) fn names_type(&self) -> bool {
         self.arguments.iter().any(|argument| argument != "all")
     }
 
     fn includes(&self, key: ObjectKey<'_>, asked: &[Asked]) -> bool {
-        let is_asked = |one: &Asked| {
-            (one.resource.group.as_ref(), one.resource.plural.as_ref()) == (key.group, key.resource)
-                && one.name.as_deref().is_none_or(|name| name == key.name)
-        };
+        let is_asked = |one: &Asked| names(one, &key);
         let is_in = |namespace: &str| match key.namespace {
             // Without a type, the namespace itself is the only cluster-scoped object to return.
             "" => self.names_type() || key.belongs_to(namespace),
@@ -227,7 +242,7 @@ fn missing(
 
 impl Shower<'_, '_> {
     /// Decodes an object. Returns `None` if it is left out because the cluster recreates it.
-    fn show(&self, item: &Item<'_, '_>) -> Result<Option<Deleted>, Error> {
+    fn show(&self, item: &Item<'_, '_>) -> Result<(Option<Deleted>, Caveats), Error> {
         let Item { key, life, .. } = *item;
         // `clean` needs the managed fields to learn who made an object, and removes them itself.
         let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
@@ -235,17 +250,19 @@ impl Shower<'_, '_> {
         let reason = decoded.as_ref().err().map(ToString::to_string);
         let mut object = decoded.ok().flatten();
         let uid = object.as_ref().map(|object| object.uid().to_owned());
-        if self.options.clean {
-            if !self.options.names_type() && object.as_ref().is_some_and(Object::is_remade) {
-                return Ok(None);
+        let mut caveats = Caveats::default();
+        if let Some(object) = object.as_mut().filter(|_| self.options.clean) {
+            if !self.options.names_type() && object.is_remade() {
+                return Ok((None, Caveats::of_remade(object)));
             }
-            object.iter_mut().for_each(Object::clean);
+            caveats = Caveats::of(object);
+            object.clean();
         }
         let resource = self.resources.of(key.group, key.resource);
         let entry = life.deleted.and_then(|revision| self.clock.made_by(revision));
         let committed = self.search.input.committed();
         let exists_again = self.search.view.get(item.etcd_key)?.is_some();
-        Ok(Some(Deleted {
+        let deleted = Deleted {
             resource: with_group(key.resource, key.group),
             kind: resource
                 .map_or_else(|| key.resource.to_owned(), |resource| resource.short_kind()),
@@ -256,17 +273,31 @@ impl Shower<'_, '_> {
             revision: life.older.or(life.revision).filter(|_| life.value.is_some()),
             outdated: life.older.is_some(),
             deleted_revision: life.deleted,
-            deleted: self.deleted(life),
+            deleted: self.deleted(&life),
             raft_index: life.deleted_by.or(entry.map(|entry| entry.index)),
             uncommitted: life.deleted.is_some_and(|revision| committed.lacks(revision)),
             exists_again,
             reason,
             object,
-        }))
+        };
+        Ok((Some(deleted), caveats))
+    }
+
+    /// Returns whether an object may have been deleted at [`Options::since`] or later.
+    fn is_recent(&self, life: &Life<'_>) -> bool {
+        let Some(since) = self.options.since else { return true };
+        let compacted = self.search.space.compact_revision();
+        match life.deleted {
+            Some(revision) if revision > compacted => revision >= self.first,
+            _ => {
+                compacted >= self.first
+                    && self.deleted(life).not_after.is_none_or(|latest| latest.time >= since)
+            }
+        }
     }
 
     /// Returns when an object was deleted.
-    fn deleted(&self, life: &Life<'_>) -> Bounds {
+    pub(super) fn deleted(&self, life: &Life<'_>) -> Bounds {
         let compacted = self.search.space.compact_revision();
         match (life.deleted, life.deleted_by) {
             (Some(revision), _) if revision > compacted => self.clock.written(revision),

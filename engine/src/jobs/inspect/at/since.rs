@@ -1,0 +1,82 @@
+//! Finds where a list of changes begins. It has every change that may have been written at a time or later.
+
+use std::time::Duration;
+
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::time::Time,
+    input::clock::Clock,
+    jobs::{Answered, Input},
+    keyspace::mvcc::KeySpace,
+};
+
+/// A list that may begin earlier than the wanted time by more than this gets a warning.
+const EXACT: Duration = Duration::from_secs(2);
+
+/// The beginning of a list of changes.
+#[derive(Debug, Default)]
+pub(crate) struct Since {
+    /// The first revision to list.
+    pub first: i64,
+    /// Why the list may have more or less than the caller wants.
+    pub findings: Vec<Finding>,
+}
+
+impl Since {
+    /// Without a `time`, the list has every change.
+    pub fn of(time: Option<Time>, input: &Input, space: &KeySpace<'_>, clock: &Clock) -> Self {
+        let Some(time) = time else { return Self::default() };
+        // Revision 1 is the empty store.
+        let first = earlier_than(time, input, clock).unwrap_or(1).saturating_add(1);
+        let (mut findings, compacted) = (Vec::new(), space.compact_revision());
+        let mut warn =
+            |code, message: String| findings.push(Finding::warning(code, Place::File, message));
+        if first <= compacted {
+            warn(
+                Code::MomentNotReached,
+                format!(
+                    "changes since {time} may be missing: the history is compacted to revision {compacted}, which may be later"
+                ),
+            );
+        }
+        let earliest = clock.written(first).not_before;
+        if first <= space.current_revision()
+            && earliest.is_none_or(|bound| time.since(bound.time) > EXACT)
+        {
+            warn(
+                Code::MomentUncertain,
+                format!(
+                    "the changes from revision {first} on are listed, and some may be earlier than {time}"
+                ),
+            );
+        }
+        let alone = input.archived.as_ref().filter(|_| input.report().is_none());
+        if let Some(end) = alone.and_then(|archived| archived.end_before(time)) {
+            warn(
+                Code::MomentNotReached,
+                format!("this state of the archive ends at {end}, before {time}"),
+            );
+        }
+        Self { first, findings }
+    }
+
+    /// Adds the findings to the state of an answer.
+    pub fn noted<T>(answered: Answered<(T, Self)>) -> Answered<T> {
+        let Answered { answer: (answer, since), committed, mut state } = answered;
+        state.remarks.extend(since.findings);
+        Answered { answer, committed, state }
+    }
+}
+
+/// The newest revision that was certainly written before `time`.
+fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
+    let stored = input.stored_by.iter().filter(|(_, by)| *by < time).map(|(revision, _)| *revision);
+    let evident = clock.known_by(time.minus(Duration::from_nanos(1))).max(stored.max());
+    let Some(archived) = &input.archived else { return evident };
+    // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.
+    match archived.earlier_than(time) {
+        None => evident.min(archived.joined.as_ref().map(|joined| joined.base_revision)),
+        Some(all) if all == archived.revision => evident.max(Some(all)),
+        measured => measured,
+    }
+}
