@@ -72,9 +72,13 @@ pub fn of_system(text: &str) -> Option<&'static str> {
 /// Returns the flags or commands for what a finding's message suggests, if anything.
 pub fn ways(code: Code) -> &'static [&'static str] {
     match code {
+        Code::AuthEnabled => &["--disable-auth"],
         Code::Downgrade => &["restore --cancel-downgrade"],
         Code::FileOwner => &["--owner"],
         Code::LearnerFlag => &["repair-membership", "restore"],
+        Code::MembersChanged => &["--initial-cluster"],
+        Code::OldWalDir => &["etcd --wal-dir"],
+        Code::RefusingServers => &["restore --for-etcd"],
         Code::RevisionLower => &["--bump-revision", "--mark-compacted"],
         Code::RevisionsLost | Code::ValueChanged => &["etcdsnap recover"],
         Code::SameClusterId => &["--initial-cluster-token"],

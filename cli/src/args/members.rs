@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, FromArgMatches as _, ValueEnum};
-use etcdsnap_engine::staging::Owner;
+use etcdsnap_engine::{restore::ReleaseLine, staging::Owner};
 
 use super::{At, Reading, Until, Which, owner::owner};
 
@@ -18,7 +18,7 @@ pub struct Restore {
     /// Create a data dir for every member, as ROOT/NAME. ROOT must not exist or must be empty.
     #[arg(long, value_name = "ROOT", conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls"])]
     pub all_members: Option<PathBuf>,
-    /// Restore for this node: takes the name, URLs and directories from its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and writes a changed copy of the file.
+    /// Restore for this node: takes the name, URLs and directories from its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and prints the steps that put it in its place.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["all_members", "plan_from"])]
     pub manifest: Option<PathBuf>,
     /// Restore for several nodes, with the manifest of each. Creates all data dirs with --all-members, or else prints the command for each node.
@@ -94,6 +94,12 @@ pub struct Parts {
     /// Cancel a downgrade in progress, which would otherwise continue in the new cluster.
     #[arg(long)]
     pub cancel_downgrade: bool,
+    /// Turn authentication off, as when the password of root is lost. Users and roles stay.
+    #[arg(long)]
+    pub disable_auth: bool,
+    /// Write the data for this earlier release of etcd, such as 3.6, after a failed upgrade. Refuses data that it cannot use.
+    #[arg(long, value_name = "VERSION")]
+    pub for_etcd: Option<ReleaseLine>,
 }
 
 /// Arguments of `salvage`.

@@ -8,7 +8,7 @@ use etcdsnap_engine::staging::Owner;
 use super::{Evidence, Packing, Parts, owner::owner};
 
 /// The flags that only make sense for data dirs.
-const OF_DATA_DIRS: [&str; 15] = [
+const OF_DATA_DIRS: [&str; 17] = [
     "data_dir",
     "all_members",
     "manifest",
@@ -24,6 +24,8 @@ const OF_DATA_DIRS: [&str; 15] = [
     "drop_prefix",
     "clear_alarms",
     "cancel_downgrade",
+    "disable_auth",
+    "for_etcd",
 ];
 
 /// Arguments of `recover`: those of `doctor`, and those of `restore` as overrides.
@@ -45,7 +47,7 @@ pub struct Recover {
     /// Write a snapshot instead of data dirs. It keeps the history, and gets no bump unless you give one.
     #[arg(long, value_name = "FILE", conflicts_with_all = OF_DATA_DIRS)]
     pub output: Option<PathBuf>,
-    /// Recover for this node: reads its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and writes a changed copy of the file.
+    /// Recover for this node: reads its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and prints the steps that put it in its place.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["all_members", "plan_from"])]
     pub manifest: Option<PathBuf>,
     /// Recover for several nodes, with the manifest of each. Creates all data dirs with --all-members, or else prints the command for each node.

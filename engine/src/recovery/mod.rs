@@ -5,3 +5,4 @@ pub(crate) mod ledger;
 pub mod repair;
 pub mod restore;
 pub mod start_command;
+pub(crate) mod voters;

@@ -121,6 +121,8 @@ pub(super) fn contents(args: &args::Parts) -> Result<Contents> {
     contents.compact = args.compact;
     contents.clear_alarms = args.clear_alarms;
     contents.cancel_downgrade = args.cancel_downgrade;
+    contents.disable_auth = args.disable_auth;
+    contents.for_etcd = args.for_etcd;
     Ok(contents)
 }
 

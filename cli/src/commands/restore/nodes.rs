@@ -65,6 +65,11 @@ pub fn owner(context: &Context, nodes: &Nodes) -> Option<Owner> {
 
 /// The path that a node's manifest has on that node when its data dir is restored.
 pub fn manifest(nodes: &Nodes) -> String {
+    let given = nodes.nodes.first().map(|node| node.manifest.display().to_string());
+    // The unit of a package has no file in /etc.
+    if let Some((_, unit)) = given.unwrap_or_default().rsplit_once("lib/systemd/system/") {
+        return format!("/lib/systemd/system/{unit}");
+    }
     let installed = nodes.nodes.first().and_then(|node| node.installed.as_ref());
     installed.map_or(MANIFEST.to_owned(), |path| path.display().to_string())
 }
@@ -72,7 +77,17 @@ pub fn manifest(nodes: &Nodes) -> String {
 /// Describes the new manifests, and lists the remaining steps.
 pub fn left_to_do(nodes: &Nodes, warning: &str) -> String {
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
-    format!("{notes}{warning}what is left to do:\n{}", steps(&nodes.next))
+    let copy = output::finding_line(
+        "",
+        "warning: a new manifest only works until `kubeadm upgrade` or your configuration management writes the old path again, or a \
+         drop-in overrides it: etcd then serves the old data. Follow the steps instead",
+    );
+    let back = if nodes.back.is_empty() { "" } else { "only to go back:\n" };
+    format!(
+        "{notes}{copy}{warning}what is left to do:\n{}{back}{}",
+        steps(&nodes.next),
+        steps(&nodes.back)
+    )
 }
 
 /// The plan for restoring a cluster node by node.
@@ -111,12 +126,20 @@ fn on_node(args: &args::Restore, nodes: &Nodes) -> String {
 
 /// Lists the steps, with the `command` that does `what` on each node.
 pub fn planned(nodes: &Nodes, (what, command): (&str, &str), warning: &str) -> String {
-    let mut next = nodes.next.clone();
+    // Only the node knows its mount points and drop-ins, so the steps after the stop come from there.
+    let (mut next, mut stopped) = (nodes.next.clone(), 0);
+    next.retain(|step| {
+        stopped += step.on.len();
+        stopped <= nodes.nodes.len()
+    });
     let names: Vec<&str> = nodes.nodes.iter().map(|node| node.name.as_str()).collect();
     let mut step = Step::default();
-    step.why = format!("{what} on each of these nodes: {}.", names.join(", "));
+    step.why = format!(
+        "{what} on each of these nodes: {}. Then follow the steps that it prints there.",
+        names.join(", ")
+    );
     step.commands = vec![command.to_owned()];
-    next.insert(1.min(next.len()), step);
+    next.push(step);
     let cluster = wrapped("new cluster: ", &escape(&nodes.initial_cluster));
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
     format!("{cluster}{notes}{warning}what to do:\n{}", steps(&next))
@@ -150,10 +173,13 @@ fn notes(node: &Node) -> String {
         );
         text += &output::finding_line("", &format!("warning: {}", escape(&line)));
     }
+    for warning in &node.warnings {
+        text += &output::finding_line("", &format!("warning: {}", escape(warning)));
+    }
     if node.leaves_mount {
         let old = escape(&node.old_data_dir.display().to_string());
         let line = format!(
-            "{old} is on a disk of its own and the new data dir is not; --data-dir {old}/restored stays on that disk"
+            "{old} is on a disk of its own and the new data dir is not: the steps copy it there, which needs room beside the old data"
         );
         text += &output::finding_line("", &format!("warning: {line}"));
     }

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Commands of the guide that run unchanged.
-const AS_IT_IS: [&str; 8] = ["mkdir", "mv", "cp", "sed", "grep", "export", "etcdctl", "etcdsnap"];
+const AS_IT_IS: [&str; 7] = ["mkdir", "mv", "sed", "grep", "export", "etcdctl", "etcdsnap"];
 
 /// Commands that a shell function replaces.
 const STAND_INS: [(&str, &str); 2] = [

@@ -21,7 +21,7 @@ use crate::{
     support::{
         clients::while_writing,
         dataset::seed,
-        ledger::Floor,
+        ledger::{Floor, View},
         ours,
         peers::{Line, Needs},
         run::Ran,
@@ -175,7 +175,8 @@ fn one_to_three(walk: &mut Walk<'_>) -> Result<()> {
     walk.opening()?;
     one_restored(walk)?;
     walk.look(|keys| ledger.check(Floor::HeldBy(&[&view]), keys))?;
-    ensure!(walk.view(0)?.keys == view.keys, "the old data dir changed");
+    let old = View::of(&walk.estate.nodes[0].data_dir().with_extension("dead"), None)?;
+    ensure!(old.keys == view.keys, "the old data dir changed");
     Ok(())
 }
 

@@ -3,16 +3,19 @@
 pub mod all_members;
 pub mod bumped;
 pub mod filtered;
+pub mod machines;
 pub mod manifests;
 pub mod places;
 pub mod planned;
 pub mod point_in_time;
 pub mod ready;
+pub mod rescues;
 pub mod restore_messages;
 pub mod restoring;
 pub mod services;
 pub mod sparse;
 pub mod starts;
+pub mod steps;
 
 use crate::support::suite::Suite;
 
@@ -30,4 +33,6 @@ pub fn trials(suite: &mut Suite) {
     sparse::trials(suite);
     starts::trials(suite);
     services::trials(suite);
+    steps::trials(suite);
+    rescues::trials(suite);
 }

@@ -23,12 +23,14 @@ pub enum Ability {
     LoopDevices,
     /// Counts the bytes that a process reads from the disk of the target directory.
     CountingReads,
+    /// Runs a program in a directory as its root, without a network.
+    Isolating,
 }
 
 impl Ability {
     /// Returns why this machine lacks the ability, or `None`.
     pub fn missing(self) -> Option<String> {
-        static PROBED: [OnceLock<Option<String>>; 4] = [const { OnceLock::new() }; 4];
+        static PROBED: [OnceLock<Option<String>>; 5] = [const { OnceLock::new() }; 5];
         let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
         PROBED[self as usize].get_or_init(probe).clone()
     }
@@ -49,6 +51,7 @@ impl Ability {
                 );
                 succeeds(dir.path(), &private, &script)
             }
+            Ability::Isolating => succeeds(dir.path(), &["unshare", "-rn", "--root=/"], "true"),
             Ability::CountingReads => {
                 let script = "head -c 1M /dev/zero > in; dd if=in of=copy iflag=direct bs=1M
                     grep '^read_bytes: [1-9]' /proc/$$/io";

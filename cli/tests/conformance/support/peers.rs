@@ -156,7 +156,8 @@ fn checked(line: Line, programs: Programs) -> Result<Programs, String> {
 
 /// A program that is alone in its directory.
 fn find_tool(name: &str) -> Result<PathBuf, String> {
-    let path = peers_dir().join(name).join(name);
+    let folder = if name == "kubeadm" { "kube-1.34/bin" } else { name };
+    let path = peers_dir().join(folder).join(name);
     if path.is_file() {
         Ok(path)
     } else {

@@ -692,4 +692,16 @@ catalogue! {
     Unaccounted("unaccounted", Cluster, [Warning],
         "The input is damaged, or it shares too little with the state to prove that both have one history. It may hold writes that the state lacks.",
         "Keep the input, and compare it with the recovered state; salvage a damaged one first. If you know that it is older, leave it out.", [Diff, Salvage]),
+    /// The new cluster lacks a stored member, or has it at another address.
+    MembersChanged("members-changed", Restore, [Warning],
+        "The new cluster has the voters that have run, each once. The settings of a node win over the stored addresses. No data is lost.",
+        "Add a member that you still want once the cluster runs, or give all members of the new cluster.", [Recover]),
+    /// The old member kept its log outside its data dir.
+    OldWalDir("old-wal-dir", Restore, [Warning],
+        "A server that starts with the new data dir and the old WAL dir applies the old log again, and serves wrong values.",
+        "Move the old WAL dir away on every node, and put the new one in its place. With the node's settings, the printed steps do that.", []),
+    /// The restore turned authentication off.
+    AuthDisabled("auth-disabled", Restore, [Warning],
+        "Every client that reaches the new cluster can read and change everything. Users, roles and passwords are kept.",
+        "Set a new password for root, and enable authentication again, before clients connect.", [ShowUsers]),
 }

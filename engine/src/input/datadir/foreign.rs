@@ -112,7 +112,7 @@ const SEGMENT: &str = "a segment of a WAL";
 const EMPTY: &str = "the copy or download ended before its first byte; `etcdctl snapshot save` writes NAME.part and renames it when it is done: look for another copy";
 const ZEROS: &str =
     "its space was reserved, but its content was never written or was lost: look for another copy";
-const SQLITE: &str = "k3s keeps its state there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`";
+const SQLITE: &str = "k3s keeps its state there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
 const ANSWERED: &str = "a server sent this instead of the file: download it again";
 const RECODED: &str = "PowerShell's `>` or `|` took the file for text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
 const PART: &str = "put all parts into one folder under the names that `split` gave them, or join them in order with `cat`";

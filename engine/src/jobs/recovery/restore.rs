@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use self::running::Restoring;
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
@@ -22,9 +22,10 @@ use crate::{
         writing::{existing_above, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
-    keyspace::schema::{Store, members},
+    keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot::Verification,
     recovery::restore::{self, Member, Plan, Target, warnings_with_highest},
+    recovery::voters::Stored,
 };
 
 /// What to restore, and which data dirs to create.
@@ -97,6 +98,25 @@ pub struct Restored {
     pub state: StateRead,
 }
 
+impl Restored {
+    /// Warns if the log of the input was in `old`, outside a member dir.
+    pub(crate) fn warn_of_wal_dir(&mut self, old: Option<&Path>) {
+        let old = old.filter(|old| !old.ends_with("member/wal"));
+        let Some((old, new)) = old.zip(self.restored.first()) else { return };
+        let or_none = match new.wal_dir.ends_with("member/wal") {
+            true => ", or remove the setting wal-dir",
+            false => "",
+        };
+        let message = format!(
+            "the log was in {}: etcd would apply it again to the new db, and serve wrong values. On every node, move the old WAL dir \
+             away. Then move the member's new one, such as {}, into its place{or_none}",
+            old.display(),
+            new.wal_dir.display()
+        );
+        self.findings.push(Finding::warning(Code::OldWalDir, Place::File, message));
+    }
+}
+
 /// A member's data dir.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -144,6 +164,7 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
     Input::work_on(path, &reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
+        restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
         restored.findings.extend(restored.state.findings());
         Ok(restored)
     })
@@ -156,6 +177,8 @@ pub(crate) struct Known<'k> {
     pub verification: Option<&'k Verification>,
     /// The old members, with the names and URLs that other inputs add.
     pub members: Option<&'k [members::Member]>,
+    /// What all inputs say about these members.
+    pub stored: Option<&'k Stored>,
     pub quota_bytes: Option<u64>,
     /// The highest revision that other inputs may have.
     pub highest_revision: i64,
@@ -188,9 +211,11 @@ pub(crate) fn restore_input(
         .filter(|dir| dir.is_dir());
     let other_owner = plan.other_owner(&parent.into_iter().chain(old_dir).collect::<Vec<_>>());
     let highest = known.highest_revision.max(input.archived.as_ref().map_or(0, |it| it.highest));
+    let (meta, _) = MetaRecords::read(&store).map_err(|error| input.explain(error))?;
+    let stored = known.stored.cloned().unwrap_or_else(|| Stored::of_db(old.clone(), &meta));
     let (outcome, verification, mut findings) = restoring
         .run(|outcome| Ok(warnings_with_highest(&store, plan, outcome, origin, highest)?))?;
-    let (dropped, old_cluster) = restore::dropped_members(plan, &old).unzip();
+    let (dropped, old_cluster) = restore::dropped_members(plan, &stored.decided()).unzip();
     findings.splice(0..0, dropped.into_iter().chain(other_owner));
     let start = restore::start_with_quota(
         plan,

@@ -16,5 +16,5 @@ mod volumes;
 pub use copy::{Change, Edited};
 pub use error::Error;
 pub use pod::Manifest;
-pub(crate) use service::{Copied, Kind, Service};
+pub(crate) use service::{Copied, Kind, Machine, Service};
 pub use volumes::Directory;

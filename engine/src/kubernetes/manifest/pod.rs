@@ -45,6 +45,11 @@ impl Manifest {
         self.settings.get(flag)
     }
 
+    /// The name of the pod.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.pod["metadata"]["name"].as_str()
+    }
+
     /// Returns the user that etcd runs as, if the manifest names one. This user must own the data dir.
     pub fn owner(&self) -> Option<Owner> {
         let spec = &self.pod["spec"];

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Error, Plan, json::member_json, raft};
+use super::{Error, Plan, json::member_json, raft, rescue::without_auth};
 use crate::{
     base::progress::Progress,
     formats::bolt::{
@@ -13,7 +13,7 @@ use crate::{
     },
     keyspace::mvcc::{Cut, KeySpace, LeaseOrphans, Part},
     keyspace::rewrite::{Abridged, Records, Rewrite},
-    keyspace::schema::{Revision, Store, bucket, json, meta},
+    keyspace::schema::{Revision, Store, auth, bucket, json, meta},
 };
 
 /// Number of revisions that must remain for the new cluster after raising the revision. They last thirty years at a
@@ -92,14 +92,7 @@ pub(super) fn edit<'a>(
     if store.bucket(bucket::CLUSTER)?.is_none() {
         changed.insert(bucket::CLUSTER, Records::new());
     }
-    let (source, _) = meta::MetaRecords::read(&store)?;
-    if plan.contents.cancel_downgrade && source.downgrade.is_some_and(|known| known.enabled) {
-        // A server that cancels a downgrade leaves the same record.
-        let mut records = current.records(bucket::CLUSTER)?;
-        let cancelled = json::downgrade(&meta::Downgrade::default());
-        records.insert(meta::DOWNGRADE.into(), cancelled.into_bytes());
-        changed.insert(bucket::CLUSTER, records);
-    }
+    change_settings(&store, current, plan, &mut changed)?;
     let mut alarms_cleared = 0;
     if plan.contents.clear_alarms {
         alarms_cleared = current.records(bucket::ALARM)?.len() as u64;
@@ -129,6 +122,38 @@ pub(super) fn edit<'a>(
         }
     };
     Ok(Edited { new, revision, source_revision, compact_revision, alarms_cleared })
+}
+
+/// Makes the changes to versions and authentication that `plan` asks for.
+fn change_settings(
+    store: &Store<'_>,
+    current: &Rewrite<'_>,
+    plan: &Plan,
+    changed: &mut BTreeMap<&str, Records>,
+) -> Result<(), Error> {
+    let mut set = |name: &'static str, key: &str, value: Option<String>| -> Result<(), Error> {
+        let records = changed.entry(name).or_insert(current.records(name)?);
+        match value {
+            Some(value) => records.insert(key.into(), value.into_bytes()),
+            None => records.remove(key.as_bytes()),
+        };
+        Ok(())
+    };
+    let (mut settings, _) = meta::MetaRecords::read(store)?;
+    if plan.contents.ends_downgrade() && settings.downgrade.take().is_some_and(|it| it.enabled) {
+        // A server that cancels a downgrade leaves the same record.
+        set(bucket::CLUSTER, meta::DOWNGRADE, Some(json::downgrade(&meta::Downgrade::default())))?;
+    }
+    if let Some(release) = plan.contents.for_etcd {
+        release.check(store, &settings)?;
+        release.lower(&mut settings);
+        set(bucket::META, meta::STORAGE_VERSION, settings.storage_version)?;
+        set(bucket::CLUSTER, meta::CLUSTER_VERSION, settings.cluster_version)?;
+    }
+    if plan.contents.disable_auth && auth::enabled(store)? {
+        changed.insert(bucket::AUTH, without_auth(current.records(bucket::AUTH)?));
+    }
+    Ok(())
 }
 
 /// Raises the revision `latest` by `bump`.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{IdentityError, UrlError};
+use super::{IdentityError, ReleaseLine, UrlError};
 use crate::{
     base::finding::{Finding, counted},
     base::progress::Interrupted,
@@ -120,6 +120,19 @@ pub enum Error {
     #[deprecated(note = "call `Source::check` between `Prepared::write` and `Written::publish`")]
     #[error("the input changed while it was read")]
     Unsettled(#[source] std::io::Error),
+    /// The text names no release whose data is known.
+    #[error("expected a release of etcd from 3.4 to 3.7, such as 3.6 or 3.6.16")]
+    UnknownRelease,
+    /// The data has something that the wanted release does not know.
+    #[error(
+        "the data has {what}, which etcd {release} lacks: use a backup from before the upgrade, or stay on the release that wrote it"
+    )]
+    ReleaseLacks {
+        /// The wanted release.
+        release: ReleaseLine,
+        /// What it lacks.
+        what: String,
+    },
 }
 
 impl Error {

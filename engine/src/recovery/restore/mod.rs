@@ -25,6 +25,7 @@ mod place;
 mod plan;
 mod prepare;
 pub mod raft;
+mod rescue;
 mod start;
 mod v2store;
 mod warnings;
@@ -52,3 +53,4 @@ pub use identity::{IdentityError, Member};
 #[cfg(feature = "kube")]
 pub(crate) use owner::inherited;
 pub use plan::{Contents, Options, Target};
+pub use rescue::ReleaseLine;

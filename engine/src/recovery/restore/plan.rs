@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl,
+    Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl, ReleaseLine,
     owner::inherited,
     place::{Layout, Seats},
 };
@@ -111,6 +111,16 @@ pub struct Contents {
     pub clear_alarms: bool,
     /// Whether to end a downgrade that is under way.
     pub cancel_downgrade: bool,
+    /// Whether to turn authentication off. Users and roles stay.
+    pub disable_auth: bool,
+    /// The release that must start on the data, although a later one wrote it. This also ends a downgrade.
+    pub for_etcd: Option<ReleaseLine>,
+}
+
+impl Contents {
+    pub(super) fn ends_downgrade(&self) -> bool {
+        self.cancel_downgrade || self.for_etcd.is_some()
+    }
 }
 
 /// A checked restore.

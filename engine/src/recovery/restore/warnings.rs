@@ -14,6 +14,7 @@ use crate::{
         servers::{self, Server},
         small,
     },
+    recovery::voters::Decided,
 };
 
 /// Maximum number of members to name.
@@ -64,7 +65,7 @@ pub(crate) fn warnings_with_highest(
     if !plan.contents.clear_alarms {
         alarms(store, &mut found)?;
     }
-    users(store, &mut found)?;
+    users(store, plan, &mut found)?;
     let leases = small::leases(store)?.records.len() as u64;
     let leases = leases.saturating_sub(outcome.cut.leases_dropped);
     if leases > 0 {
@@ -85,7 +86,10 @@ pub(crate) fn warnings_with_highest(
         );
         found.push(Finding::note(Code::CompactionPending, Place::File, message));
     }
-    if plan.contents.cancel_downgrade {
+    if let Some(release) = plan.contents.for_etcd {
+        release.lower(&mut meta);
+    }
+    if plan.contents.ends_downgrade() {
         meta.downgrade = None;
     }
     found.extend(downgrade(&meta));
@@ -94,19 +98,13 @@ pub(crate) fn warnings_with_highest(
 }
 
 /// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as `name=url,…`.
-pub(crate) fn dropped_members(plan: &Plan, old: &[members::Member]) -> Option<(Finding, String)> {
-    let voters = old.iter().filter(|member| !member.is_learner && !member.peer_urls.is_empty());
-    let name = |member: &members::Member| match member.name.as_str() {
-        "" => format!("member-{}", member.id),
-        name => name.to_owned(),
-    };
-    let mut voters: Vec<(String, &[String])> =
-        voters.map(|member| (name(member), member.peer_urls.as_slice())).collect();
+pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, String)> {
+    let mut voters: Vec<&String> = old.members.iter().map(|member| &member.name).collect();
     voters.sort();
     if voters.len() <= plan.cluster.members.len() {
         return None;
     }
-    let names: Vec<String> = voters.iter().take(NAMED).map(|(name, _)| name.clone()).collect();
+    let names: Vec<String> = voters.iter().take(NAMED).copied().cloned().collect();
     let message = format!(
         "the snapshot has {} members ({}), and the new cluster has {}. If other nodes restore it like this, each gets a cluster of \
          its own. If only one member is lost, do not restore: replace it with `etcdctl member remove` and `member add`",
@@ -114,12 +112,7 @@ pub(crate) fn dropped_members(plan: &Plan, old: &[members::Member]) -> Option<(F
         first_of(voters.len() as u64, &names),
         plan.cluster.members.len()
     );
-    let pairs =
-        voters.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-    Some((
-        Finding::warning(Code::MembersDropped, Place::File, message),
-        pairs.collect::<Vec<_>>().join(","),
-    ))
+    Some((Finding::warning(Code::MembersDropped, Place::File, message), old.initial_cluster()))
 }
 
 /// Warns if the revision becomes lower, because clients then treat the store as corrupt.
@@ -207,8 +200,14 @@ fn alarms(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error
     Ok(())
 }
 
-fn users(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
+fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
     if !auth::enabled(store)? {
+        return Ok(());
+    }
+    if plan.contents.disable_auth {
+        let message = "authentication is off, so every client may do everything; users and roles are kept. Before clients connect, \
+                       run `etcdctl user passwd root` and `etcdctl auth enable`";
+        found.push(Finding::warning(Code::AuthDisabled, Place::File, message));
         return Ok(());
     }
     let names: Vec<String> = auth::users(store)?

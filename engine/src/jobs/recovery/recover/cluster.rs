@@ -17,6 +17,7 @@ use crate::{
     keyspace::schema::Store,
     recovery::diagnose::fingerprint,
     recovery::restore::{Contents, InitialCluster, Target},
+    recovery::voters::{Address, Settings, decide},
 };
 
 /// Where the data dirs go, and what differs from the old cluster. With `None`, the recovery chooses.
@@ -97,14 +98,20 @@ impl Found {
         Ok(options)
     }
 
-    /// All members of the new cluster, and those that get a data dir.
-    pub(super) fn members(&self, cluster: &Cluster) -> Result<(String, Target), Error> {
+    /// All members of the new cluster, those that get a data dir, and what differs from the stored members.
+    pub(super) fn members(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(String, Target, Vec<String>), Error> {
         let old = &self.state()?.1.initial_cluster;
         let all = cluster.initial_cluster.as_ref().unwrap_or(old);
         if let Some(root) = &cluster.root {
+            let changes =
+                cluster.initial_cluster.is_none().then(|| self.stored.decided().changes());
             return Ok((
                 all.clone(),
                 Target::All { root: root.clone(), wal_root: cluster.wal_dir.clone() },
+                changes.unwrap_or_default(),
             ));
         }
         let listed = parsed(all)?;
@@ -120,9 +127,13 @@ impl Found {
         };
         let own = urls(&listed, name).or_else(|| urls(&listed, only?));
         let advertised = cluster.initial_advertise_peer_urls.clone().or(own).unwrap_or_default();
-        let all = match cluster.initial_cluster {
-            Some(_) => all.clone(),
-            None => with_member(&listed, name, &advertised)?,
+        let own = Address {
+            name: name.to_owned(),
+            urls: advertised.split(',').map(str::to_owned).collect(),
+        };
+        let (all, changes) = match cluster.initial_cluster {
+            Some(_) => (all.clone(), Vec::new()),
+            None => self.with(&Settings { own, others: Vec::new(), is_from_joining: false })?,
         };
         let target = Target::One {
             name: name.to_owned(),
@@ -130,7 +141,14 @@ impl Found {
             data_dir: cluster.data_dir.clone().unwrap_or_else(|| format!("{name}.etcd").into()),
             wal_dir: cluster.wal_dir.clone(),
         };
-        Ok((all, target))
+        Ok((all, target, changes))
+    }
+
+    /// The members for a node with these settings, and what differs from the stored ones.
+    fn with(&self, settings: &Settings) -> Result<(String, Vec<String>), Error> {
+        let decided =
+            decide(&self.stored, Some(settings)).map_err(|why| Cause::Option(why.into()))?;
+        Ok((decided.initial_cluster(), decided.changes()))
     }
 
     /// The token for these members.
@@ -144,7 +162,14 @@ impl Found {
             return Ok(token.clone());
         }
         let (state, recovery) = self.state()?;
-        let mut members: Vec<&str> = members.split(',').collect();
+        // A node may know a name that the data and the other nodes lack. All must still get one token.
+        let stored = self.stored.decided().members;
+        let as_stored = |pair: &str| {
+            let url = pair.split_once('=').unwrap_or_default().1;
+            let known = stored.iter().find(|one| one.peer_urls.iter().any(|own| own == url));
+            known.map_or_else(|| pair.to_owned(), |one| format!("{}={url}", one.name))
+        };
+        let mut members: Vec<String> = members.split(',').map(as_stored).collect();
         members.sort_unstable();
         let Contents { revision, orphans, keys, cancel_downgrade, .. } = &cluster.contents;
         let part = (
@@ -160,33 +185,35 @@ impl Found {
         let state = hashed.map_err(|error| state.root_cause(error))?;
         let mut hasher = SipHasher13::new();
         (self.cluster.map(|id| id.0), members, state, bump, part).hash(&mut hasher);
+        // Without a rescue, the token stays that of earlier releases.
+        let rescues = (cluster.contents.disable_auth, cluster.contents.for_etcd);
+        if rescues != (false, None) {
+            rescues.hash(&mut hasher);
+        }
         Ok(format!("recovered-{:016x}", hasher.finish()))
     }
 
-    /// The options for the nodes of `manifests`. A single node keeps the other members of its old cluster.
+    /// The options for the nodes of `manifests`, and what differs from the stored members. A single node keeps the others.
     #[cfg(feature = "kube")]
     pub(super) fn node_options(
         &self,
         cluster: &Cluster,
         manifests: &[PathBuf],
         progress: &dyn Progress,
-    ) -> Result<restore_nodes::Options, Error> {
+    ) -> Result<(restore_nodes::Options, Vec<String>), Error> {
         let mut options = restore_nodes::Options {
             restore: self.restoring(cluster)?,
             ..cluster.node_options(manifests)
         };
         let described = restore_nodes::nodes(&options)?;
-        let members = match (described.nodes.as_slice(), &cluster.initial_cluster, &cluster.root) {
-            ([one], None, None) => with_member(
-                &parsed(&self.state()?.1.initial_cluster)?,
-                &one.name,
-                &one.initial_advertise_peer_urls,
-            )?,
-            _ => described.initial_cluster,
-        };
+        let (members, changes) =
+            match (described.nodes.as_slice(), &cluster.initial_cluster, &cluster.root) {
+                ([one], None, None) => self.with(&one.settings)?,
+                _ => (described.initial_cluster, Vec::new()),
+            };
         options.given.initial_cluster_token = Some(self.token(cluster, &members, progress)?);
         options.given.initial_cluster = Some(members);
-        Ok(options)
+        Ok((options, changes))
     }
 }
 
@@ -197,24 +224,4 @@ fn parsed(members: &str) -> Result<InitialCluster, Error> {
 /// The peer URLs of a member, separated by commas.
 fn urls(members: &InitialCluster, name: &str) -> Option<String> {
     Some(members.peer_urls(name)?.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
-}
-
-/// The `old` members, of which one gets this name and these URLs: the one that has either, or the only one.
-fn with_member(old: &InitialCluster, name: &str, advertised: &str) -> Result<String, Error> {
-    let names: Vec<&str> = old.names().collect();
-    let by_urls = || names.iter().find(|one| urls(old, one).as_deref() == Some(advertised));
-    let only = || names.first().filter(|_| names.len() == 1);
-    let Some(own) = names.iter().find(|one| **one == name).or_else(by_urls).or_else(only) else {
-        let message = format!(
-            "the old cluster had no member {name:?}, only {}: name one of these, or give all members of the new cluster",
-            names.join(", ")
-        );
-        return Err(Cause::Option(message.into()).into());
-    };
-    let pairs = names.iter().flat_map(|one| {
-        let (name, urls) =
-            if one == own { (name, Some(advertised.to_owned())) } else { (*one, urls(old, one)) };
-        urls.unwrap_or_default().split(',').map(|url| format!("{name}={url}")).collect::<Vec<_>>()
-    });
-    Ok(pairs.collect::<Vec<_>>().join(","))
 }

@@ -45,6 +45,7 @@ use crate::{
     },
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::Distribution,
+    recovery::voters::Stored,
 };
 
 /// What is wrong with a member whose log continues another db. The state does not have that damage.
@@ -72,6 +73,9 @@ pub struct Found {
     sources: Vec<PathBuf>,
     cluster: Option<ClusterId>,
     members: Vec<Member>,
+    stored: Stored,
+    /// A WAL dir that the caller gave.
+    wal_dir: Option<PathBuf>,
     /// The name of the member whose log is the newest.
     name: Option<String>,
     distribution: Option<Distribution>,
@@ -125,6 +129,8 @@ pub fn find(
         sources: paths.iter().chain(others).cloned().collect(),
         cluster: recovered.cluster,
         members: recovered.members,
+        stored: recovered.stored,
+        wal_dir: readings.iter().find_map(|reading| reading.wal_dir.clone()),
         name: recovered.name,
         distribution: recovered.distribution,
     })
@@ -210,11 +216,11 @@ impl Found {
     /// # Errors
     /// If there is no state to recover, and as [`restore::restore`].
     pub fn data_dirs(&self, cluster: &Cluster, progress: &dyn Progress) -> Result<Restored, Error> {
-        let (initial_cluster, target) = self.members(cluster)?;
+        let (initial_cluster, target, changes) = self.members(cluster)?;
         let mut options = self.restoring(cluster)?;
         options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
         (options.plan.initial_cluster, options.plan.target) = (initial_cluster, target);
-        self.restore(&options, progress)
+        self.restore(&options, changes, progress)
     }
 
     /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each manifest.
@@ -228,9 +234,9 @@ impl Found {
         manifests: &[PathBuf],
         progress: &dyn Progress,
     ) -> Result<RestoredNodes, Error> {
-        let options = self.node_options(cluster, manifests, progress)?;
+        let (options, changes) = self.node_options(cluster, manifests, progress)?;
         restore_nodes::restore_with(&self.sources(), &options, progress, |options| {
-            self.restore(options, progress)
+            self.restore(options, changes, progress)
         })
     }
 
@@ -245,7 +251,7 @@ impl Found {
         manifests: &[PathBuf],
         progress: &dyn Progress,
     ) -> Result<restore_nodes::Nodes, Error> {
-        restore_nodes::nodes(&self.node_options(cluster, manifests, progress)?)
+        restore_nodes::nodes(&self.node_options(cluster, manifests, progress)?.0)
     }
 
     /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as compacted, for programs
@@ -293,7 +299,7 @@ impl Found {
 
     /// If k3s or RKE2 manages the cluster, the steps that restore `snapshot` with it. It cannot use data dirs.
     pub fn distribution_steps(&self, snapshot: &Path) -> Vec<Step> {
-        self.distribution.map(|one| one.restore(snapshot)).unwrap_or_default()
+        self.distribution.as_ref().map(|one| one.restore(snapshot)).unwrap_or_default()
     }
 
     fn state(&self) -> Result<(&Input, &Recovery), Error> {
@@ -307,9 +313,11 @@ impl Found {
         self.sources.iter().map(PathBuf::as_path).collect()
     }
 
+    /// `changes` says how the members differ from the stored ones.
     fn restore(
         &self,
         options: &restore::Options,
+        changes: Vec<String>,
         progress: &dyn Progress,
     ) -> Result<Restored, Error> {
         let (state, recovery) = self.state()?;
@@ -317,12 +325,16 @@ impl Found {
         let known = restore::Known {
             verification: self.verification.as_ref(),
             members: Some(&self.members),
+            stored: Some(&self.stored),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
             highest_revision: recovery.highest_revision,
         };
         let mut restored = restore::restore_input(state, &plan, options, &known, progress)
             .map_err(|error| state.root_cause(error))?;
         restored.entries_replayed = recovery.entries_applied;
+        restored.warn_of_wal_dir(self.wal_dir.as_deref());
+        let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
+        restored.findings.splice(0..0, changes.into_iter().map(warning));
         Ok(restored)
     }
 }

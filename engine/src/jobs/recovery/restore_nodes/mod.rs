@@ -1,10 +1,14 @@
 //! Restores data dirs for nodes that run etcd as a static pod, such as those of kubeadm, or as a systemd service.
 //!
-//! The manifest of a service is its unit, its env file or the configuration file of etcd.
+//! The manifest of a service is its unit, its env file or the configuration file of etcd. Tools write such files again,
+//! and other files override them, so the steps leave them alone and move the new data to the old path.
 
+mod control;
 mod read;
 mod service;
 mod steps;
+mod swap;
+mod systemd;
 
 use std::{
     borrow::Cow,
@@ -16,13 +20,15 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
+use control::Control;
 use read::Read;
-use steps::{Made, steps};
+use steps::{Made, back, checks, steps};
 
 pub use steps::Step;
 
 use super::restore::{self, Restored};
 use crate::{
+    base::finding::Code,
     base::os::{self, MetadataExt as _},
     base::progress::Progress,
     base::staging::{IoError, Owner, Stage, parent},
@@ -34,10 +40,9 @@ use crate::{
     },
     kubernetes::manifest::{Change, Copied},
     recovery::restore::{InitialCluster, Target},
+    recovery::voters::Settings,
 };
 
-/// Suffix of a new directory, which is next to the old one.
-const BESIDE: &str = "-restored";
 const NO_WAL_DIR: &str =
     "no --wal-dir in the manifest: its etcd would not find a WAL outside the data dir";
 
@@ -52,7 +57,7 @@ pub struct Options {
     /// Settings that override the manifests.
     pub given: Given,
     /// Directory for the data dirs of all nodes, each as `ROOT/NAME`. `None` for a single node, whose data dir is
-    /// created in its final place.
+    /// created on that node.
     pub root: Option<PathBuf>,
     /// Directory for the WAL dirs of all nodes, if they are separate.
     pub wal_root: Option<PathBuf>,
@@ -91,6 +96,8 @@ pub struct Nodes {
     pub nodes: Vec<Node>,
     /// Steps for the user, in order. The restore itself follows the first step.
     pub next: Vec<Step>,
+    /// Steps that bring the old data back.
+    pub back: Vec<Step>,
 }
 
 /// A node and its new manifest.
@@ -110,9 +117,12 @@ pub struct Node {
     /// Path of the changed copy.
     #[serde(serialize_with = "json::path")]
     pub new_manifest: PathBuf,
-    /// Current data dir on the node.
+    /// Current data dir on the node. The steps move the new data there.
     #[serde(serialize_with = "json::path")]
     pub old_data_dir: PathBuf,
+    /// Current WAL dir on the node, if it is separate.
+    #[serde(serialize_with = "optional_path")]
+    pub old_wal_dir: Option<PathBuf>,
     /// Data dir on the node, according to the new manifest.
     #[serde(serialize_with = "json::path")]
     pub data_dir: PathBuf,
@@ -134,9 +144,18 @@ pub struct Node {
     /// For a service: the place on the node that the new manifest takes.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_path")]
     pub installed: Option<PathBuf>,
-    /// The name of the systemd unit; `None` for a static pod.
+    /// What the settings have that could not be followed.
+    pub warnings: Vec<String>,
     #[serde(skip)]
-    unit: Option<String>,
+    pub(crate) settings: Settings,
+    #[serde(skip)]
+    control: Control,
+    /// The start of a command that asks this member.
+    #[serde(skip)]
+    etcdctl: String,
+    /// Whether the settings name no data dir, so that only their copy leads etcd to the new one.
+    #[serde(skip)]
+    needs_copy: bool,
     /// The new manifest, and then the copies of the files that it names.
     #[serde(skip)]
     copies: Vec<Copied>,
@@ -158,6 +177,42 @@ impl Node {
     }
 }
 
+/// Where and when the restore runs.
+struct Site<'s> {
+    /// Whether this machine is the node. Otherwise the manifests are copies.
+    is_node: bool,
+    /// Whether all manifests have the same file name.
+    has_one_file_name: bool,
+    /// The paths that the restore reads.
+    sources: &'s [&'s Path],
+    /// The time, which keeps the directories of this restore apart from those of an earlier one.
+    stamp: String,
+}
+
+impl<'s> Site<'s> {
+    fn new(options: &Options, sources: &'s [&'s Path]) -> Self {
+        let first = options.manifests.first().and_then(|first| first.file_name());
+        Self {
+            is_node: options.manifests.len() == 1 && options.root.is_none(),
+            has_one_file_name: options.manifests.iter().all(|path| path.file_name() == first),
+            sources,
+            stamp: Time::from(SystemTime::now()).whole().to_string().replace(['-', ':'], ""),
+        }
+    }
+
+    /// The root of the node's files, if they are here.
+    fn root(&self) -> Option<&'static Path> {
+        self.is_node.then_some(Path::new("/"))
+    }
+
+    /// Where the successor of `old` waits: on the same file system, unless that would be inside an input.
+    fn staged(&self, old: &Path) -> PathBuf {
+        let inside = old.join("restored");
+        let is_free = !self.is_node || apart(self.sources, &inside).is_ok();
+        if swap::is_fixed(old) && is_free { inside } else { with_suffix(old, "-restored") }
+    }
+}
+
 /// Data dirs that were created, or would be in a dry run, and their nodes.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
@@ -176,8 +231,18 @@ pub struct RestoredNodes {
 /// # Errors
 /// If a manifest cannot be read, does not describe a member, or contradicts another one.
 pub fn nodes(options: &Options) -> Result<Nodes, Error> {
+    let mut nodes = unchecked(options, &Site::new(options, &[]))?;
+    let cluster = InitialCluster::parse(&nodes.initial_cluster)
+        .and_then(|members| members.cluster(&nodes.initial_cluster_token))
+        .map_err(crate::recovery::restore::Error::from)?;
+    nodes.next.extend(checks(&nodes, cluster.id, None));
+    Ok(nodes)
+}
+
+/// The nodes without their last steps, which depend on the result of the restore.
+fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let Options { given, manifests, .. } = options;
-    let read = manifests.iter().map(|path| Read::new(path, given));
+    let read = manifests.iter().map(|path| Read::new(path, given, site));
     let read = read.collect::<Result<Vec<_>, Error>>()?;
     for (at, one) in read.iter().enumerate() {
         if let Some(same) = read[..at].iter().find(|same| same.name == one.name) {
@@ -196,30 +261,22 @@ pub fn nodes(options: &Options) -> Result<Nodes, Error> {
         return Err(refused(message));
     }
     let token = || format!("restored-{}", Time::from(SystemTime::now()).whole());
-    let mut left_out: Vec<String> = read.iter().flat_map(|one| one.others.clone()).collect();
+    let mut left_out: Vec<String> =
+        read.iter().flat_map(|one| &one.others).map(|one| one.name.clone()).collect();
     left_out.retain(|name| cluster.peer_urls(name).is_none());
     left_out.sort();
     left_out.dedup();
-    let nodes = read.into_iter().map(|one| one.node(given, &initial_cluster, &cluster));
+    let nodes = read.into_iter().map(|one| one.node((given, site), &initial_cluster, &cluster));
     let mut nodes: Vec<Node> = nodes.collect::<Result<_, _>>()?;
     if let Some(root) = &options.root {
         let copy = |node: &Node| with_suffix(&root.join(&node.name), node.suffix());
         nodes.iter_mut().for_each(|node| node.new_manifest = copy(node));
     }
-    if manifests.len() > 1 || options.root.is_some() {
-        // These files are copies, whose places on their nodes are unknown.
-        let elsewhere = nodes
-            .iter_mut()
-            .filter(|node| node.suffix() != ".service")
-            .filter_map(|node| node.installed.as_mut());
-        elsewhere.for_each(|path| {
-            *path = Path::new("/path/to").join(path.file_name().unwrap_or_default())
-        });
-    }
     let wal_root = wal_root(&nodes, options)?;
     let made = options.root.as_deref().map(|root| Made { root, wal_root: wal_root.as_deref() });
     Ok(Nodes {
-        next: steps(&nodes, made.as_ref(), &left_out, cluster.names().count()),
+        next: steps(&nodes, made.as_ref(), site),
+        back: back(&nodes, site),
         nodes,
         initial_cluster_token: given.initial_cluster_token.clone().unwrap_or_else(token),
         initial_cluster,
@@ -248,7 +305,7 @@ pub(crate) fn restore_with(
     progress: &dyn Progress,
     restore: impl FnOnce(&restore::Options) -> Result<Restored, Error>,
 ) -> Result<RestoredNodes, Error> {
-    let nodes = nodes(options)?;
+    let mut nodes = unchecked(options, &Site::new(options, sources))?;
     let mut restoring = options.restore.clone();
     restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
     restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
@@ -270,7 +327,12 @@ pub(crate) fn restore_with(
     } else {
         nodes.nodes.iter().for_each(|node| report_remains(&node.new_manifest, progress));
     }
-    let restored = restore(&restoring)?;
+    let mut restored = restore(&restoring)?;
+    if nodes.nodes.iter().all(|node| node.old_wal_dir.is_some()) {
+        // The steps move it.
+        restored.findings.retain(|finding| finding.code != Code::OldWalDir);
+    }
+    nodes.next.extend(checks(&nodes, restored.cluster_id, Some(restored.revision)));
     if !restoring.dry_run {
         let context = "the data is restored, but a manifest may be missing (remove the new data dirs before you restore again)";
         nodes

@@ -2,28 +2,66 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{BESIDE, Given, NO_WAL_DIR, Node, refused, service, with_suffix};
+use super::{
+    Given, NO_WAL_DIR, Node, Site,
+    control::{ACTIVE, ASIDE, Control},
+    refused, service, with_suffix,
+};
 use crate::{
     base::edited::{self, Wanted},
-    base::staging::{IoError, is_mount_point},
+    base::shell,
+    base::staging::{IoError, is_mount_point, parent},
     error::Error,
     jobs::reading::text::small_text,
     kubernetes::manifest::{self, Change, Copied, Directory, Edited, Kind, Manifest, Service},
     recovery::restore::{InitialCluster, PeerUrl},
+    recovery::voters::{Address, Settings},
 };
 
 /// How a node starts etcd.
 enum Starter {
     Pod(Box<Manifest>),
-    Service(Box<Service>, Kind),
+    /// With the name of its unit, if that is known.
+    Service(Box<Service>, Kind, Option<String>),
 }
 
 impl Starter {
     fn setting(&self, flag: &'static str) -> Result<Option<String>, manifest::Error> {
         match self {
             Self::Pod(manifest) => Ok(manifest.setting(flag)?.map(str::to_owned)),
-            Self::Service(service, _) => Ok(service.setting(flag)),
+            Self::Service(service, ..) => Ok(service.setting(flag)),
         }
+    }
+
+    /// `path` is the file that was read.
+    fn control(&self, path: &Path) -> Control {
+        let manifest = match self {
+            Self::Service(_, _, unit) => return Control::Unit(unit.clone()),
+            Self::Pod(manifest) => manifest,
+        };
+        let path = std::path::absolute(path).unwrap_or_default();
+        let is_own = [ACTIVE, ASIDE].map(Path::new).contains(&parent(&path));
+        let own = path.file_name().filter(|_| is_own).map(|name| name.to_string_lossy().into());
+        // kubeadm names the file after its pod.
+        let pod = manifest.name().filter(|name| !name.contains('/')).unwrap_or("etcd");
+        Control::Pod(own.unwrap_or_else(|| format!("{pod}.yaml")))
+    }
+
+    /// The start of a command that asks this member. etcdctl exits if a flag meets its variable, so this sets variables.
+    fn etcdctl(&self) -> String {
+        let setting = |flag| self.setting(flag).ok().flatten();
+        let urls = setting("--advertise-client-urls").unwrap_or_default();
+        let url = urls.split(',').next().filter(|url| !url.is_empty());
+        let mut line =
+            url.map(|url| format!("ETCDCTL_ENDPOINTS={} ", shell::quote(url))).unwrap_or_default();
+        for (name, flag) in
+            [("CACERT", "--trusted-ca-file"), ("CERT", "--cert-file"), ("KEY", "--key-file")]
+        {
+            if let Some(file) = setting(flag).filter(|_| urls.starts_with("https:")) {
+                line += &format!("ETCDCTL_{name}={} ", shell::quote(file));
+            }
+        }
+        line + "etcdctl"
     }
 }
 
@@ -34,19 +72,20 @@ pub(super) struct Read {
     pub(super) name: String,
     pub(super) urls: Vec<PeerUrl>,
     overruled: Vec<Change>,
-    /// Names of the members in `--initial-cluster`.
-    pub(super) others: Vec<String>,
+    /// The members in `--initial-cluster`.
+    pub(super) others: Vec<Address>,
 }
 
 impl Read {
-    pub(super) fn new(path: &Path, given: &Given) -> Result<Self, Error> {
+    pub(super) fn new(path: &Path, given: &Given, site: &Site<'_>) -> Result<Self, Error> {
         let of = |error: manifest::Error| refused(error.to_string()).at(path);
         let text = small_text(path, Wanted::Manifest)?;
         let manifest = match Kind::of(&text) {
-            Some(kind) => Starter::Service(
-                Box::new(service::read(kind, path, text).map_err(|error| error.at(path))?),
-                kind,
-            ),
+            Some(kind) => {
+                let (service, unit) =
+                    service::read(kind, path, text, site).map_err(|error| error.at(path))?;
+                Starter::Service(Box::new(service), kind, unit)
+            }
             None => {
                 let what = edited::describe(text.as_bytes());
                 let pod = Manifest::parse(text).map_err(|error| match (error, what) {
@@ -81,23 +120,32 @@ impl Read {
             .map_err(|error| refused(format!("{flag}: {error}")).at(path))?;
         let others = manifest.setting("--initial-cluster").ok().flatten();
         let others = others.and_then(|text| InitialCluster::parse(&text).ok());
-        let others = others.iter().flat_map(InitialCluster::names).map(str::to_owned).collect();
+        let others = others.iter().flat_map(|all| {
+            all.names().map(|name| address(name, all.peer_urls(name).unwrap_or_default()))
+        });
+        let others = others.collect();
         Ok(Self { path: path.to_path_buf(), manifest, name, urls, overruled, others })
     }
 
     pub(super) fn node(
         self,
-        given: &Given,
+        (given, site): (&Given, &Site<'_>),
         initial_cluster: &str,
         cluster: &InitialCluster,
     ) -> Result<Node, Error> {
-        let Self { path, manifest, name, urls, overruled, .. } = self;
+        let Self { path, manifest, name, urls, overruled, mut others } = self;
+        let written = manifest.setting("--name").ok().flatten();
+        others.retain(|other| other.name != name && Some(&other.name) != written.as_ref());
+        let is_from_joining = matches!(manifest, Starter::Pod(_));
         let host =
             urls.first().and_then(PeerUrl::over_ip).map_or(name.as_str(), |(_, host, _)| host);
         // ssh and rsync would interpret it as an option.
         let host = if host.starts_with('-') { "HOST" } else { host }.to_owned();
         let quota = manifest.setting("--quota-backend-bytes").ok().flatten();
         let mut node = Node {
+            settings: Settings { own: address(&name, &urls), others, is_from_joining },
+            control: manifest.control(&path),
+            etcdctl: manifest.etcdctl(),
             host,
             name,
             initial_advertise_peer_urls: urls
@@ -116,43 +164,63 @@ impl Read {
             quota_bytes: quota.and_then(|quota| quota.parse().ok()).filter(|quota| *quota > 0),
             user: None,
             installed: None,
-            unit: None,
+            old_wal_dir: None,
+            warnings: Vec::new(),
+            needs_copy: false,
             copies: Vec::new(),
             owner: None,
         };
         // With `existing`, a node without its data dir joins the others instead of starting an empty cluster.
         let members = (cluster.names().count() > 1).then_some(initial_cluster);
         let moved = match &manifest {
-            Starter::Pod(manifest) => move_pod(&mut node, manifest, given, members),
-            Starter::Service(service, kind) => {
-                service::move_service(&mut node, (service, *kind), given, members)
-            }
+            Starter::Pod(manifest) => move_pod(&mut node, manifest, (given, site), members),
+            Starter::Service(service, kind, unit) => service::move_service(
+                &mut node,
+                (service, *kind, unit.as_deref()),
+                (given, site),
+                members,
+            ),
         };
         moved.map_err(|error| error.at(&node.manifest))?;
         node.new_manifest = with_suffix(&node.data_dir, node.suffix());
+        if site.is_node
+            && node.old_data_dir != node.data_dir
+            && !node.old_data_dir.join("member").exists()
+        {
+            node.warnings.push(format!(
+                "{} has no member here: unless the node lost its data, etcd uses another directory than these settings say",
+                node.old_data_dir.display()
+            ));
+        }
         Ok(node)
     }
+}
+
+fn address(name: &str, urls: &[PeerUrl]) -> Address {
+    Address { name: name.to_owned(), urls: urls.iter().map(ToString::to_string).collect() }
 }
 
 /// Gives `node` its new directories, and the copy of its manifest. `members` are those of a cluster of several.
 fn move_pod(
     node: &mut Node,
     manifest: &Manifest,
-    given: &Given,
+    (given, site): (&Given, &Site<'_>),
     members: Option<&str>,
 ) -> Result<(), Error> {
     let of = |error: manifest::Error| refused(error.to_string());
     let mut copy = manifest.copy();
     let data = manifest.directory("--data-dir").map_err(of)?;
     let data = data.ok_or(manifest::Error::NoDirectory { flag: "--data-dir" }).map_err(of)?;
-    let host_path = moved(&data, given.data_dir.as_deref())?;
+    let host_path = moved(&data, given.data_dir.as_deref(), site)?;
     manifest.move_volume(&mut copy, &data, &host_path).map_err(of)?;
-    node.wal_dir = match (manifest.directory("--wal-dir").map_err(of)?, given.wal_dir.as_deref()) {
+    let wal = manifest.directory("--wal-dir").map_err(of)?;
+    node.old_wal_dir = wal.as_ref().map(|wal| wal.on(&wal.host_path));
+    node.wal_dir = match (wal, given.wal_dir.as_deref()) {
         (None, None) => None,
         (None, Some(_)) => return Err(refused(NO_WAL_DIR)),
         (Some(wal), None) if wal.host_path == data.host_path => Some(wal.on(&host_path)),
         (Some(wal), given) => {
-            let host_path = moved(&wal, given)?;
+            let host_path = moved(&wal, given, site)?;
             manifest.move_volume(&mut copy, &wal, &host_path).map_err(of)?;
             Some(wal.on(&host_path))
         }
@@ -172,8 +240,8 @@ fn move_pod(
 
 /// Returns the new host path of the volume that contains `directory`: next to the old one, or such that `directory` is
 /// at `given`.
-fn moved(directory: &Directory, given: Option<&Path>) -> Result<PathBuf, Error> {
-    let Some(given) = given else { return Ok(with_suffix(&directory.host_path, BESIDE)) };
+fn moved(directory: &Directory, given: Option<&Path>, site: &Site<'_>) -> Result<PathBuf, Error> {
+    let Some(given) = given else { return Ok(site.staged(&directory.host_path)) };
     let given = std::path::absolute(given).map_err(IoError::at("find", given))?;
     let given: PathBuf = given.components().collect();
     let steps = directory.below.components().count();

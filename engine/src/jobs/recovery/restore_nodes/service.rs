@@ -5,55 +5,138 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{BESIDE, Given, NO_WAL_DIR, Node, refused, with_suffix};
+use super::{Given, NO_WAL_DIR, Node, Site, refused, systemd};
 use crate::{
     base::edited::Wanted,
     base::staging::{IoError, is_mount_point},
-    error::{Cause, Error},
+    error::Error,
     jobs::reading::text::small_text,
-    kubernetes::manifest::{self, Kind, Service},
+    kubernetes::manifest::{self, Kind, Machine, Service},
     recovery::{diagnose::cluster::Distribution, restore::inherited},
 };
 
-/// Reads the settings in `text`, the file at `path`, and in the files that it names.
-pub(super) fn read(kind: Kind, path: &Path, text: String) -> Result<Service, Error> {
-    if let Some(Distribution { program, .. }) = Distribution::named_in(&text) {
+/// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns the name of the unit, if the
+/// files show it.
+pub(super) fn read(
+    kind: Kind,
+    path: &Path,
+    text: String,
+    site: &Site<'_>,
+) -> Result<(Service, Option<String>), Error> {
+    if Distribution::named_in(&text).is_some() {
+        return Err(refused(
+            "k3s or rke2 writes this file at every start, and restores only from a snapshot: let the doctor list the steps for its data dir",
+        ));
+    }
+    let path = &std::path::absolute(path).map_err(IoError::at("find", path))?;
+    if kind == Kind::Unit {
+        let name = unit_name(path, site);
+        return Ok((read_unit(path, text, name.as_deref(), site)?, name));
+    }
+    let mut service = parse(kind, path, text, None)?;
+    let Some((unit, whole)) = unit_of(path, site) else {
+        let doubt = "the unit or script that starts etcd was not read, and may override this file";
+        service.doubts.push(doubt.to_owned());
+        return Ok((service, None));
+    };
+    let differs = |flag: &&str| {
+        let own = service.setting(flag);
+        // Without a data dir, the caller must name one.
+        own != whole.setting(flag) && (own.is_some() || *flag != "--data-dir")
+    };
+    if let Some(flag) = ["--data-dir", "--wal-dir"].into_iter().find(differs) {
         return Err(refused(format!(
-            "{program} writes this file at every start, and restores only from a snapshot: let the doctor list the steps for its data dir"
+            "{} gives etcd another {flag}: give that unit",
+            unit.display()
         )));
     }
-    let drop_ins = fs::read_dir(with_suffix(path, ".d"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let overrides = |path: &PathBuf| {
-        let text = small_text(path, Wanted::Named).unwrap_or_default();
-        path.extension().is_some_and(|end| end == "conf")
-            && ["ExecStart=", "EnvironmentFile=", "ETCD_"].iter().any(|word| text.contains(word))
-    };
-    if let Some(drop_in) = drop_ins.filter(|_| kind == Kind::Unit).find(overrides) {
-        return Err(refused(format!(
-            "{} overrides the settings of this unit, and would override those of its copy: merge the two first",
-            drop_in.display()
-        )));
+    Ok((service, unit_name(&unit, site)))
+}
+
+/// The name of the unit in the file at `path`. Copies may be named after their nodes instead.
+fn unit_name(path: &Path, site: &Site<'_>) -> Option<String> {
+    let file = systemd::target(path);
+    let name = file.file_name()?.to_str()?.strip_suffix(".service")?;
+    let is_kept = name.contains("etcd") && site.has_one_file_name;
+    let is_plain = !name.starts_with('-') && !name.ends_with('@');
+    (is_plain && (is_kept || systemd::root_of(path).is_some())).then(|| name.to_owned())
+}
+
+/// The only installed unit that starts etcd with the file at `path`, and its settings.
+fn unit_of(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
+    let in_tree = path.ancestors().find(|above| above.ends_with("etc")).and_then(Path::parent);
+    let units = systemd::units(in_tree.or(site.root())?).into_values();
+    let mut found = units.filter_map(|unit| {
+        let text = small_text(&unit, Wanted::Named).ok().filter(|text| text.contains("etcd"))?;
+        let service = read_unit(&unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
+        let reads_it = service.paths().any(|read| is_same(read, path));
+        reads_it.then_some((unit, service))
+    });
+    found.next().filter(|_| found.next().is_none())
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    one.canonicalize().ok() == other.canonicalize().ok()
+}
+
+/// Reads a unit with its drop-ins.
+fn read_unit(
+    path: &Path,
+    mut text: String,
+    name: Option<&str>,
+    site: &Site<'_>,
+) -> Result<Service, Error> {
+    let installed = systemd::root_of(path);
+    let loaded = installed.and_then(|root| systemd::units(root).remove(path.file_name()?));
+    if let Some(loaded) = loaded.filter(|loaded| !is_same(loaded, path)) {
+        return Err(refused(format!("systemd loads {} instead: give that unit", loaded.display())));
     }
-    let read = |path: &Path| {
-        path.metadata()?;
-        small_text(path, Wanted::Named).map_err(|error| match error.cause() {
-            Cause::Io(_) if path.is_dir() => io::ErrorKind::IsADirectory.into(),
-            _ => io::Error::other(error.cause().to_string()),
-        })
-    };
+    let root = installed.or(site.root());
+    for drop_in in systemd::drop_ins(path, name, root)? {
+        let more = small_text(&drop_in, Wanted::Named)?;
+        if Kind::of(&more) == Some(Kind::Unit) {
+            text += &format!("\n\n# From {drop_in:?}\n{more}");
+        }
+    }
+    let mut service = parse(Kind::Unit, path, text, name)?;
+    if root.is_none() || name.is_none() {
+        service.doubts.push(format!(
+            "drop-ins on the node were not read, only those in {}.d",
+            path.display()
+        ));
+    }
+    Ok(service)
+}
+
+fn parse(kind: Kind, path: &Path, text: String, unit: Option<&str>) -> Result<Service, Error> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    Service::parse(kind, path, text, host.trim(), &read).map_err(|error| refused(error.to_string()))
+    let machine =
+        Machine { host: host.trim(), unit, root: systemd::root_of(path), read: &read_named };
+    Service::parse(kind, path, text, &machine).map_err(|error| refused(error.to_string()))
+}
+
+/// Reads the file at `path`, or else all files that match it as a pattern, in the order of their names.
+fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
+    let paths = if path.try_exists()? {
+        vec![path.to_owned()]
+    } else {
+        let options =
+            glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+        let matches =
+            glob::glob_with(&path.to_string_lossy(), options).map_err(io::Error::other)?;
+        matches.collect::<Result<_, _>>().map_err(io::Error::other)?
+    };
+    let mut files = paths.iter().filter(|path| !path.is_dir()).peekable();
+    let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
+    let texts: Result<Vec<_>, _> = files.map(|file| small_text(file, Wanted::Named)).collect();
+    Ok((first, texts.map_err(|error| io::Error::other(error.cause().to_string()))?.join("\n\n")))
 }
 
 /// Gives `node` its new directories, and the copies of its files. `members` are those of a cluster of several.
 pub(super) fn move_service(
     node: &mut Node,
-    (service, kind): (&Service, Kind),
-    given: &Given,
+    (service, kind, unit): (&Service, Kind, Option<&str>),
+    (given, site): (&Given, &Site<'_>),
     members: Option<&str>,
 ) -> Result<(), Error> {
     let of = |error: manifest::Error| refused(error.to_string());
@@ -67,14 +150,16 @@ pub(super) fn move_service(
             "--data-dir is not set here: give the unit that sets it, or name the new data dir",
         ));
     };
-    let new = given_data.unwrap_or_else(|| with_suffix(&old, BESIDE));
+    let new = given_data.unwrap_or_else(|| site.staged(&old));
     let old_wal = service.directory("--wal-dir").map_err(of)?;
+    node.old_wal_dir.clone_from(&old_wal);
+    node.needs_copy = service.directory("--data-dir").map_err(of)?.is_none();
+    node.warnings.clone_from(&service.doubts);
     node.wal_dir = match (old_wal, given.wal_dir.as_ref().map(absolute).transpose()?) {
         (None, Some(_)) => return Err(refused(NO_WAL_DIR)),
-        (Some(wal), None) => Some(
-            wal.strip_prefix(&old)
-                .map_or_else(|_| with_suffix(&wal, BESIDE), |rest| new.join(rest)),
-        ),
+        (Some(wal), None) => {
+            Some(wal.strip_prefix(&old).map_or_else(|_| site.staged(&wal), |rest| new.join(rest)))
+        }
         (_, given) => given,
     };
     let mut flags = vec![("--data-dir", new.display().to_string())];
@@ -86,14 +171,13 @@ pub(super) fn move_service(
         ]);
     }
     (node.copies, node.changes) = service.changed(&flags, &new).map_err(of)?;
-    let name = node.manifest.file_stem().and_then(|stem| stem.to_str());
-    let name = name.filter(|name| kind == Kind::Unit && name.contains("etcd")).unwrap_or("etcd");
-    node.installed = Some(match kind {
+    node.installed = Some(match (kind, unit) {
         // This place overrides the unit of a package.
-        Kind::Unit => format!("/etc/systemd/system/{name}.service").into(),
-        Kind::Env | Kind::Config => absolute(&node.manifest)?,
+        (Kind::Unit, Some(name)) => format!("/etc/systemd/system/{name}.service").into(),
+        (Kind::Env | Kind::Config, _) if site.is_node => absolute(&node.manifest)?,
+        // The file is a copy, whose place on its node is unknown.
+        _ => Path::new("/path/to").join(node.manifest.file_name().unwrap_or_default()),
     });
-    node.unit = Some(name.to_owned());
     (node.user, node.owner) = (service.user(), inherited(&old));
     node.leaves_mount = is_mount_point(&old) && !new.starts_with(&old);
     (node.old_data_dir, node.data_dir) = (old, new);

@@ -22,8 +22,16 @@ use self::unit::Unit;
 use super::Error;
 use crate::kubernetes::yaml;
 
-/// Reads a file that another one names.
-pub(crate) type ReadFile<'r> = &'r dyn Fn(&Path) -> io::Result<String>;
+/// What the settings need to know about their machine.
+pub(crate) struct Machine<'m> {
+    pub host: &'m str,
+    /// The name of the unit, if it is known.
+    pub unit: Option<&'m str>,
+    /// The root of the tree in which the unit is installed.
+    pub root: Option<&'m Path>,
+    /// Reads a file that another one names. For a pattern, it gives the first match and the text of all.
+    pub read: &'m dyn Fn(&Path) -> io::Result<(PathBuf, String)>,
+}
 
 /// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,16 +106,17 @@ pub(crate) struct Service {
     variables: BTreeMap<String, Variable>,
     /// The configuration, and the index of its file.
     config: Option<(usize, Value)>,
+    /// What the files say that is not followed.
+    pub(crate) doubts: Vec<String>,
 }
 
 impl Service {
-    /// Reads `text`, the file at `path`. `host` is the name of this machine.
+    /// Reads `text`, the file at `path`. The text of a unit includes its drop-ins.
     pub(crate) fn parse(
         kind: Kind,
         path: &Path,
         text: String,
-        host: &str,
-        read: ReadFile<'_>,
+        machine: &Machine<'_>,
     ) -> Result<Self, Error> {
         let first = File { kind, path: path.to_owned(), text, named_at: None };
         let mut service = Self {
@@ -115,14 +124,15 @@ impl Service {
             unit: None,
             variables: BTreeMap::new(),
             config: None,
+            doubts: Vec::new(),
         };
         match kind {
-            Kind::Unit => service.read_unit(&first, host, read)?,
-            Kind::Env => service.read_variables(0, &first.text),
+            Kind::Unit => service.read_unit(&first, machine)?,
+            Kind::Env => service.read_variables(0, path, &first.text),
             Kind::Config => service.config = Some((0, yaml::read(&first.text)?)),
         }
         if let Some(named) = service.passed("--config-file").filter(|path| !path.is_empty()) {
-            let (path, text) = named_file(path, Path::new(named), read)?;
+            let (path, text) = named_file(path, Path::new(named), machine)?;
             service.config = Some((service.files.len(), yaml::read(&text)?));
             service.files.push(File { kind: Kind::Config, path, text, named_at: None });
         }
@@ -189,8 +199,32 @@ impl Service {
         })
     }
 
-    fn read_variables(&mut self, file: usize, text: &str) {
+    /// The files that were read.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.files.iter().map(|file| file.path.as_path())
+    }
+
+    /// systemd reads the env files of a unit. One that is given alone may be for a shell.
+    fn read_variables(&mut self, file: usize, path: &Path, text: &str) {
         for (name, value, place) in syntax::assignments(text) {
+            let before = text.get(..place.start).and_then(|before| before.rsplit('\n').next());
+            if before.is_some_and(|before| before.trim() == "export") {
+                let taken = if file == 0 {
+                    "are followed as a shell would, but"
+                } else {
+                    "are not followed, because"
+                };
+                let doubt = format!(
+                    "the lines with `export` in {} {taken} systemd ignores them",
+                    path.display()
+                );
+                if !self.doubts.contains(&doubt) {
+                    self.doubts.push(doubt);
+                }
+                if file > 0 {
+                    continue;
+                }
+            }
             self.variables.insert(name, Variable { value, file, place });
         }
     }
@@ -203,18 +237,20 @@ fn variable(flag: &str) -> String {
 
 /// Reads the file that the one at `by` names. The files of another node are collected side by side, so a file of that name
 /// beside `by` comes first, unless `by` is installed.
-fn named_file(by: &Path, named: &Path, read: ReadFile<'_>) -> Result<(PathBuf, String), Error> {
-    let beside =
-        named.file_name().map(|name| by.with_file_name(name)).filter(|beside| beside != by);
+fn named_file(by: &Path, named: &Path, machine: &Machine<'_>) -> Result<(PathBuf, String), Error> {
+    // A pattern would also match the files of other nodes.
+    let name = named.file_name().filter(|name| !name.to_string_lossy().contains(['*', '?', '[']));
+    let beside = name.map(|name| by.with_file_name(name)).filter(|beside| beside != by);
     let is_installed = ["/etc", "/lib", "/usr", "/run"].iter().any(|root| by.starts_with(root));
     let mut paths: Vec<PathBuf> = [named.to_owned()].into_iter().chain(beside).collect();
     if !is_installed && by.parent() != named.parent() {
         paths.reverse();
     }
+    let in_tree = machine.root.map(|root| root.join(named.strip_prefix("/").unwrap_or(named)));
     let mut problem = String::new();
-    for path in paths {
-        match read(&path) {
-            Ok(text) => return Ok((path, text)),
+    for path in in_tree.into_iter().chain(paths) {
+        match (machine.read)(&path) {
+            Ok(found) => return Ok(found),
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound
                     || error.kind() == io::ErrorKind::IsADirectory => {}

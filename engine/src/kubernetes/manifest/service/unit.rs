@@ -2,7 +2,7 @@
 
 use std::{ops::Range, path::Path};
 
-use super::{Error, File, Kind, ReadFile, Service, Variable, named_file, syntax};
+use super::{Error, File, Kind, Machine, Service, Variable, named_file, syntax};
 
 /// What a unit says about etcd, besides its variables.
 #[derive(Clone, Debug, Default)]
@@ -33,19 +33,14 @@ impl Unit {
 }
 
 impl Service {
-    pub(super) fn read_unit(
-        &mut self,
-        file: &File,
-        host: &str,
-        read: ReadFile<'_>,
-    ) -> Result<(), Error> {
+    pub(super) fn read_unit(&mut self, file: &File, machine: &Machine<'_>) -> Result<(), Error> {
         let text = &file.text;
-        let stem = file
-            .path
-            .file_stem()
-            .and_then(|stem| stem.to_str())
-            .filter(|stem| stem.contains("etcd"));
-        let filled = |word: &str| specifiers(word, stem.unwrap_or("etcd"), host);
+        let filled = |word: &str| specifiers(word, machine.unit.unwrap_or("etcd"), machine.host);
+        if machine.unit.is_none() && (text.contains("%p") || text.contains("%N")) {
+            self.doubts
+                .push("the name of the unit is unknown: %p and %N are read as \"etcd\"".to_owned());
+        }
+        let mut unset = Vec::new();
         let (mut unit, mut command, mut env_files, mut is_service) =
             (Unit::default(), None, Vec::new(), false);
         for line in syntax::lines(text) {
@@ -67,7 +62,17 @@ impl Service {
                 }
                 "EnvironmentFile" if value.is_empty() => env_files.clear(),
                 "EnvironmentFile" => env_files.push((filled(value)?, place)),
-                "User" => unit.user = Some(filled(value)?),
+                "UnsetEnvironment" if value.is_empty() => unset.clear(),
+                "UnsetEnvironment" => unset.extend(syntax::words(text, place)),
+                key @ ("RootDirectory" | "RootImage" | "BindPaths" | "DynamicUser"
+                | "PassEnvironment")
+                    if !matches!(value, "" | "no" | "false") =>
+                {
+                    self.doubts.push(format!(
+                        "{key}={value} is not followed, and may give etcd another directory"
+                    ));
+                }
+                "User" => unit.user = Some(filled(value)?).filter(|user| !user.is_empty()),
                 "Group" => unit.group = Some(filled(value)?),
                 "WorkingDirectory" => {
                     unit.working_directory = Some(filled(value.trim_start_matches('-'))?)
@@ -77,14 +82,30 @@ impl Service {
         }
         // Env files override the unit's own variables, wherever they stand.
         for (named, place) in env_files {
-            match named_file(&file.path, Path::new(named.trim_start_matches('-')), read) {
+            match named_file(&file.path, Path::new(named.trim_start_matches('-')), machine) {
                 Ok((path, text)) => {
-                    self.read_variables(self.files.len(), &text);
+                    self.read_variables(self.files.len(), &path, &text);
                     self.files.push(File { kind: Kind::Env, path, text, named_at: Some(place) });
                 }
                 Err(Error::Named { problem, .. })
-                    if problem.is_empty() && named.starts_with('-') => {}
+                    if problem.is_empty() && named.starts_with('-') =>
+                {
+                    let doubt = format!(
+                        "EnvironmentFile={named} is not here: if the node has it, put a copy beside the unit"
+                    );
+                    self.doubts.extend(machine.root.is_none().then_some(doubt));
+                }
                 Err(error) => return Err(error),
+            }
+        }
+        for (word, _) in unset {
+            let name = word.split('=').next().unwrap_or_default();
+            if self
+                .variables
+                .get(name)
+                .is_some_and(|it| word == name || word == format!("{name}={}", it.value))
+            {
+                self.variables.remove(name);
             }
         }
         let words = syntax::words(text, command.unwrap_or_default());
@@ -118,11 +139,14 @@ impl Service {
     }
 
     /// Replaces each `${NAME}` in `word`.
-    fn expanded(&self, word: &str) -> String {
+    fn expanded(&mut self, word: &str) -> String {
         let mut parts = word.split("${");
         let first = parts.next().unwrap_or_default().to_owned();
         parts.fold(first, |text, part| {
             let (name, rest) = part.split_once('}').unwrap_or(("", part));
+            if !self.variables.contains_key(name) {
+                self.doubts.push(format!("no file sets ${{{name}}}, which is read as empty"));
+            }
             text + self.variables.get(name).map_or("", |variable| &variable.value) + rest
         })
     }

@@ -19,7 +19,7 @@ use crate::{
     input::replay::restored::{Origin, Unsure},
     keyspace::mvcc::{self, Cut, View},
     keyspace::rewrite::Rewrite,
-    keyspace::schema::Store,
+    keyspace::schema::{MetaRecords, Store},
     recovery::diagnose::AgainstError,
     recovery::ledger::{LedgerLine, LedgerStatus},
     recovery::start_command::DEFAULT_QUOTA,
@@ -55,6 +55,8 @@ pub(super) struct Checked {
     pub choices: Vec<Choice>,
     /// The data dirs with another history, whose writes the state has.
     pub apart: Vec<usize>,
+    /// The settings in the db of the state.
+    pub meta: MetaRecords,
 }
 
 impl Checked {
@@ -97,7 +99,10 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
         Some((Alone { place: line.place, lacking: one.lead.place(), from, to }, held))
     };
     let alone = one.ledger.lines.iter().filter_map(lacking).collect();
+    let db = one.lead.opened(inputs).and_then(|opened| opened.database().ok());
+    let meta = db.map(|db| MetaRecords::read(&Store::new(db))).transpose();
     Ok(Checked {
+        meta: meta.map_err(mvcc::Error::from)?.unwrap_or_default().0,
         recovery: obstacle.is_none().then_some(recovery),
         obstacle,
         origin: one.lead.origin,

@@ -18,6 +18,7 @@ use crate::{
     input::member::Opened,
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
+    recovery::voters::Stored,
 };
 
 /// The answer, and the state that it is about.
@@ -30,6 +31,7 @@ pub(crate) struct Recovered {
     pub cluster: Option<ClusterId>,
     /// The members, with their names in a new cluster.
     pub members: Vec<Member>,
+    pub stored: Stored,
     /// The name in a new cluster of the member whose log is the newest.
     pub name: Option<String>,
     pub distribution: Option<Distribution>,
@@ -73,13 +75,14 @@ pub(crate) fn recovered(
     for (member, examined) in answer.members.iter_mut().zip(examined) {
         member.version = examined.version();
     }
-    let roster = Roster::new(&gathered);
+    let (roster, _) = Roster::of_new_cluster(&gathered, &checked);
     let chosen = gathered.chosen();
     Ok(Recovered {
         answer,
         cluster: chosen
             .and_then(|one| one.cluster)
             .or(inputs.facts.iter().find_map(|one| one.cluster)),
+        stored: Roster::new(&gathered).stored(&gathered, &checked),
         members: roster.known().collect(),
         name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),
         distribution: Distribution::of(&inputs.facts),

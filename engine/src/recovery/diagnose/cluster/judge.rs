@@ -94,8 +94,8 @@ pub(super) fn judge_checked(gathered: &Gathered<'_>, checked: &Checked, given: &
         summary += "; another path needs attention";
     }
     let next = steps::next(gathered, checked, given);
-    let roster = Roster::new(gathered);
-    let initial_cluster = roster.initial_cluster(&roster.voters(gathered));
+    let (roster, voters) = Roster::of_new_cluster(gathered, checked);
+    let initial_cluster = roster.initial_cluster(&voters);
     Answer {
         verdict: verdict.as_str(),
         choices: checked.choices.clone(),

@@ -239,7 +239,9 @@ fn printed(count: u64, change: impl Fn(&mut Member)) -> Vec<String> {
     let mut one = member(1, &[1], 1, "http");
     let state = one.state.as_mut().unwrap();
     let like = state.members[0].clone();
-    state.members = (1..=count).map(|id| Member { id: MemberId(id), ..like.clone() }).collect();
+    let urls = |id: u64| vec![format!("http://host-{id}:2380")];
+    let listed = |id| Member { id: MemberId(id), peer_urls: urls(id), ..like.clone() };
+    state.members = (1..=count).map(listed).collect();
     state.members.iter_mut().for_each(change);
     one.log.as_mut().unwrap().conf.voters = (1..=count).collect();
     answer(&[one]).next.into_iter().map(|step| step.command).collect()
@@ -249,7 +251,7 @@ fn printed(count: u64, change: impl Fn(&mut Member)) -> Vec<String> {
 fn commands_that_cannot_be_run_fill_no_memory() {
     let long = "n".repeat(1 << 20);
     let commands = printed(3, |member| member.name.clone_from(&long));
-    let pairs = "member-1=http://host-1:2380,member-2=http://host-1:2380";
+    let pairs = "member-1=http://host-1:2380,member-2=http://host-2:2380";
     assert!(commands.iter().any(|command| command.contains(pairs)), "{commands:?}");
     let commands = printed(3, |member| member.peer_urls.push(long.clone()));
     assert!(commands.iter().all(|command| command.len() < 1000), "{commands:?}");

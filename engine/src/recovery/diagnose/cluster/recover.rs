@@ -45,7 +45,7 @@ pub(super) fn recover(
         }
         (_, Some(recovery)) => {
             export_v2(gathered, chosen, steps);
-            new_cluster(gathered, (recovery, given), chosen, majority, steps);
+            new_cluster(gathered, (checked, recovery, given), chosen, majority, steps);
             "recover a new cluster"
         }
         (Some(Obstacle::Empty), _) => {
@@ -139,7 +139,7 @@ fn missing(gathered: &Gathered<'_>) -> usize {
 
 fn new_cluster(
     gathered: &Gathered<'_>,
-    (recovery, given): (&Recovery, &Given),
+    (checked, recovery, given): (&Checked, &Recovery, &Given),
     chosen: &Facts,
     majority: bool,
     steps: &mut Vec<Step>,
@@ -178,8 +178,7 @@ fn new_cluster(
         steps.extend(distribution.restore(format!("{base}.db").as_ref()));
         return;
     }
-    let roster = Roster::new(gathered);
-    let voters = roster.voters(gathered);
+    let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let initial = roster.initial_cluster(&voters);
     let nodes: Vec<Node> =
         voters.iter().filter_map(|id| roster.member(*id)).map(|one| roster.node(one)).collect();
@@ -190,6 +189,13 @@ fn new_cluster(
         "move the old data dir away on every node before a recovered one takes its place. {}",
         restored_log(gathered)
     );
+    if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
+        first += "Move the old WAL dir away too, or etcd applies the old log again: put member/wal of the recovered data dir in its \
+                  place, or start etcd without a WAL dir. ";
+    }
+    for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
+        first += &format!("In the new cluster, {change}. ");
+    }
     for node in &nodes {
         let (data_dir, shown) = (Path::new(&base).join(&node.name), roster.display_name(node.id));
         let why = format!(

@@ -233,10 +233,7 @@ pub(super) fn replace(
             let remove = format!(
                 "once the others run, delete the node of {shown}, which removes its member"
             );
-            let rejoin = step(
-                format!("on the node of {shown}: move its db away, and let it join"),
-                distribution.rejoin(),
-            );
+            let rejoin = distribution.rejoin(&format!("on the node of {shown}"));
             When::new(gathered, &roster, id, here(id))
                 .add(vec![step(remove, "kubectl delete node NAME"), rejoin], steps);
         }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{facts::Conf, gathered::Gathered};
+use super::{check::Checked, gathered::Gathered};
 use crate::{
-    base::ids::MemberId, keyspace::schema::members::Member, recovery::start_command::Node,
+    base::ids::MemberId,
+    keyspace::schema::members::Member,
+    recovery::start_command::Node,
+    recovery::voters::{Stored, distinct, is_usable, unnamed},
 };
 
-/// Maximum length of a file name in bytes. `restore --all-members` creates a directory for each member's name.
-const LONGEST_NAME: usize = 255;
 /// Maximum length of a URL that is printed, in bytes. A host name has at most 253 bytes, the path of a socket 107.
 const LONGEST_URL: usize = 1024;
 /// Maximum length of a word on a Linux command line, in bytes.
@@ -97,24 +98,43 @@ impl Roster {
         }
     }
 
-    /// The members of the new cluster: all voters of the old one that have a URL.
-    pub(super) fn voters(&self, gathered: &Gathered<'_>) -> Vec<MemberId> {
+    /// What all paths say about the members of the chosen state.
+    pub(super) fn stored(&self, gathered: &Gathered<'_>, checked: &Checked) -> Stored {
         let conf = gathered.survey.quorum.as_ref().map(|quorum| &quorum.conf);
-        let known = |id: &MemberId| self.member(*id).is_some();
-        let by_raft: Vec<MemberId> = conf
-            .map(|conf: &Conf| conf.voters.iter().map(|id| MemberId(*id)).filter(known).collect())
-            .unwrap_or_default();
+        let by_raft = conf.iter().flat_map(|conf| &conf.voters).map(|id| MemberId(*id));
+        let by_raft = self.sorted(by_raft.filter(|id| self.member(*id).is_some()));
+        let state = gathered.chosen().and_then(|one| one.state.as_ref());
+        let listed = state.iter().flat_map(|state| &state.members).map(|member| member.id);
+        let ids = by_raft.iter().copied().chain(listed.filter(|id| !by_raft.contains(id)));
+        let members = ids.filter_map(|id| self.member(id).cloned()).collect();
+        let mut stored = Stored::of_db(members, &checked.meta);
         if !by_raft.is_empty() {
-            return self.sorted(by_raft);
+            stored.voters = Some(by_raft.iter().map(|id| id.0).collect());
         }
-        let listed = gathered.chosen().and_then(|one| one.state.as_ref());
-        let listed = listed.map(|state| state.members.as_slice()).unwrap_or_default();
-        listed
-            .iter()
-            .filter(|member| !member.is_learner)
-            .map(|member| member.id)
-            .filter(known)
-            .collect()
+        stored.heard.extend(gathered.facts.iter().filter_map(|one| one.member));
+        for log in gathered.facts.iter().filter_map(|one| one.log.as_ref()) {
+            let proposed = |id: &&MemberId| log.proposers.contains_key(&(id.0 as u16));
+            stored.heard.extend(by_raft.iter().filter(proposed));
+            let Some(before) = log.change.as_ref().map(|change| &change.before) else { continue };
+            let is_added = |id: &&u64| !before.voters.contains(id) && !before.learners.contains(id);
+            stored.watched.extend(log.conf.voters.iter().filter(is_added).map(|id| MemberId(*id)));
+        }
+        stored
+    }
+
+    /// The roster with the names of the new cluster, and the members of that cluster.
+    pub(super) fn of_new_cluster(
+        gathered: &Gathered<'_>,
+        checked: &Checked,
+    ) -> (Self, Vec<MemberId>) {
+        let mut roster = Self::new(gathered);
+        let decided = roster.stored(gathered, checked).decided();
+        let ids: Vec<MemberId> = decided.members.iter().map(|member| member.id).collect();
+        // A former member must not take the name of its successor.
+        let is_taken = |name: &str| decided.members.iter().any(|member| member.name == name);
+        roster.members.retain(|id, member| ids.contains(id) || !is_taken(&member.name));
+        (roster.names, roster.shared) = distinct(&roster.members);
+        (roster, ids)
     }
 
     /// Sorts ids by the displayed name.
@@ -133,48 +153,6 @@ impl Roster {
         }
         if pairs.is_empty() { "default=http://localhost:2380".to_owned() } else { pairs.join(",") }
     }
-}
-
-/// Whether a member with this name can be written in `--initial-cluster`, and as the name of a directory.
-fn is_usable(name: &str) -> bool {
-    name.len() <= LONGEST_NAME && !name.contains([',', '=', '/']) && !matches!(name, "." | "..")
-}
-
-/// The name in commands for a member without a name.
-fn unnamed(id: MemberId) -> String {
-    format!("member-{id}")
-}
-
-fn numbered(name: &str, number: usize) -> String {
-    format!("{name}-{number}")
-}
-
-/// A different name for each member, and the names that several of them have. The first member with a name keeps it.
-fn distinct(
-    members: &BTreeMap<MemberId, Member>,
-) -> (BTreeMap<MemberId, String>, BTreeSet<String>) {
-    let mut holders: BTreeMap<&str, usize> = BTreeMap::new();
-    for member in members.values().filter(|member| !member.name.is_empty()) {
-        *holders.entry(&member.name).or_default() += 1;
-    }
-    let (mut names, mut last) = (BTreeMap::new(), BTreeMap::new());
-    for member in members.values() {
-        let number: &mut usize = last.entry(member.name.as_str()).or_default();
-        *number += 1;
-        while *number > 1 && holders.contains_key(numbered(&member.name, *number).as_str()) {
-            *number += 1;
-        }
-        let name = match *number {
-            _ if member.name.is_empty() => unnamed(member.id),
-            1 => member.name.clone(),
-            number => Some(numbered(&member.name, number))
-                .filter(|name| is_usable(name))
-                .unwrap_or_else(|| unnamed(member.id)),
-        };
-        names.insert(member.id, name);
-    }
-    let shared = holders.into_iter().filter(|(_, count)| *count > 1);
-    (names, shared.map(|(name, _)| name.to_owned()).collect())
 }
 
 /// Length of all `urls` in one word, in bytes. Each has `more` additional bytes before it and a comma after it.

@@ -1,0 +1,92 @@
+//! The two changes that let a user back into a store: authentication off, and the version marks of an earlier release.
+
+use std::{fmt, str::FromStr};
+
+use super::Error;
+use crate::{
+    base::raw::Raw,
+    keyspace::rewrite::Records,
+    keyspace::schema::{MetaRecords, SETTINGS, Store, auth, bucket, meta::Version},
+};
+
+/// A release line of etcd, from 3.4 to 3.7. It is parsed from a text such as `3.6`, `3.6.16` or `v3.6.5-0`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ReleaseLine {
+    minor: u64,
+}
+
+impl ReleaseLine {
+    const OLDEST: Self = Self { minor: 4 };
+    const NEWEST: Self = Self { minor: 7 };
+
+    fn is_before(self, version: &str) -> bool {
+        Version::parse(version).is_some_and(|it| (it.major, it.minor) > (3, self.minor))
+    }
+
+    /// Lowers the versions in `meta` to this line, as a downgrade does. No record changed its form between these lines. Source:
+    /// etcd `server/storage/schema/schema.go`.
+    pub(super) fn lower(self, meta: &mut MetaRecords) {
+        let own = format!("{self}.0");
+        if meta.storage_version.as_deref().is_some_and(|it| self.is_before(it)) {
+            meta.storage_version = (self.minor >= 6).then(|| own.clone());
+        }
+        if meta.cluster_version.as_deref().is_some_and(|it| self.is_before(it)) {
+            meta.cluster_version = Some(own);
+        }
+    }
+
+    /// Refuses a store with anything that this line would ignore or misread.
+    pub(super) fn check(self, store: &Store<'_>, meta: &MetaRecords) -> Result<(), Error> {
+        let lacks = |what: String| Err(Error::ReleaseLacks { release: self, what });
+        let mut versions = meta.storage_version.iter().chain(&meta.cluster_version);
+        if let Some(version) = versions.find(|it| Self::NEWEST.is_before(it)) {
+            return lacks(format!("the format of etcd {version}"));
+        }
+        let is_among = |all: &[&str], key: &[u8]| all.iter().any(|one| one.as_bytes() == key);
+        for item in store.db().root().items() {
+            let name = item?.key;
+            if !is_among(&bucket::ALL, name) {
+                return lacks(format!("the bucket \"{}\"", name.escape_ascii()));
+            }
+        }
+        for name in [bucket::META, bucket::CLUSTER, bucket::AUTH] {
+            let Some(settings) = store.bucket(name)? else { continue };
+            for item in settings.items() {
+                let key = item?.key;
+                if !is_among(&SETTINGS, key) {
+                    return lacks(format!("the setting \"{}\" in {name}", key.escape_ascii()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for ReleaseLine {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let number = text.strip_prefix('v').unwrap_or(text);
+        Version::parse(number)
+            .or_else(|| Version::parse(&format!("{number}.0")))
+            .filter(|it| it.major == 3)
+            .filter(|it| (Self::OLDEST.minor..=Self::NEWEST.minor).contains(&it.minor))
+            .map(|it| Self { minor: it.minor })
+            .ok_or(Error::UnknownRelease)
+    }
+}
+
+impl fmt::Display for ReleaseLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "3.{}", self.minor)
+    }
+}
+
+/// Changes the bucket `auth` as `etcdctl auth disable` does. The new auth revision invalidates all tokens.
+pub(super) fn without_auth(mut records: Records) -> Records {
+    let revision = records.get(auth::REVISION.as_bytes());
+    let revision = revision.map_or(0, |value| Raw::new(value).u64_be(0).unwrap_or_default());
+    records.insert(auth::REVISION.into(), revision.saturating_add(1).to_be_bytes().to_vec());
+    records.insert(auth::ENABLED.into(), vec![0]);
+    records
+}
