@@ -1,13 +1,20 @@
 //! Arguments of the commands that undo a mistake.
 
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{
+    ffi::OsString,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use etcdsnap_engine::ids::ClusterId;
 
 use super::{At, Reading};
 
 pub(super) const ARCHIVE_HELP: &str = "Run the archiver beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
 snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows its moments. \
+With --standby, run one beside each member: one writes, and another takes over when that member fails. \
 With --encrypt and without --identity, it cannot read the archive, and takes each base from the member.
 
 Example:
@@ -23,6 +30,7 @@ Example:
 
 /// Arguments of `archive`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("measured").args(["metrics", "listen_metrics"]).multiple(true)))]
 pub struct Archive {
     /// The data dir of the running member.
     #[arg(value_name = "DATA-DIR")]
@@ -47,9 +55,21 @@ pub struct Archive {
     /// Write the lag and the oldest moment to this file for Prometheus' textfile collector, every second.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
+    /// Serve /metrics and /health over HTTP. A port alone means 127.0.0.1.
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    pub listen_metrics: Option<SocketAddr>,
     /// Add this label to the metrics. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = super::snapshots::label)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "measured", value_parser = super::snapshots::label)]
     pub metrics_label: Vec<(String, String)>,
+    /// Wait while another archiver writes to DEST, and take over when it lets go.
+    #[arg(long)]
+    pub standby: bool,
+    /// Let the cluster with this hexadecimal id continue an archive with which it shares nothing.
+    #[arg(long, value_name = "ID")]
+    pub accept_cluster: Option<ClusterId>,
+    /// Let --keep remove the end of this history, even if the next one lacks its keys. Can be repeated.
+    #[arg(long, value_name = "N", requires = "keep")]
+    pub release_history: Vec<u64>,
 }
 
 /// Arguments of `put-back`.
@@ -87,6 +107,13 @@ pub struct PutBack {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+}
+
+fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
+    port.map(|port| (Ipv4Addr::LOCALHOST, port).into())
+        .or_else(|_| text.parse())
+        .map_err(|_| "expected a port, or an IP address with a port, such as 2479 or 0.0.0.0:2479")
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {

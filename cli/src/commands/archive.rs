@@ -5,10 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
-    jobs::archive::{Event, Options, archive},
+    jobs::archive::{Event, Incident, Monitor, Options, archive},
     progress::Progress as _,
 };
 
@@ -17,7 +17,7 @@ use crate::{
     args::{self, Connection, Reading},
     exit::{Answer, engine_sentence, say},
     input,
-    live::Session,
+    live::{Session, listen},
     output::escape,
 };
 
@@ -34,11 +34,21 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     (options.interval, options.base_every, options.keep) =
         (args.interval, args.base_every, args.keep);
     (options.metrics, options.labels) = (args.metrics.clone(), args.metrics_label.clone());
+    (options.standby, options.accepted_cluster) = (args.standby, args.accept_cluster);
+    options.released_histories.clone_from(&args.release_history);
     let member = Session::new(context, connection)?;
     ensure!(
         member.has_one_endpoint(),
         "there are several endpoints: name only that of the member with this data dir"
     );
+    let listening = args.listen_metrics.map(|address| {
+        listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
+            format!("--listen-metrics needs a free port of this machine, not {address}")
+        })
+    });
+    let _listening = listening.transpose()?.inspect(|listening| {
+        context.warn(&format!("serving /metrics and /health at http://{}", listening.address));
+    });
     let tell = |event: Event<'_>| match event {
         Event::Note(text) => context.warn(text),
         Event::Alert(text) => say(&escape(&format!("warning: {text}"))),
@@ -46,6 +56,12 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
             "warning: {work} fails, and is tried again: {}",
             engine_sentence(error)
         ))),
+        Event::Incident(Incident::OtherCluster { cluster, .. }) => {
+            say(&format!("if it replaces the archived cluster, add --accept-cluster {cluster}"))
+        }
+        Event::Incident(Incident::HistoryKept { history, .. }) => {
+            say(&format!("when nobody needs it any more, add --release-history {history}"))
+        }
         _ => {}
     };
     std::thread::scope(|scope| {

@@ -2,11 +2,13 @@
 //!
 //! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
 //! `client` talks to one member. `trust` decides about certificates, and `explain` says what is wrong with them.
+//! `monitor` answers those who watch the archiver.
 
 mod certificate;
 mod client;
 mod endpoint;
 mod explain;
+mod monitor;
 mod rehearse;
 mod save;
 mod session;
@@ -17,6 +19,7 @@ mod tether;
 mod traits;
 mod trust;
 
+pub use monitor::listen;
 pub use rehearse::Server;
 pub use save::save;
 pub use session::Session;

@@ -24,6 +24,7 @@ use etcdsnap_engine::{
     container::ReadAt,
 };
 use object_store::{GetOptions, ListResult, ObjectMeta, ObjectStoreExt as _, path::Path as Key};
+use tokio_stream::StreamExt as _;
 
 use self::{bucket::Bucket, upload::Writing};
 
@@ -117,6 +118,15 @@ impl Stores for Buckets {
 
     fn delete(&self, url: &Path) -> io::Result<()> {
         self.object(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
+    }
+
+    fn delete_many(&self, urls: &[PathBuf]) -> io::Result<()> {
+        let Some(first) = urls.first() else { return Ok(()) };
+        let bucket = self.object(first)?.0;
+        let keys =
+            urls.iter().map(|url| Ok(self.object(url)?.1)).collect::<io::Result<Vec<_>>>()?;
+        let deleted = bucket.store.delete_stream(Box::pin(tokio_stream::iter(keys).map(Ok)));
+        bucket.wait(deleted.collect::<Result<Vec<_>, _>>()).map(drop)
     }
 }
 

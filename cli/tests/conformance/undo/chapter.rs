@@ -135,7 +135,7 @@ fn sidecar(dir: &Path) -> Result<()> {
     let time = caught_up(&desk, "a")?;
     ctl("del k")?;
     caught_up(&desk, "a")?;
-    let back = format!("etcdsnap put-back a --prefix k --before {time} {flags}");
+    let back = format!("etcdsnap put-back a --prefix k --before {time} {flags} --dial-timeout 30s");
     desk.expect(&format!("{back} --user guest:secret"), 2, &["permission denied"])?;
     desk.expect(&format!("{back} --user root:secret"), 0, &["1 created"])?;
     ensure!(ctl("get k")? == "k\nguarded\n");

@@ -1,5 +1,6 @@
 //! The continuous archive, and keys that are put back.
 
+mod changes;
 mod chapter;
 mod failures;
 mod lives;
@@ -7,6 +8,7 @@ mod namespace;
 mod periods;
 mod put_back;
 mod storm;
+mod writers;
 
 use std::{
     path::{Path, PathBuf},
@@ -34,6 +36,8 @@ pub fn trials(suite: &mut Suite) {
     chapter::trials(suite);
     storm::trials(suite);
     lives::trials(suite);
+    changes::trials(suite);
+    writers::trials(suite);
     failures::trials(suite);
     put_back::trials(suite);
     namespace::trials(suite);

@@ -704,4 +704,8 @@ catalogue! {
     AuthDisabled("auth-disabled", Restore, [Warning],
         "Every client that reaches the new cluster can read and change everything. Users, roles and passwords are kept.",
         "Set a new password for root, and enable authentication again, before clients connect.", [ShowUsers]),
+    /// The times of a continuous archive are doubtful.
+    ArchiveClock("archive-clock", Snapshot, [Warning],
+        "The clock of an archiver stepped, two archivers had different clocks, or one numbered its runs anew. No entry is lost, but a time in the named span may choose an earlier or a later state.",
+        "Choose the moment by its revision. Synchronise the clocks before the archivers start.", [History, Info]),
 }

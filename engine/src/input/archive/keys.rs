@@ -1,6 +1,7 @@
 //! Encrypts and decrypts files with age.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     fs::File,
     io::{self, BufReader, Read, Seek, SeekFrom, Write},
@@ -15,6 +16,7 @@ use crate::{
     base::edited::{self, Wanted},
     base::progress::Silent,
     input::container::ReadAt,
+    keyspace::snapshot::Digest,
 };
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
@@ -164,7 +166,7 @@ impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
 
 /// Those who can decrypt a file.
 #[derive(Clone)]
-pub struct Recipients(Vec<Recipient>);
+pub struct Recipients(Vec<(String, Recipient)>);
 
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -179,6 +181,7 @@ impl Recipients {
     /// # Errors
     /// If a word is neither. The error does not repeat it, because it may be a secret key.
     pub fn parse(words: &[String]) -> Result<Self, Error> {
+        let recipient = |text: &str| Some((text.to_owned(), recipient(text)?));
         let mut all = Vec::new();
         for (number, word) in (1..).zip(words) {
             if let Some(key) = recipient(edited::trimmed(word)) {
@@ -207,7 +210,13 @@ impl Recipients {
     pub fn passphrase(passphrase: String) -> Self {
         let mut recipient = scrypt::Recipient::new(passphrase.into());
         recipient.set_work_factor(WORK_FACTOR);
-        Self(vec![Arc::new(recipient)])
+        Self(vec![(String::new(), Arc::new(recipient))])
+    }
+
+    /// Tells one set of public keys from another, in whatever order they were given. It says nothing about a passphrase.
+    pub(crate) fn fingerprint(&self) -> String {
+        let keys = BTreeSet::from_iter(self.0.iter().map(|(text, _)| text.as_str()));
+        Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
     }
 
     /// Encrypts what `write` writes, and passes it to `out`.
@@ -216,7 +225,7 @@ impl Recipients {
         out: &mut (dyn Write + Send),
         write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
     ) -> io::Result<T> {
-        let keys = self.0.iter().map(|key| &**key as &dyn age::Recipient);
+        let keys = self.0.iter().map(|(_, key)| &**key as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(keys);
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
         let written = write(&mut out)?;

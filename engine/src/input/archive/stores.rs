@@ -54,6 +54,10 @@ pub trait Stores: Debug + Send + Sync {
     }
     /// Deletes an object.
     fn delete(&self, url: &Path) -> io::Result<()>;
+    /// Deletes objects of one bucket in any order, with few requests if the store can. After an error, some may be gone.
+    fn delete_many(&self, urls: &[PathBuf]) -> io::Result<()> {
+        urls.iter().try_for_each(|url| self.delete(url))
+    }
 }
 
 /// An object that is being written. If it is dropped before [`Upload::finish`], it never appears.

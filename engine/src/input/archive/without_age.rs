@@ -29,6 +29,10 @@ impl Identities {
 pub enum Recipients {}
 
 impl Recipients {
+    pub(crate) fn fingerprint(&self) -> String {
+        match *self {}
+    }
+
     pub(crate) fn encrypt<T>(
         &self,
         _: &mut (dyn Write + Send),

@@ -20,9 +20,17 @@ const ENTRY_HEAD: usize = 40;
 /// The limit for a block before compression. etcd advises against requests above 10 MiB.
 const MOST_BYTES: usize = 256 << 20;
 
-/// The release lines, by the minor version that stands for them.
-const LINES: [(u64, Line); 4] =
-    [(4, Line::V3_4), (5, Line::V3_5), (6, Line::V3_6), (7, Line::V3_7)];
+const LINES: [Line; 4] = [Line::V3_4, Line::V3_5, Line::V3_6, Line::V3_7];
+
+/// The number that stands for one of the [`LINES`].
+fn minor(line: Line) -> u64 {
+    match line {
+        Line::V3_4 => 4,
+        Line::V3_5 => 5,
+        Line::V3_6 => 6,
+        Line::V3_7 => 7,
+    }
+}
 
 /// A committed entry.
 #[derive(Clone, Copy, Debug)]
@@ -67,8 +75,8 @@ pub fn seal(
     entries: &[u8],
     recipients: Option<&Recipients>,
 ) -> io::Result<Vec<u8>> {
-    let minor = LINES.iter().find(|(_, line)| *line == end.line).map_or(0, |(minor, _)| *minor);
-    let head = [millis(run.started), after, millis(end.current), minor].map(u64::to_le_bytes);
+    let head =
+        [millis(run.started), after, millis(end.current), minor(end.line)].map(u64::to_le_bytes);
     let plain = [head.as_flattened(), entries].concat();
     if plain.len() > MOST_BYTES {
         return Err(io::Error::other(format!(
@@ -140,7 +148,7 @@ impl Block {
         let raw = Raw::new(&plain);
         raw.u64_le(0).filter(|started| *started == millis(run.started))?;
         let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));
-        let (_, line) = LINES.into_iter().find(|(minor, _)| Some(*minor) == raw.u64_le(24))?;
+        let line = LINES.into_iter().find(|line| Some(minor(*line)) == raw.u64_le(24))?;
         let (mut rest, mut last) = (raw.tail(BLOCK_HEAD)?, after);
         while !rest.is_empty() {
             last = last.checked_add(1)?;

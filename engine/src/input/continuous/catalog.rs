@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Base, FORMAT, Piece, Run};
+use super::{Base, FORMAT, Piece, Run, Step, names::noted_index, order};
 use crate::input::archive::{Error, Folder, Unpacking};
 
 /// Whether `path` is a continuous archive, or one run of it.
@@ -38,7 +38,7 @@ pub fn runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<Run>, Error> {
         return Err(Error::Io(io::Error::other(message)));
     }
     let mut runs = Vec::from_iter(folders.iter().filter_map(|folder| Run::parse(folder)));
-    runs.sort_by_key(|run| (run.number, run.started));
+    order::sort(&mut runs, unpacking)?;
     Ok(runs)
 }
 
@@ -48,7 +48,10 @@ pub struct Contents {
     pub bases: Vec<Base>,
     /// For each folder of pieces, the entry that they follow.
     pub folders: Vec<u64>,
-    /// The length of all bases.
+    pub steps: Vec<Step>,
+    /// The files of the steps and those about the bases, each with its entry.
+    pub notes: Vec<(u64, PathBuf)>,
+    /// The length of all bases and notes.
     pub bytes: u64,
 }
 
@@ -61,7 +64,19 @@ impl Run {
         let mut folders =
             Vec::from_iter(listed.folders.iter().filter_map(|folder| Self::parse_folder(folder)));
         folders.sort_unstable();
-        Ok(Contents { bases, folders, bytes: listed.files.iter().map(|file| file.bytes).sum() })
+        let paths = || listed.files.iter().map(|file| &file.path);
+        let mut steps = Vec::from_iter(paths().filter_map(|path| Step::parse(path)));
+        // The late note of a deposed writer has the number of its successor's start.
+        steps.sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
+        steps.dedup_by_key(|step| step.number);
+        let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
+        Ok(Contents {
+            bases,
+            folders,
+            steps,
+            notes,
+            bytes: listed.files.iter().map(|file| file.bytes).sum(),
+        })
     }
 
     /// An upper bound of its revisions, because an entry makes at most one. It is 0 without a base.

@@ -88,7 +88,11 @@ impl<'l> Log<'l> {
             }
             let block = next_body(bytes, offset)
                 .map_or(Ok(None), |body| Block::open(body, self.run, self.unpacking));
-            let block = block.map_err(|error| Stop::Failed(piece.path.clone(), error))?;
+            let block = match block {
+                // What precedes a base may be for an earlier recipient.
+                Err(error) if error.lacks_key() && piece.end.index <= self.reached.0 => None,
+                block => block.map_err(|error| Stop::Failed(piece.path.clone(), error))?,
+            };
             let goes_on = |block: &Block| {
                 block.after <= self.reached.0 && (block.last, block.current) > self.reached
             };

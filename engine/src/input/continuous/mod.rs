@@ -7,13 +7,17 @@
 
 pub mod block;
 mod catalog;
+mod clocks;
 mod files;
 mod log;
 mod names;
+mod order;
 mod tail;
 
 pub use catalog::{Contents, is_continuous, pieces, runs, uncovered};
+pub use clocks::{Clocks, STEP};
 pub use files::{crc_of, missing};
 pub use log::{Log, Stop};
-pub use names::{Base, End, FORMAT, Made, Piece, Run, millis};
+pub use names::{Base, End, FORMAT, Made, Piece, Run, Step, millis};
+pub use order::disorder;
 pub use tail::{Committed, Tail};

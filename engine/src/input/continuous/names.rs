@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::STEP;
 use crate::{
     base::{ids::ClusterId, time::Time},
     input::{archive::Stored, replay::Line},
@@ -110,6 +111,11 @@ impl Base {
         run.path.join(format!("base-{index:012}-{revision}-{time}-{made}-{crc:08x}.db.zst{age}"))
     }
 
+    /// The path of the writer's note about this base.
+    pub fn about(&self, run: &Run) -> PathBuf {
+        run.path.join(format!("about-{:012}-{:08x}.json", self.index, self.crc))
+    }
+
     pub fn parse(path: &Path) -> Option<Self> {
         let plain = fields(path, ".db.zst");
         let ["base", index, revision, written, made, crc] =
@@ -127,6 +133,49 @@ impl Base {
             crc: u32::from_str_radix(crc, 16).ok()?,
             is_encrypted: plain.is_none(),
         })
+    }
+}
+
+/// A writer's note that the entries after `index` have the times of another clock: it has started, or its clock has stepped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// Orders the notes of a run.
+    pub number: u64,
+    pub index: u64,
+    /// The last time by the old clock, and the first by the new one.
+    pub from: Time,
+    pub to: Time,
+    /// Whether both are the same instant. Before a start, an unknown time has passed.
+    pub is_measured: bool,
+}
+
+impl Step {
+    pub fn is_back(&self) -> bool {
+        self.from.since(self.to) > STEP
+    }
+
+    pub fn path(&self, run: &Run) -> PathBuf {
+        let Self { number, index, .. } = self;
+        let (from, to) = (millis(self.from), millis(self.to));
+        let kind = if self.is_measured { "step" } else { "start" };
+        run.path.join(format!("clock-{index:012}-{number}-{from}-{to}-{kind}.txt"))
+    }
+
+    pub(super) fn parse(path: &Path) -> Option<Self> {
+        let ["clock", index, number, from, to, kind @ ("step" | "start")] = fields(path, ".txt")?
+        else {
+            return None;
+        };
+        let (number, index) = (number.parse().ok()?, index.parse().ok()?);
+        Some(Self { number, index, from: time(from)?, to: time(to)?, is_measured: kind == "step" })
+    }
+}
+
+/// The entry that a note of either kind belongs to.
+pub(super) fn noted_index(path: &Path) -> Option<u64> {
+    match fields(path, ".json") {
+        Some(["about", index, _]) => index.parse().ok(),
+        _ => Step::parse(path).map(|step| step.index),
     }
 }
 

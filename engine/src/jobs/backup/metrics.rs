@@ -44,8 +44,7 @@ pub struct Counts {
 pub struct Metrics {
     target: Target,
     started: Instant,
-    /// The names and the escaped values of the labels of every series.
-    labels: Vec<(String, String)>,
+    pub(crate) labels: Labels,
 }
 
 impl Metrics {
@@ -69,7 +68,7 @@ impl Metrics {
             let message = "the metrics would replace the snapshot: choose another file for them";
             return Err(Error::new(Cause::Option(message.into())).at(file));
         }
-        Ok(Self { target, started: Instant::now(), labels: Vec::new() })
+        Ok(Self { target, started: Instant::now(), labels: Labels::default() })
     }
 
     /// Adds a label to every series. The exporter drops a series that two files have, so each backup on a node needs its own labels.
@@ -77,30 +76,7 @@ impl Metrics {
     /// # Errors
     /// If Prometheus does not allow the name, the name was given before, or the value is empty.
     pub fn label(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-            && name.starts_with(|first: char| !first.is_ascii_digit())
-            && !name.starts_with("__");
-        let why = match () {
-            () if !is_name => {
-                "needs a name of letters, digits and underscores that begins with neither a digit nor two underscores"
-            }
-            () if self.labels.iter().any(|(other, _)| other == name) => "is given twice",
-            () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
-            () => {
-                let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-                self.labels.push((name.to_owned(), value));
-                return Ok(());
-            }
-        };
-        Err(Cause::Option(format!("the label {name:?} {why}").into()).into())
-    }
-
-    /// The name of a metric with the labels, in a fixed order.
-    fn series(&self, name: &str) -> String {
-        let mut labels =
-            Vec::from_iter(self.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
-        labels.sort();
-        if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
+        self.labels.add(name, value)
     }
 
     /// Writes the file. `saved` is `None` if the backup failed.
@@ -125,7 +101,7 @@ impl Metrics {
             None => {
                 let before = fs::read_to_string(self.target.given()).unwrap_or_default();
                 OF_SUCCESS.map(|(name, _)| {
-                    let name = self.series(&format!("etcdsnap_save_{name}")) + " ";
+                    let name = self.labels.series(&format!("etcdsnap_save_{name}")) + " ";
                     before.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
                 })
             }
@@ -135,7 +111,7 @@ impl Metrics {
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
         write_small(
             &self.target,
-            self.text("save", of_run.into_iter().chain(of_success)).as_bytes(),
+            self.labels.text("save", of_run.into_iter().chain(of_success)).as_bytes(),
             MODE,
         )
     }
@@ -190,10 +166,47 @@ impl Metrics {
         gauges: impl Iterator<Item = ((&'g str, &'g str), String)>,
     ) -> Result<(), Error> {
         // An earlier call may have created the file.
-        write_small(&Target::find(self.target.given())?, self.text(job, gauges).as_bytes(), MODE)
+        write_small(
+            &Target::find(self.target.given())?,
+            self.labels.text(job, gauges).as_bytes(),
+            MODE,
+        )
+    }
+}
+
+/// The names and the escaped values of the labels of every series.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Labels(Vec<(String, String)>);
+
+impl Labels {
+    pub fn add(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && name.starts_with(|first: char| !first.is_ascii_digit())
+            && !name.starts_with("__");
+        let why = match () {
+            () if !is_name => {
+                "needs a name of letters, digits and underscores that begins with neither a digit nor two underscores"
+            }
+            () if self.0.iter().any(|(other, _)| other == name) => "is given twice",
+            () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
+            () => {
+                let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+                self.0.push((name.to_owned(), value));
+                return Ok(());
+            }
+        };
+        Err(Cause::Option(format!("the label {name:?} {why}").into()).into())
     }
 
-    fn text<'g>(
+    /// The name of a metric with the labels, in a fixed order.
+    fn series(&self, name: &str) -> String {
+        let mut labels =
+            Vec::from_iter(self.0.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
+        labels.sort();
+        if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
+    }
+
+    pub fn text<'g>(
         &self,
         job: &str,
         gauges: impl Iterator<Item = ((&'g str, &'g str), String)>,

@@ -1,6 +1,9 @@
 //! Says which moments of a continuous archive can be restored, and verifies it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use serde::Serialize;
 
@@ -9,7 +12,9 @@ use crate::{
     base::{ids::ClusterId, progress::Progress, time::Time},
     error::{Error, ErrorKind},
     input::archive,
-    input::continuous::{Base, FORMAT, Made, Piece, Run, missing, pieces, runs, uncovered},
+    input::continuous::{
+        Base, Clocks, FORMAT, Made, Piece, Run, disorder, missing, pieces, runs, uncovered,
+    },
     input::member::{Goal, Options, Start},
     jobs::{
         Input,
@@ -128,12 +133,15 @@ pub(super) fn verify(
         return Ok(verification);
     }
     let (mut states, mut failed) = (Some(0), Vec::new());
-    for run in &runs(path, &reading.unpacking).map_err(of_archive(path))? {
+    let runs = runs(path, &reading.unpacking).map_err(of_archive(path))?;
+    let clocks = Arc::new(Clocks::read(&runs, true, &reading.unpacking).map_err(of_archive(path))?);
+    for run in &runs {
         let starts = Start::all(run, reading).map_err(|error| refused(path, error))?;
         for (place, start) in starts.iter().enumerate() {
             let why = match replay(
-                start,
+                &Start { clocks: Arc::clone(&clocks), ..start.clone() },
                 starts.get(place + 1).map(|next| &next.base),
+                &mut failed,
                 reading,
                 progress,
             ) {
@@ -165,12 +173,14 @@ pub(super) fn verify(
 fn replay(
     start: &Start,
     next: Option<&Base>,
+    warnings: &mut Vec<Finding>,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<String>, Error> {
     let goal = Goal { index: next.map(|next| next.index), moment: None };
     let (opened, reached) =
         start.replay(goal, reading, progress).map_err(|error| refused(&start.run.path, error))?;
+    warnings.extend(reached.backwards.clone().map(doubtful));
     let state = Input::from(opened);
     verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
     let other =
@@ -187,6 +197,10 @@ fn replay(
 
 fn lost(message: String) -> Finding {
     Finding::damage(Code::ArchiveLost, Place::File, message)
+}
+
+fn doubtful(message: String) -> Finding {
+    Finding::warning(Code::ArchiveClock, Place::File, message)
 }
 
 struct Survey<'s> {
@@ -214,6 +228,9 @@ impl Survey<'_> {
         let mut found = Moments { path: path.to_owned(), format: FORMAT, ..Moments::default() };
         let runs = runs(path, &self.reading.unpacking).map_err(of_archive(path))?;
         runs.iter().try_for_each(|run| self.run(run, &mut found).map_err(of_archive(&run.path)))?;
+        let clocks =
+            Clocks::read(&runs, true, &self.reading.unpacking).map_err(of_archive(path))?;
+        found.findings.extend(clocks.doubts(None).chain(disorder(&runs)).map(doubtful));
         for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {
                 () if one.history != next.history => "the cluster was restored or replaced",

@@ -6,14 +6,20 @@ use super::{Moment, changes::Joined};
 use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
     formats::{bolt, pb::entry::Decoded},
-    input::continuous::{Base, Log, Run, Stop},
+    input::continuous::{Base, Clocks, Log, Run, STEP, Stop},
     input::datadir::{Located, RaftIdentity},
     input::member::{
         Error, Opened, Options,
         open::{not_applied, open_file, without_digest},
     },
-    input::replay::{self, Line, State},
-    keyspace::{schema::Store, snapshot::Image},
+    input::replay::{self, Content, Line, State},
+    keyspace::{
+        schema::{
+            MetaRecords, Store,
+            meta::{self, Version},
+        },
+        snapshot::Image,
+    },
 };
 
 /// Revisions, with the earliest and the latest time at which they were written.
@@ -44,6 +50,8 @@ pub(crate) struct Archived {
     pub(super) current: Time,
     /// The damage that ended the replay before its goal.
     pub lost: Option<String>,
+    /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
+    pub backwards: Option<String>,
     /// All runs of the archive, the oldest first.
     pub runs: Arc<[Run]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no measured times.
@@ -101,9 +109,20 @@ pub(crate) struct Start {
     pub run: Run,
     pub base: Base,
     pub folders: Arc<[u64]>,
+    /// Corrects the times. Only a question about a time needs that.
+    pub clocks: Arc<Clocks>,
 }
 
 impl Start {
+    pub fn new(run: &Run, base: Base, folders: Arc<[u64]>) -> Self {
+        Self { run: run.clone(), base, folders, clocks: Arc::default() }
+    }
+
+    /// The base with its corrected time, which is not that in its name.
+    pub(super) fn dated(&self) -> Base {
+        Base { time: self.clocks.latest(&self.run, self.base.index, self.base.time), ..self.base }
+    }
+
     /// The bases of `run`, the oldest first.
     pub fn all(run: &Run, options: &Options) -> Result<Vec<Self>, Error> {
         let contents = run
@@ -113,7 +132,7 @@ impl Start {
         Ok(contents
             .bases
             .into_iter()
-            .map(|base| Self { run: run.clone(), base, folders: Arc::clone(&folders) })
+            .map(|base| Self::new(run, base, Arc::clone(&folders)))
             .collect())
     }
 
@@ -137,8 +156,12 @@ impl Start {
             times: Arc::default(),
             last: None,
             next: None,
-            current: self.run.started,
+            current: self
+                .clocks
+                .earliest(&self.run, index, self.run.started)
+                .min(self.dated().time),
             lost: None,
+            backwards: None,
             runs: Arc::from([self.run.clone()]),
             time_is_in_wal: false,
             base_compacted: -1,
@@ -156,7 +179,27 @@ impl Start {
             }
             None => source,
         };
+        let source = self.downgraded(source)?;
         Ok((Opened::alone(Located::file(&self.base.path(&self.run)), source), reached))
+    }
+
+    /// In a downgrade, a member lowers its storage version to the cluster's without a log entry. The older release needs that.
+    fn downgraded(&self, source: Source) -> Result<Source, Error> {
+        let db = Image::without_trailer(source.bytes()).db(Limits::default())?;
+        let records = MetaRecords::read(&Store::new(db))?.0;
+        let storage = records.storage_version.as_deref().and_then(Version::parse);
+        let is_lower = |it: Version| (it.major, it.minor) >= (3, 6) && Some(it) < storage;
+        let Some(lower) =
+            records.cluster_version.filter(|it| Version::parse(it).is_some_and(is_lower))
+        else {
+            return Ok(source);
+        };
+        let content = Content {
+            meta: vec![(meta::STORAGE_VERSION, lower.into_bytes())],
+            ..Content::default()
+        };
+        let patched = replay::patch_with(&db, content).map_err(|error| self.failed(error))?;
+        source.overlaid(patched.offset, &patched.writes()).map_err(not_applied)
     }
 
     fn apply(
@@ -168,7 +211,9 @@ impl Start {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         let mut log = Log::after(reached.index, &self.run, &self.folders, &options.unpacking);
-        let mut times = Times::new();
+        let (Self { run, clocks, .. }, mut times) = (self, Times::new());
+        // The last time that the writer's clock has shown.
+        let mut shown = Time::from_seconds(0);
         'log: while !goal.is_reached(reached) {
             progress.go_on()?;
             let block = match log.next_block() {
@@ -182,7 +227,19 @@ impl Start {
             };
             state.restart_as(block.line);
             let known = reached.index;
-            for entry in block.entries().filter(|entry| entry.index > known) {
+            for mut entry in block.entries().filter(|entry| entry.index > known) {
+                let (index, (earliest, latest)) = (entry.index, entry.written);
+                if shown.since(latest) > STEP && !clocks.went_back(run, reached.index) {
+                    reached.backwards.get_or_insert_with(|| format!(
+                        "the archiver's clock ran backwards from {shown} to {latest} before entry {index}: the later times are doubtful"
+                    ));
+                    if matches!(goal.moment, Some(Moment::Before(_))) {
+                        break 'log;
+                    }
+                }
+                shown = latest;
+                entry.written =
+                    (clocks.earliest(run, index, earliest), clocks.latest(run, index, latest));
                 (reached.current, reached.next) = (entry.written.0, Some(entry.written));
                 if goal.is_reached(reached) {
                     break 'log;
@@ -203,13 +260,14 @@ impl Start {
                     (entry.index, revision, reached.next.take());
                 reached.applied += 1;
             }
-            reached.current = block.current;
+            shown = shown.max(block.current);
+            reached.current = clocks.earliest(run, reached.index, block.current);
         }
         reached.times = times.into();
         Ok(())
     }
 
-    fn open_base(
+    pub fn open_base(
         &self,
         options: &Options,
         progress: &dyn Progress,
@@ -243,7 +301,7 @@ impl Start {
         Ok((without_digest(&path, opened.source).map_err(explained)?, identity))
     }
 
-    pub(super) fn failed(&self, error: impl Into<replay::Error>) -> Error {
+    pub fn failed(&self, error: impl Into<replay::Error>) -> Error {
         match error.into() {
             replay::Error::Interrupted(interrupted)
             | replay::Error::KeySpace(crate::keyspace::mvcc::Error::Interrupted(interrupted)) => {

@@ -1,12 +1,13 @@
 //! Chooses the base for a moment, and says how close the state came to it.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use super::{Archived, Changes, Goal, Start, continued, earlier, history};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::{progress::Progress, time::Time},
-    input::continuous::{Made, Run, runs},
+    input::archive,
+    input::continuous::{Clocks, Made, Run, disorder, runs},
     input::member::{Error, Opened, Options},
 };
 
@@ -32,7 +33,10 @@ pub(in crate::input::member) fn open(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let runs = runs(path, &options.unpacking).map_err(|error| Error::of_archive(path, error))?;
+    let (clocks, doubts) =
+        clocks(&runs, options).map_err(|error| Error::of_archive(path, error))?;
     let chooser = Chooser {
+        clocks: clocks.into(),
         path,
         runs: &runs,
         goal: Goal { index: options.to, moment: options.moment },
@@ -44,7 +48,7 @@ pub(in crate::input::member) fn open(
             "the log of an archive always continues a base, and cannot be read alone".to_owned(),
         ));
     }
-    let mut remarks = Vec::new();
+    let mut remarks = Vec::from_iter(doubts.into_iter().map(|it| warning(Code::ArchiveClock, it)));
     let (start, mut opened, mut reached) = chooser.state(&mut remarks)?;
     remarks.extend(chooser.remarks(&start, &reached));
     let wal = continued::wal(&chooser.goal, (&start, &runs), &mut reached, options)?;
@@ -79,7 +83,25 @@ pub(in crate::input::member) fn open(
     wal.after(Opened { remarks, archived: Some(reached), ..opened }, options, progress)
 }
 
+/// The steps of the clock if a time is asked for, and why the answer is doubtful.
+fn clocks(runs: &[Run], options: &Options) -> Result<(Clocks, Vec<String>), archive::Error> {
+    let mut doubts = Vec::from_iter(disorder(runs));
+    let since = options.changes.as_ref().and_then(|changes| changes.since);
+    let ((Some(time), _) | (None, Some(Moment::At(time) | Moment::Before(time)))) =
+        (since, options.moment)
+    else {
+        return Ok((Clocks::default(), doubts));
+    };
+    let clocks = Clocks::read(runs, false, &options.unpacking)?;
+    match since {
+        Some(_) => doubts.extend(clocks.doubts_since(time)),
+        None => doubts.extend(clocks.doubts(Some(time))),
+    }
+    Ok((clocks, doubts))
+}
+
 struct Chooser<'c> {
+    clocks: Arc<Clocks>,
     path: &'c Path,
     runs: &'c [Run],
     goal: Goal,
@@ -103,7 +125,8 @@ impl Chooser<'_> {
         {
             let mut damage = None;
             for start in Start::all(run, self.options)?.into_iter().rev() {
-                if !self.goal.allows(&start.base) {
+                let start = Start { clocks: Arc::clone(&self.clocks), ..start };
+                if !self.goal.allows(&start.dated()) {
                     later = Some(start);
                     continue;
                 }
@@ -222,6 +245,12 @@ impl Chooser<'_> {
                 "{lost}; the state ends at entry {index}, and has every write before {current}"
             );
             remarks.push(Finding::damage(Code::ArchiveLost, Place::File, message));
+            return remarks;
+        }
+        if let (Some(Moment::At(_) | Moment::Before(_)), Some(why)) =
+            (self.goal.moment, &reached.backwards)
+        {
+            remarks.push(warning(Code::ArchiveClock, why.clone()));
             return remarks;
         }
         let doubt = match (self.goal.moment, reached.last, reached.next) {

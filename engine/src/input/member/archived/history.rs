@@ -33,8 +33,11 @@ pub(super) fn joined(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let mut starts = Vec::new();
-    for run in
-        runs.iter().filter(|run| run.history == last.run.history && run.number <= last.run.number)
+    for run in runs
+        .iter()
+        .filter(|run| run.history == last.run.history)
+        .take_while(|run| **run != last.run)
+        .chain([&last.run])
     {
         starts.extend(Start::all(run, options)?);
     }

@@ -1,24 +1,26 @@
 //! Makes base snapshots: from the archive itself if it can be read, and else from the member.
 
 use std::{
-    io::{Seek as _, Write},
-    time::{Duration, Instant},
+    io::{self, Seek as _, Write},
+    time::Duration,
 };
 
 use super::{
-    refused,
-    shared::{Archiver, POLL, by_now},
+    Incident, Removal,
+    about::{About, members_of},
+    clock::Now,
+    refused, replay,
+    shared::Archiver,
     unanswered,
     watch::Applied,
 };
 use crate::{
-    base::progress::Progress as _,
+    base::{ids::MemberId, progress::Progress as _, time::Time},
     error::{Error, ErrorKind},
     formats::pb::rpcpb::HashKvResponse,
     input::archive::{Archive, Spool},
     input::container::{self, Contents, DEFAULT_LEVEL},
     input::continuous::{Base, End, Made, Run, crc_of},
-    input::member,
     jobs::{
         Input,
         reading::input::of_archive,
@@ -40,6 +42,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct Packed {
     pub run: Run,
     pub base: Base,
+    pub about: About,
     file: Spool,
 }
 
@@ -48,46 +51,60 @@ impl Packed {
     pub fn store(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
         let (dest, path) = (&archiver.dest, self.base.path(&self.run));
         self.file.rewind().map_err(of_archive(&path))?;
+        dest.confirm()?;
+        self.about.store(archiver, &self.run, &self.base)?;
         dest.put(&path, &mut self.file)?;
         if self.base.is_sound(&self.run, dest.unpacking, archiver).map_err(of_archive(&path))? {
             return Ok(());
         }
-        dest.remove(&path)?;
+        archiver.remove(std::slice::from_ref(&path), Removal::Unfinished)?;
         Err(refused(&path, "the base reads back differently; the store cannot be trusted"))
     }
 }
 
 /// Makes the next base of a run.
-pub(super) struct Maker<'m> {
-    pub archiver: &'m Archiver<'m>,
-    pub run: &'m Run,
+pub(super) struct Maker<'m, 'a> {
+    archiver: &'m Archiver<'a>,
+    run: &'m Run,
+    /// Lets the log go on.
+    wait: &'m dyn Fn(),
+    began: Now,
+    /// If the member changes while the base is made, another one follows.
+    about: About,
 }
 
-impl Maker<'_> {
+impl<'m, 'a> Maker<'m, 'a> {
+    pub fn new(archiver: &'m Archiver<'a>, run: &'m Run, wait: &'m dyn Fn()) -> Self {
+        Self { archiver, run, wait, began: archiver.now(), about: About::present(archiver) }
+    }
+
     pub fn after(&self, previous: Option<&Base>) -> Result<Packed, Error> {
-        let Self { archiver, run } = *self;
+        let Self { archiver, run, .. } = *self;
         let is_closed = |base: &Base| {
             Archive::open(&base.path(run), archiver.dest.unpacking, archiver)
                 .is_err_and(|error| error.lacks_key())
         };
-        if previous.is_none_or(is_closed) {
+        let Some(previous) = previous.filter(|base| !is_closed(base)) else {
             return self.sent(Made::Sent);
-        }
+        };
         // A compaction that runs beside the member's hash can spoil it once.
-        let replayed = self
-            .replayed()
-            .and_then(|first| first.map_or_else(|| self.replayed(), |packed| Ok(Some(packed))));
+        let replayed = self.replayed(previous).and_then(|first| {
+            first.map_or_else(|| self.replayed(previous), |packed| Ok(Some(packed)))
+        });
         match replayed {
             Ok(Some(packed)) => Ok(packed),
             Ok(None) => {
-                archiver.alert("the archive gives another HashKV than the member, so the moments since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
+                archiver.report(Incident::Mismatch, "the archive gives another HashKV than the member, so the moments since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
                 self.sent(Made::Mismatch)
             }
             Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {
                 self.sent(Made::Sent)
             }
             Err(error) if error.kind() == ErrorKind::Damage => {
-                archiver.alert(&format!("{error:?}; taking a snapshot from the member"));
+                archiver.report(
+                    Incident::Damage,
+                    &format!("{error:?}; taking a snapshot from the member"),
+                );
                 self.sent(Made::Sent)
             }
             Err(error) => Err(error),
@@ -95,10 +112,9 @@ impl Maker<'_> {
     }
 
     fn sent(&self, made: Made) -> Result<Packed, Error> {
-        let member = self.archiver.member;
-        let applied = Applied::of(&member.status().map_err(unanswered)?)?;
-        let snapshot = self.spooled(|out| member.snapshot(out).map_err(unanswered))?;
-        let time = by_now();
+        let applied = Applied::of(&self.archiver.member.status().map_err(unanswered)?)?;
+        let snapshot = snapshot(self.archiver)?;
+        let taken = self.archiver.now();
         // 3.4 does not count every entry in its db.
         let index = MetaRecords::read(&Store::new(snapshot.db()?))?
             .0
@@ -106,15 +122,13 @@ impl Maker<'_> {
             .unwrap_or_default()
             .max(applied.index);
         // The run goes on after the snapshot, so no restore came between.
-        if !snapshot.is_snapshot()
-            || self.caught_up()?.index < index
-            || applied.identity.cluster != self.run.cluster
-        {
+        if self.caught_up()?.index < index || applied.identity.cluster != self.run.cluster {
             return Err(refused(
                 &self.run.path,
-                "the member's snapshot is incomplete, or does not belong to this run",
+                "the member's snapshot does not belong to this run",
             ));
         }
+        let time = self.time(index, taken)?;
         let origin =
             Origin::of(&snapshot, &self.archiver.options.reading, Some(time), self.archiver)?;
         self.pack(
@@ -125,13 +139,14 @@ impl Maker<'_> {
     }
 
     /// Returns `None` if the archive and the member have different keys.
-    fn replayed(&self) -> Result<Option<Packed>, Error> {
-        let Self { archiver, run } = *self;
+    fn replayed(&self, previous: &Base) -> Result<Option<Packed>, Error> {
+        let Self { archiver, run, .. } = *self;
         // The member comes first, because it may compact the archive's revision at any time.
         let theirs = archiver.member.hash_kv().map_err(unanswered)?;
-        let (index, time) = (self.caught_up()?.index, by_now());
-        let reading = member::Options { to: Some(index), ..archiver.options.reading.for_file() };
-        let state = Input::open(&run.path, &reading, archiver)?;
+        let index = self.caught_up()?.index;
+        let (time, member_id) =
+            (self.time(index, archiver.now())?, theirs.header.map(|it| MemberId(it.member_id)));
+        let state = replay::state(archiver, run, previous, Some(index))?;
         let (db, space) = (state.db()?, state.key_space(archiver)?);
         match self.agrees(&space, &theirs)? {
             Some(true) => {}
@@ -145,11 +160,25 @@ impl Maker<'_> {
             }
             _ => Rewrite::new(db),
         };
-        let snapshot =
-            self.spooled(|out| Ok(snapshot::compact_stream(&rewrite, out, archiver).map(drop)?))?;
-        let origin = Origin::of(&state, &reading, Some(time), archiver)?;
+        let snapshot = spooled(archiver, |out| {
+            Ok(snapshot::compact_stream(&rewrite, out, archiver).map(drop)?)
+        })?;
+        let origin =
+            Origin::of(&state, &archiver.options.reading.for_file(), Some(time), archiver)?;
         state.settle()?;
-        self.pack(&snapshot, (index, Made::Replayed), origin).map(Some)
+        drop(rewrite);
+        drop(state);
+        self.pack(&snapshot, (index, Made::Replayed), Origin { member_id, ..origin }).map(Some)
+    }
+
+    /// A time by which the entry `index` was committed. Readers take it for one of the clock that this entry has.
+    fn time(&self, index: u64, taken: Now) -> Result<Time, Error> {
+        if self.archiver.now().has_stepped(self.began) {
+            return Err(refused(&self.run.path, "the clock has stepped meanwhile"));
+        }
+        let steps = &self.archiver.shared().turn.steps;
+        let later = steps.iter().filter(|step| step.index >= index && step.is_back());
+        Ok(later.map(|step| step.from).fold(taken.latest(), Time::max))
     }
 
     /// Returns `None` if that cannot be told: without a live key, etcd also hashes what a compaction has yet to remove.
@@ -174,35 +203,19 @@ impl Maker<'_> {
 
     /// Waits until the store has all that the member has now.
     fn caught_up(&self) -> Result<End, Error> {
-        let (time, started) = (by_now(), Instant::now());
-        loop {
-            self.archiver.go_on()?;
-            let mut shared = self.archiver.shared();
-            shared.is_awaited = false;
-            match shared
-                .stored
-                .as_ref()
-                .filter(|(run, _)| run == self.run && started.elapsed() < PATIENCE)
-            {
-                Some((_, end)) if end.current >= time => return Ok(*end),
-                Some(_) => shared.is_awaited = true,
-                None => {
-                    return Err(refused(
-                        &self.run.path,
-                        "the log of this run does not reach the member's state",
-                    ));
-                }
+        let (archiver, asked) = (self.archiver, self.archiver.now().running);
+        archiver.shared().turn.awaited = Some(asked);
+        while archiver.now().since(asked) < PATIENCE {
+            archiver.go_on()?;
+            let shared = archiver.shared();
+            match shared.turn.stored.as_ref().filter(|(run, _)| run == self.run) {
+                Some((_, end)) if shared.turn.proven >= Some(asked) => return Ok(*end),
+                Some(_) => drop(shared),
+                None => break,
             }
-            drop(shared);
-            std::thread::sleep(POLL);
+            (self.wait)();
         }
-    }
-
-    fn spooled(&self, write: impl FnOnce(&mut Spool) -> Result<(), Error>) -> Result<Input, Error> {
-        let (reading, path) = (&self.archiver.options.reading, &self.run.path);
-        let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
-        write(&mut spool)?;
-        Ok(Input::of_source(path, spool.source(path, reading.access).map_err(of_archive(path))?))
+        Err(refused(&self.run.path, "the log of this run does not reach the member's state"))
     }
 
     fn pack(
@@ -211,7 +224,7 @@ impl Maker<'_> {
         (index, made): (u64, Made),
         origin: Origin,
     ) -> Result<Packed, Error> {
-        let Self { archiver, run } = *self;
+        let Self { archiver, run, .. } = *self;
         let sha256 =
             verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?
                 .file_digest;
@@ -234,6 +247,7 @@ impl Maker<'_> {
             .and_then(|_| file.rewind())
             .and_then(|()| crc_of(&mut file))
             .map_err(&failed)?;
+        let about = About { members: members_of(snapshot.db()?)?, ..self.about.clone() };
         snapshot.settle()?;
         let base = Base {
             index,
@@ -243,6 +257,23 @@ impl Maker<'_> {
             crc,
             is_encrypted: recipients.is_some(),
         };
-        Ok(Packed { run: run.clone(), base, file })
+        Ok(Packed { run: run.clone(), base, about, file })
     }
+}
+
+/// The member's snapshot, in a temporary file.
+pub(super) fn snapshot(archiver: &Archiver<'_>) -> Result<Input, Error> {
+    Some(spooled(archiver, |out| archiver.member.snapshot(out).map_err(unanswered))?)
+        .filter(|snapshot| snapshot.is_snapshot())
+        .ok_or_else(|| unanswered(io::Error::other("the member's snapshot is incomplete")))
+}
+
+fn spooled(
+    archiver: &Archiver<'_>,
+    write: impl FnOnce(&mut Spool) -> Result<(), Error>,
+) -> Result<Input, Error> {
+    let (reading, path) = (&archiver.options.reading, &archiver.dest.path);
+    let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+    write(&mut spool)?;
+    Ok(Input::of_source(path, spool.source(path, reading.access).map_err(of_archive(path))?))
 }

@@ -1,106 +1,140 @@
 //! Keeps a second writer out of an archive in an object store.
 //!
 //! The writer creates `writer-1`, `writer-2` and so on, each under the condition that it does not exist. A newcomer that sees the
-//! number stand still creates the next one, and the old writer then finds a stranger's token. No clocks are compared.
+//! number stand still creates the next one, and removes the others. `plan::lock` has the rules.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use super::Event;
-use crate::{base::progress::Progress, input::archive::Stores};
-
-const RENEWAL: Duration = Duration::from_secs(3);
-
-/// How long a newcomer waits for a renewal.
-const EXPIRY: Duration = Duration::from_secs(12);
+use super::{
+    clock::{Clock, Now},
+    plan::lock::{self, EXPIRY, Seen},
+};
+use crate::{base::time::Time, input::archive::Stores};
 
 pub(super) const NAME: &str = "writer";
 
-pub(super) fn taken() -> io::Error {
-    io::Error::other("another archiver writes here: stop it, or choose another destination")
-}
+/// So many old claims are removed with one request.
+const BATCH: usize = 10;
 
-pub(super) struct Claim {
-    stores: Arc<dyn Stores>,
+pub(super) struct Claim<'c> {
+    stores: &'c dyn Stores,
+    clock: &'c dyn Clock,
     dest: PathBuf,
     token: String,
-    renewed: Instant,
-    pub is_lost: bool,
+    /// The newest claim of another writer, and when it was first seen. A number can return, but not with its time.
+    watched: Option<((u64, Time), Duration)>,
+    own: Option<Own>,
 }
 
-impl Claim {
-    pub fn take(
-        stores: Arc<dyn Stores>,
-        dest: &Path,
-        progress: &dyn Progress,
-        tell: &dyn Fn(Event<'_>),
-    ) -> io::Result<Self> {
-        let token = format!("{:016x}\n", RandomState::new().hash_one(0));
-        let mut claim =
-            Self { stores, dest: dest.to_owned(), token, renewed: Instant::now(), is_lost: true };
-        let mut seen = claim.numbers()?;
-        if !seen.is_empty() {
-            tell(Event::Note(&format!(
-                "waiting {EXPIRY:?} to see whether the last archiver still runs"
-            )));
+#[derive(Clone, Copy)]
+struct Own {
+    number: u64,
+    asked: Now,
+    took: Duration,
+}
+
+impl<'c> Claim<'c> {
+    pub fn new(stores: &'c dyn Stores, dest: &Path, clock: &'c dyn Clock) -> Self {
+        Self {
+            stores,
+            clock,
+            dest: dest.to_owned(),
+            token: String::new(),
+            watched: None,
+            own: None,
         }
-        while !seen.is_empty() && claim.renewed.elapsed() < EXPIRY {
-            progress.go_on().map_err(io::Error::other)?;
-            std::thread::sleep(Duration::from_millis(500));
-            let before = std::mem::replace(&mut seen, claim.numbers()?);
-            if seen.last() > before.last() {
-                return Err(taken());
-            }
+    }
+
+    /// Looks once, and takes the lock if it is free.
+    pub fn take(&mut self) -> io::Result<Seen> {
+        let (looked, listed, asked) = (self.clock.now(), self.list()?, self.clock.now());
+        let newest = listed.last();
+        let before = self.watched.as_ref().map(|(claim, since)| (claim, looked.since(*since)));
+        let seen = lock::judge(newest, before, asked.since(looked.running));
+        if seen == Seen::Held || self.watched.is_none() {
+            self.watched = newest.map(|claim| (*claim, asked.running));
         }
-        let own = claim.advance(&seen)?;
+        if seen != Seen::Free {
+            return Ok(seen);
+        }
+        (self.token, self.watched) = (format!("{:016x}\n", RandomState::new().hash_one(0)), None);
+        let number = newest.map_or(1, |(last, _)| last.saturating_add(1));
+        if !self.create(number)? {
+            return Ok(Seen::Held);
+        }
         // Some stores accept the condition, and ignore it.
-        if claim.stores.create_exclusively(&own, claim.token.as_bytes())? {
+        if self.stores.create_exclusively(&self.path(number), self.token.as_bytes())? {
+            self.remove(&[number]);
             return Err(io::ErrorKind::Unsupported.into());
         }
-        Ok(claim)
-    }
-
-    /// Succeeds if no newcomer can have the archive for some seconds.
-    pub fn hold(&mut self) -> io::Result<()> {
-        if !self.is_lost && self.renewed.elapsed() < RENEWAL {
-            return Ok(());
+        // After a pause of this process, the name may only be free because the writer has long passed it.
+        let mut numbers = self.numbers()?;
+        if numbers.pop() != Some(number) {
+            self.remove(&[number]);
+            return Ok(Seen::Held);
         }
-        let seen = self.own_numbers()?;
-        self.advance(&seen).map(drop)
+        self.remove(&numbers);
+        self.own = Some(Own { number, asked, took: Duration::ZERO });
+        Ok(Seen::Free)
     }
 
-    fn own_numbers(&mut self) -> io::Result<Vec<u64>> {
-        let seen = if self.is_lost { Vec::new() } else { self.numbers()? };
-        self.is_lost = !seen.last().map_or(Ok(false), |last| self.is_own(&self.path(*last)))?;
-        if self.is_lost { Err(taken()) } else { Ok(seen) }
+    pub fn is_due(&self) -> bool {
+        let now = self.clock.now();
+        self.own.is_some_and(|own| lock::is_renewal_due(now.since(own.asked.running), own.took))
     }
 
-    fn advance(&mut self, seen: &[u64]) -> io::Result<PathBuf> {
-        let (asked, next) =
-            (Instant::now(), self.path(seen.last().map_or(1, |last| last.saturating_add(1))));
+    /// Returns whether nobody else has had the lock since it was taken.
+    pub fn renew(&mut self) -> io::Result<bool> {
+        let Some(own) = self.own else { return Ok(false) };
+        let (asked, number) = (self.clock.now(), own.number.saturating_add(1));
+        // A successor may count from 1 again, and a higher number would depose it.
+        let is_late = asked.since(own.asked.running) >= EXPIRY || asked.has_stepped(own.asked);
+        if (is_late && !self.is_own(own.number)?) || !self.create(number)? {
+            self.own = None;
+            return Ok(false);
+        }
+        let mut numbers = self.numbers()?;
+        if !lock::is_unbroken(own.number, &numbers) {
+            self.remove(&[number]);
+            self.own = None;
+            return Ok(false);
+        }
+        self.own = Some(Own { number, asked, took: self.clock.now().since(asked.running) });
+        numbers.pop();
+        if numbers.len() >= BATCH {
+            self.remove(&numbers);
+        }
+        Ok(true)
+    }
+
+    pub fn release(&mut self) {
+        let numbers = self.own.take().and_then(|_| self.numbers().ok()).unwrap_or_default();
+        if numbers.last().is_some_and(|last| self.is_own(*last).unwrap_or(false)) {
+            self.remove(&numbers);
+        }
+    }
+
+    fn create(&self, number: u64) -> io::Result<bool> {
         // A request that was repeated finds its own object.
-        self.is_lost = !(self.stores.create_exclusively(&next, self.token.as_bytes())?
-            || self.is_own(&next)?);
-        if self.is_lost {
-            return Err(taken());
-        }
-        self.renewed = asked;
-        self.remove(seen);
-        Ok(next)
+        Ok(self.stores.create_exclusively(&self.path(number), self.token.as_bytes())?
+            || self.is_own(number)?)
     }
 
     /// Ignores errors: a leftover claim only makes the next writer wait.
     fn remove(&self, numbers: &[u64]) {
-        let _ = numbers.iter().try_for_each(|number| self.stores.delete(&self.path(*number)));
+        let _ = self.stores.delete_many(&Vec::from_iter(numbers.iter().map(|it| self.path(*it))));
     }
 
-    fn is_own(&self, path: &Path) -> io::Result<bool> {
-        Ok(self.stores.open(path)?.read(0..64)? == self.token.as_bytes())
+    fn is_own(&self, number: u64) -> io::Result<bool> {
+        match self.stores.open(&self.path(number)).and_then(|claim| claim.read(0..64)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            token => Ok(token? == self.token.as_bytes()),
+        }
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -108,20 +142,17 @@ impl Claim {
     }
 
     fn numbers(&self) -> io::Result<Vec<u64>> {
+        Ok(self.list()?.into_iter().map(|(number, _)| number).collect())
+    }
+
+    fn list(&self) -> io::Result<Vec<(u64, Time)>> {
         let number = |path: &Path| {
             path.file_name()?.to_str()?.strip_prefix(NAME)?.strip_prefix('-')?.parse().ok()
         };
-        let mut numbers: Vec<u64> =
-            self.stores.list(&self.dest)?.iter().filter_map(|file| number(&file.path)).collect();
-        numbers.sort_unstable();
-        Ok(numbers)
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        if let Ok(own) = self.own_numbers() {
-            self.remove(&own);
-        }
+        let files = self.stores.list(&self.dest)?;
+        let mut claims =
+            Vec::from_iter(files.iter().filter_map(|it| Some((number(&it.path)?, it.modified))));
+        claims.sort_unstable();
+        Ok(claims)
     }
 }

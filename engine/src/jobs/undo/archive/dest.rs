@@ -1,48 +1,34 @@
 //! The directory or prefix of an archive, for its only writer. A file appears whole, and never changes.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
-use super::{
-    Event,
-    claim::{self, Claim},
-    refused,
-};
+use super::{claim, clock::Clock, lock::Lock, plan::lock::Seen, refused};
 use crate::{
-    base::os::{self, DirBuilderExt as _},
-    base::progress::Progress,
+    base::os::DirBuilderExt as _,
     base::staging::{IoError, Stage, final_name, parent, sync_directory},
     error::Error,
     input::archive::{Stores, Unpacking},
-    input::continuous::{Contents, Run, runs},
+    input::continuous::{Contents, Piece, Run, pieces, runs},
     jobs::{reading::input::of_archive, writing::apart},
 };
 
 pub(super) struct Dest<'d> {
     pub path: PathBuf,
     pub unpacking: &'d Unpacking,
-    place: Place<'d>,
-}
-
-enum Place<'d> {
-    /// The kernel releases the lock however the process ends.
-    Directory {
-        _locked: File,
-    },
-    Store(&'d dyn Stores, Mutex<Claim>),
+    pub lock: Lock<'d>,
+    stores: Option<&'d dyn Stores>,
 }
 
 impl<'d> Dest<'d> {
-    pub fn claim(
+    pub fn open(
         given: &Path,
         sources: &[&Path],
         unpacking: &'d Unpacking,
-        progress: &dyn Progress,
-        tell: &dyn Fn(Event<'_>),
+        clock: &'d dyn Clock,
     ) -> Result<Self, Error> {
         // Both spellings of a directory must meet at one lock.
         let path =
@@ -56,16 +42,26 @@ impl<'d> Dest<'d> {
             create(path)?;
         }
         require_own(path, unpacking)?;
-        let place = match stores.zip(unpacking.stores.clone()) {
-            Some((stores, shared)) => Claim::take(shared, path, progress, tell)
-                .map(|claim| Place::Store(stores, claim.into())),
-            None => lock(&path.join(claim::NAME)),
-        };
-        let place = place.map_err(|error| match error.kind() {
-            io::ErrorKind::Unsupported => refused(path, "this store cannot exclude a second writer: use one with conditional writes, or a directory with locks"),
-            _ => of_archive(path)(error),
-        })?;
-        Ok(Self { path: path.to_owned(), unpacking, place })
+        Ok(Self { path: path.to_owned(), unpacking, lock: Lock::new(path, stores, clock), stores })
+    }
+
+    pub fn is_store(&self) -> bool {
+        self.stores.is_some()
+    }
+
+    pub fn take(&self) -> Result<Seen, Error> {
+        self.lock.take().map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported => refused(&self.path, "this store cannot exclude a second writer: use one with conditional writes, or a directory with locks"),
+            _ => of_archive(&self.path)(error),
+        })
+    }
+
+    pub fn keep(&self) -> Result<(), Error> {
+        self.lock.keep().map_err(of_archive(&self.path))
+    }
+
+    pub fn confirm(&self) -> Result<(), Error> {
+        self.lock.confirm().map_err(of_archive(&self.path))
     }
 
     pub fn runs(&self) -> Result<Vec<Run>, Error> {
@@ -76,28 +72,18 @@ impl<'d> Dest<'d> {
         run.contents(self.unpacking).map_err(of_archive(&run.path))
     }
 
-    pub fn hold(&self) -> Result<(), Error> {
-        match &self.place {
-            Place::Store(_, claim) => claim
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .hold()
-                .map_err(of_archive(&self.path)),
-            // If the file system was unmounted, new pieces would land in a directory without their base.
-            Place::Directory { .. } => Ok(fs::metadata(self.path.join(claim::NAME))
-                .map(drop)
-                .map_err(IoError::at("find the archive in", &self.path))?),
-        }
+    pub fn catalog(&self) -> Result<Vec<(Run, Contents)>, Error> {
+        self.runs()?.into_iter().map(|run| self.contents(&run).map(|it| (run, it))).collect()
     }
 
-    pub fn is_lost(&self) -> bool {
-        matches!(&self.place, Place::Store(_, claim) if claim.lock().is_ok_and(|claim| claim.is_lost))
+    pub fn pieces(&self, folder: &Path) -> Result<Vec<Piece>, Error> {
+        pieces(folder, self.unpacking).map_err(of_archive(folder))
     }
 
     /// Stores a file. A name stands for its content, so one that an earlier attempt has stored is as good.
     pub fn put(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
-        self.hold()?;
-        if let Place::Store(stores, _) = self.place {
+        self.lock.check().map_err(of_archive(&self.path))?;
+        if let Some(stores) = self.stores {
             let sent = stores.create(path).and_then(|mut upload| {
                 io::copy(content, &mut upload).and_then(|_| upload.finish())
             });
@@ -113,36 +99,33 @@ impl<'d> Dest<'d> {
         Ok(stage.commit()?)
     }
 
-    pub fn remove(&self, path: &Path) -> Result<(), Error> {
-        self.hold()?;
-        match self.place {
-            Place::Store(stores, _) => stores.delete(path).map_err(of_archive(path)),
-            Place::Directory { .. } => {
-                Ok(fs::remove_file(path).map_err(IoError::at("remove", path))?)
-            }
+    /// Only for `Archiver::remove`, which proves the lock and logs the files.
+    pub fn remove(&self, files: &[PathBuf]) -> Result<(), Error> {
+        match self.stores {
+            Some(stores) => stores.delete_many(files).map_err(of_archive(&self.path)),
+            None => files.iter().try_for_each(|file| {
+                Ok(fs::remove_file(file).map_err(IoError::at("remove", file))?)
+            }),
         }
     }
 
     pub fn remove_if_empty(&self, folder: &Path) {
-        if let Place::Directory { .. } = self.place {
+        if !self.is_store() {
             let _not_empty = fs::remove_dir(folder);
         }
     }
 
-    /// Removes what a killed writer has left unfinished in `run`. Readers ignore what stays.
-    pub fn sweep(&self, run: &Run) {
-        let Place::Directory { .. } = self.place else { return };
-        let list = |path: &Path| self.unpacking.folder(path, true).unwrap_or_default();
-        for folder in list(&run.path).folders.iter().chain([&run.path]) {
-            for file in list(folder)
-                .files
-                .iter()
-                .filter(|file| file.path.file_name().and_then(final_name).is_some())
-            {
-                let _ = fs::remove_file(&file.path);
-            }
-            self.remove_if_empty(folder);
+    /// The directories of `run`, each with what a killed writer has left unfinished.
+    pub fn unfinished(&self, run: &Run) -> Vec<(PathBuf, Vec<PathBuf>)> {
+        if self.is_store() {
+            return Vec::new();
         }
+        let list = |path: &Path| self.unpacking.folder(path, true).unwrap_or_default();
+        let staged = |folder: PathBuf| {
+            let files = list(&folder).files.into_iter().map(|file| file.path);
+            (folder, files.filter(|file| file.file_name().and_then(final_name).is_some()).collect())
+        };
+        list(&run.path).folders.into_iter().chain([run.path.clone()]).map(staged).collect()
     }
 }
 
@@ -164,15 +147,6 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
             format!("this is no archive, and it has {name:?}: choose an empty directory or prefix"),
         )),
         None => Ok(()),
-    }
-}
-
-fn lock<'d>(path: &Path) -> io::Result<Place<'d>> {
-    let file = File::options().create(true).append(true).open(path)?;
-    match os::try_lock(&file) {
-        Ok(()) => Ok(Place::Directory { _locked: file }),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(claim::taken()),
-        Err(_) => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 

@@ -1,8 +1,11 @@
 //! Decides whether the member's WAL continues the archive, and gives its entries their times.
 
-use std::{path::Path, time::Instant};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use super::{shared::by_now, watch::Mark};
+use super::{clock::Clock, watch::Mark};
 use crate::{
     base::staging::IoError,
     error::{Cause, Error},
@@ -26,6 +29,8 @@ pub(super) enum Break {
 /// How far the entries of a mark were read.
 pub(super) enum Followed {
     All,
+    /// The same, and the member was current.
+    Current,
     /// The WAL does not have all that the member has applied.
     Short,
     /// The block is full.
@@ -34,8 +39,8 @@ pub(super) enum Followed {
 }
 
 /// A reader of the WAL.
-pub(super) struct Follower<'f> {
-    dir: &'f Path,
+pub(super) struct Follower {
+    dir: PathBuf,
     pub tail: Tail,
     pub owner: RaftIdentity,
     /// Index and term of the last entry that was read, and the id of the last request.
@@ -44,36 +49,48 @@ pub(super) struct Follower<'f> {
     /// Whether the WAL has shown the last entry of the archive.
     is_joined: bool,
     /// When entries were last read without a mark. An older mark may be behind them.
-    read_ahead: Option<Instant>,
+    read_ahead: Option<Duration>,
 }
 
-impl<'f> Follower<'f> {
-    pub fn before(index: u64, dir: &'f Path) -> Result<Self, Error> {
+impl Follower {
+    pub fn before(index: u64, dir: &Path) -> Result<Self, Error> {
         let tail = Tail::before(index, dir).map_err(IoError::at("list", dir))?;
         let owner = raft_identity(dir).ok_or_else(|| Error::new(Cause::NoSegments).at(dir))?;
-        Ok(Self { dir, tail, owner, last: (0, 0), request: 0, is_joined: false, read_ahead: None })
+        Ok(Self {
+            dir: dir.to_owned(),
+            tail,
+            owner,
+            last: (0, 0),
+            request: 0,
+            is_joined: false,
+            read_ahead: None,
+        })
     }
 
-    fn next(&mut self, applied: Option<(u64, u64)>) -> Result<Option<Committed>, Error> {
-        let next = self.tail.next_committed(applied).map_err(IoError::at("read", self.dir))?;
+    fn next(
+        &mut self,
+        applied: Option<(u64, u64)>,
+        clock: &dyn Clock,
+    ) -> Result<Option<Committed>, Error> {
+        let next = self.tail.next_committed(applied).map_err(IoError::at("read", &self.dir))?;
         if let Some(one) = &next {
             let before = if one.is_snapshot { 0 } else { self.request };
             (self.last, self.request) =
                 ((one.index, one.term), Sender::of(one.kind, &one.data).map_or(before, |it| it.id));
         }
-        self.read_ahead = applied.map_or_else(|| Some(Instant::now()), |_| self.read_ahead);
+        self.read_ahead = applied.map_or_else(|| Some(clock.now().running), |_| self.read_ahead);
         Ok(next)
     }
 
     fn is_behind(&self, mark: &Mark) -> bool {
-        self.read_ahead.is_some_and(|at| mark.asked <= at)
+        self.read_ahead.is_some_and(|at| mark.asked.running <= at)
     }
 
     /// Finds the place for a new run: where a current member is. The WAL is first read to its end, because that of an
     /// abandoned data dir with the same ids has the member's index too.
-    pub fn begin(&mut self, mark: &Mark) -> Result<Option<End>, Error> {
+    pub fn begin(&mut self, mark: &Mark, clock: &dyn Clock) -> Result<Option<End>, Error> {
         if self.read_ahead.is_none() {
-            while self.next(None)?.is_some() {}
+            while self.next(None, clock)?.is_some() {}
         }
         let Some((applied, current)) =
             mark.applied.zip(mark.current).filter(|_| !self.is_behind(mark))
@@ -81,7 +98,7 @@ impl<'f> Follower<'f> {
             return Ok(None);
         };
         let (index, term) = (applied.index, applied.term);
-        while self.next(Some((index, term)))?.is_some() {}
+        while self.next(Some((index, term)), clock)?.is_some() {}
         self.is_joined = self.last == (index, term);
         Ok(self.is_joined.then_some(End {
             index,
@@ -96,6 +113,7 @@ impl<'f> Follower<'f> {
     pub fn follow(
         &mut self,
         mark: &Mark,
+        clock: &dyn Clock,
         end: &mut End,
         block: &mut Vec<u8>,
     ) -> Result<Followed, Error> {
@@ -108,10 +126,12 @@ impl<'f> Follower<'f> {
             return Ok(Followed::Broken(Break::Restored));
         }
         while block.len() < BLOCK_BYTES {
-            let Some(one) = self.next(applied)? else {
+            let Some(one) = self.next(applied, clock)? else {
                 let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
-                end.current =
-                    mark.current.filter(|_| has_all && self.is_joined).unwrap_or(end.current);
+                if let Some(current) = mark.current.filter(|_| has_all && self.is_joined) {
+                    end.current = current;
+                    return Ok(Followed::Current);
+                }
                 return Ok(if has_all { Followed::All } else { Followed::Short });
             };
             match self.continues(&one, end) {
@@ -120,7 +140,7 @@ impl<'f> Follower<'f> {
                 Err(why) => return Ok(Followed::Broken(why)),
             }
             let Committed { index, term, kind, .. } = one;
-            let latest = if applied.is_some() { mark.answered } else { by_now() };
+            let latest = if applied.is_some() { mark.answered } else { clock.now() }.latest();
             Entry {
                 index,
                 term,

@@ -1,42 +1,134 @@
-//! Writes the metrics every second. It has a thread of its own, so that the lag rises whatever else hangs.
+//! The metrics and the health of the archiver. They have threads of their own, so that the lag rises whatever else hangs.
 
-use std::time::{Duration, Instant};
-
-use super::shared::{Archiver, POLL, Trouble, now};
-use crate::{
-    base::{progress::Progress as _, time::Time},
-    error::Error,
-    jobs::backup::metrics::Metrics,
+use std::{
+    path::Path,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
 };
 
-pub(super) fn run(archiver: &Archiver<'_>, metrics: &Metrics) {
-    let (started, mut due, mut writing) =
-        (now(), Instant::now(), Trouble::new("writing the metrics"));
-    while !archiver.interrupted() {
-        if Instant::now() >= due {
-            due = Instant::now() + Duration::from_secs(1);
-            writing.check(archiver, write(archiver, metrics, started));
-        }
-        std::thread::sleep(POLL);
+use super::{
+    Options,
+    clock::Now,
+    plan::{due::IDLE, lock::PATIENCE},
+    shared::{Archiver, Role, Shared, locked},
+};
+use crate::{
+    base::{progress::Silent, staging::parent, time::Time},
+    error::Error,
+    jobs::backup::metrics::{Labels, Metrics},
+};
+
+/// Shows a running archiver to other threads, such as those of an HTTP server. Clones show the same one.
+#[derive(Clone, Debug, Default)]
+pub struct Monitor(Arc<Mutex<Option<Shown>>>);
+
+#[derive(Debug)]
+struct Shown {
+    metrics: String,
+    health: Result<&'static str, &'static str>,
+}
+
+impl Monitor {
+    /// The metrics in the text format of Prometheus. They are empty until the archiver has started.
+    pub fn metrics(&self) -> String {
+        locked(&self.0).as_ref().map(|shown| shown.metrics.clone()).unwrap_or_default()
+    }
+
+    /// Returns `writer` if the archive is current, and `standby` if this archiver could take it over.
+    ///
+    /// # Errors
+    /// A sentence that says why neither holds.
+    pub fn health(&self) -> Result<&'static str, &'static str> {
+        locked(&self.0).as_ref().map_or(Err("the archiver is starting"), |shown| shown.health)
     }
 }
 
-fn write(archiver: &Archiver<'_>, metrics: &Metrics, started: Time) -> Result<(), Error> {
-    let mut shared = archiver.shared();
+pub(super) struct Gauges<'g> {
+    sources: &'g [&'g Path],
+    dest: &'g Path,
+    labels: Labels,
+    file: OnceLock<Metrics>,
+}
+
+impl<'g> Gauges<'g> {
+    /// Refuses wrong labels and a wrong file. A folder that is missing may still appear.
+    pub fn new(options: &Options, sources: &'g [&'g Path], dest: &'g Path) -> Result<Self, Error> {
+        let mut gauges = Self { sources, dest, labels: Labels::default(), file: OnceLock::new() };
+        options.labels.iter().try_for_each(|(name, value)| gauges.labels.add(name, value))?;
+        if let Some(file) = options.metrics.as_ref().filter(|file| parent(file).is_dir()) {
+            gauges.checked(file)?;
+        }
+        Ok(gauges)
+    }
+
+    fn checked(&self, file: &Path) -> Result<&Metrics, Error> {
+        if let Some(metrics) = self.file.get() {
+            return Ok(metrics);
+        }
+        let mut metrics = Metrics::begin(file, self.sources, self.dest, &Silent)?;
+        metrics.labels = self.labels.clone();
+        Ok(self.file.get_or_init(|| metrics))
+    }
+
+    pub fn write(&self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        let Some(file) = &archiver.options.metrics else { return Ok(()) };
+        self.checked(file)?.write("archive", values(archiver))
+    }
+
+    pub fn show(&self, archiver: &Archiver<'_>) {
+        if let Some(monitor) = &archiver.options.monitor {
+            let (metrics, health) =
+                (self.labels.text("archive", values(archiver)), health(archiver));
+            *locked(&monitor.0) = Some(Shown { metrics, health });
+        }
+    }
+}
+
+/// Updates the newest moment, and returns its age.
+fn lag(shared: &mut Shared, now: Now) -> Duration {
+    let turn = &shared.turn;
     // Without a base, the entries of a run restore nothing.
-    let usable = shared
-        .stored
-        .as_ref()
-        .filter(|(run, _)| shared.based.is_some_and(|(based, _)| based == run.number));
-    shared.newest = usable.map(|(_, end)| end.current).or(shared.newest);
+    let usable =
+        turn.stored.as_ref().zip(turn.based.as_ref()).filter(|(end, base)| end.0.path == base.0);
+    shared.newest = usable.map(|((_, end), _)| (end.current, turn.proven)).or(shared.newest);
+    match shared.newest {
+        Some((_, Some(proven))) => now.since(proven),
+        Some((time, None)) => now.wall.since(time).max(now.since(turn.began)),
+        None => now.running,
+    }
+}
+
+fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
+    let (now, mut shared) = (archiver.now(), archiver.shared());
+    let overdue = lag(&mut shared, now).saturating_sub(archiver.options.interval);
+    match shared.role {
+        _ if shared.unproven.is_some_and(|since| now.since(since) > PATIENCE) => {
+            Err("the member is down or cut off")
+        }
+        Role::Standby => Ok("standby"),
+        Role::Waiting | Role::Leaving => Err("the archiver has no lock, and sees no other writer"),
+        Role::Writer if shared.newest.is_none() => Err("the archive has no base snapshot yet"),
+        Role::Writer if overdue > 2 * IDLE => Err("the archive lags behind the member"),
+        Role::Writer => Ok("writer"),
+    }
+}
+
+/// The name, the help and the value of each gauge. A standby knows nothing about the archive.
+fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'static str), String)> {
+    let mut shared = archiver.shared();
+    let (lag, role) = (lag(&mut shared, archiver.now()), shared.role);
     let seconds = |time: Option<Time>| time.map(|time| time.seconds().to_string());
-    let lag = format!("{:.3}", now().since(shared.newest.unwrap_or(started)).as_secs_f64());
-    let gauges = [
-        ("lag_seconds", "Age of the newest moment that can be restored.", Some(lag)),
+    let number = |number: usize| Some(number.to_string());
+    let of_archive = [
+        (
+            "lag_seconds",
+            "Age of the newest moment that can be restored.",
+            Some(format!("{:.3}", lag.as_secs_f64())),
+        ),
         (
             "newest_timestamp_seconds",
             "The newest moment that can be restored.",
-            seconds(shared.newest),
+            seconds(shared.newest.map(|(time, _)| time)),
         ),
         (
             "oldest_timestamp_seconds",
@@ -46,22 +138,23 @@ fn write(archiver: &Archiver<'_>, metrics: &Metrics, started: Time) -> Result<()
         (
             "base_timestamp_seconds",
             "When the newest base was made.",
-            seconds(shared.based.map(|(_, time)| time)),
+            seconds(shared.turn.based.as_ref().map(|(_, time)| *time)),
         ),
-        (
-            "gaps",
-            "How often the archive could not go on, and began anew.",
-            Some(shared.gaps.to_string()),
-        ),
+        ("gaps", "How often the archive could not go on, and began anew.", number(shared.gaps)),
         (
             "mismatches",
             "How often the archive gave another HashKV than the member.",
-            Some(shared.mismatches.to_string()),
+            number(shared.mismatches),
         ),
     ];
-    drop(shared);
-    metrics.write(
-        "archive",
-        gauges.into_iter().filter_map(|(name, help, value)| Some(((name, help), value?))),
-    )
+    let own = [
+        ("writer", "Whether this archiver has the lock.", number((role == Role::Writer).into())),
+        (
+            "clock_steps",
+            "How many steps of the clock this archiver has noted.",
+            number(shared.clock_steps),
+        ),
+    ];
+    let all = of_archive.into_iter().filter(move |_| role != Role::Standby).chain(own);
+    all.filter_map(|(name, help, value)| Some(((name, help), value?)))
 }

@@ -1,39 +1,49 @@
 //! Keeps a continuous archive of a running member. The caller talks to the member; this job reads its WAL, and writes.
 //!
-//! Several threads share the work, so that a slow store or a large base delays nothing else. `watch` asks the member what it has
-//! applied, and notes the time. `follow` reads those entries, and `ship` stores them. The caller's thread makes the `bases`, and
-//! `tidy` merges and removes pieces. All writes go through `dest`, which holds the `claim`.
+//! `turns` takes the `lock`, and gives it up. During a turn, `watch` asks the member what it has applied, and notes the time.
+//! `follow` reads those entries, `ship` makes pieces of them, and `tidy` makes the `bases`, merges, and lets files `expire`.
+//! `plan` decides without acting, and all writes go through `dest`. Only `threads` sleeps, and only `clock` reads the time.
 //!
 //! Start at [`archive`].
 
+mod about;
 mod bases;
 mod claim;
+mod clock;
 mod dest;
+mod events;
+mod expire;
 mod follow;
 mod gauges;
+mod kin;
+mod lock;
+mod outbox;
+mod plan;
+mod replay;
 mod shared;
 mod ship;
+mod threads;
 mod tidy;
+mod turns;
 mod watch;
 
 use std::{
     io::{self, Write},
     path::{Path, PathBuf},
-    sync::mpsc::sync_channel,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use self::{dest::Dest, shared::Archiver};
+use self::{dest::Dest, gauges::Gauges, shared::Archiver};
+pub use self::{
+    events::{Event, Incident, Removal},
+    gauges::Monitor,
+};
 use crate::{
-    base::progress::Progress,
+    base::{ids::ClusterId, progress::Progress},
     error::{Cause, Error, Hint},
     formats::pb::rpcpb::{HashKvResponse, StatusResponse},
     input::{archive::Recipients, datadir, member},
-    jobs::{backup::metrics::Metrics, reading::input::of_archive},
 };
-
-/// How many answers of the member wait while the store fails: those of four hours. Later entries get wider times.
-const WAITING: usize = 1 << 16;
 
 /// The running member. Several threads call it, and each call must end by itself.
 pub trait Member: Sync {
@@ -59,12 +69,20 @@ pub struct Options {
     pub interval: Duration,
     /// How often a base is made. A million entries, or 512 MiB of them, bring one sooner.
     pub base_every: Duration,
-    /// How far back every moment stays; `None` removes nothing.
+    /// How far back every moment stays, counted in the time that an archiver has run; `None` removes nothing.
     pub keep: Option<Duration>,
     /// A file for the textfile collector of Prometheus' node exporter.
     pub metrics: Option<PathBuf>,
     /// The labels of each series in it.
     pub labels: Vec<(String, String)>,
+    /// Gets the same metrics, and the health.
+    pub monitor: Option<Monitor>,
+    /// Whether to wait while another archiver writes, and to take over when it lets go. Otherwise, the job fails.
+    pub standby: bool,
+    /// A cluster that may continue the archive although it shares nothing with it.
+    pub accepted_cluster: Option<ClusterId>,
+    /// The histories whose ends may expire even if the next history lacks their keys.
+    pub released_histories: Vec<u64>,
 }
 
 impl Default for Options {
@@ -77,27 +95,19 @@ impl Default for Options {
             keep: None,
             metrics: None,
             labels: Vec::new(),
+            monitor: None,
+            standby: false,
+            accepted_cluster: None,
+            released_histories: Vec::new(),
         }
     }
-}
-
-/// What the archiver has to say while it runs.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum Event<'e> {
-    /// A step of the usual work.
-    Note(&'e str),
-    /// Moments are lost or doubtful.
-    Alert(&'e str),
-    /// The named work has failed, and will be tried again.
-    Trouble(&'e str, &'e Error),
 }
 
 /// Archives the member with the data dir `path` to `dest`, until `progress` asks it to stop. It then stores the rest.
 ///
 /// # Errors
-/// If `path` is not the data dir of `member`, a new archive cannot begin, `dest` has another writer or cannot exclude one, or
-/// the rest cannot be stored. Other failures are events.
+/// If `path` is not the data dir of `member`, a new archive cannot begin, `dest` has another writer, cannot exclude one or belongs
+/// to another cluster, or the rest cannot be stored. Other failures are events.
 pub fn archive(
     path: &Path,
     dest: &Path,
@@ -118,63 +128,24 @@ pub fn archive(
     if options.recipients.is_some() {
         unpacking.plaintext.keep_secret();
     }
-    let mut metrics = options
-        .metrics
-        .as_ref()
-        .map(|file| Metrics::begin(file, &sources, dest, progress))
-        .transpose()?;
-    if let Some(metrics) = &mut metrics {
-        options.labels.iter().try_for_each(|(name, value)| metrics.label(name, value))?;
-    }
+    let gauges = Gauges::new(options, &sources, dest)?;
     let status = member.status();
     if let Ok(status) = &status {
         watch::Applied::of(status)?.require_owner(identity, wal_dir)?;
     }
     // Wrong flags must show at the first start. Later, the member may be starting, or dead with entries that the archive lacks.
     if let Err(error) = status.and_then(|_| member.read_linearizably())
+        && !options.standby
         && !member::is_continuous(dest, unpacking)
     {
         return Err(unanswered(error));
     }
-    let dest = Dest::claim(dest, &sources, unpacking, progress, tell)?;
-    let (runs, mut stored) = (dest.runs()?, None);
-    for run in runs.iter().rev() {
-        dest.sweep(run);
-        let contents = dest.contents(run)?;
-        if let Some(piece) = run.last_piece(&contents, unpacking).map_err(of_archive(&run.path))? {
-            let was_encrypted = contents.bases.last().is_some_and(|base| base.is_encrypted);
-            if was_encrypted && options.recipients.is_none() {
-                return Err(refused(
-                    &dest.path,
-                    "the archive is encrypted, and would go on in clear: give its recipient",
-                ));
-            }
-            stored = Some((run.clone(), piece));
-            break;
-        }
-    }
-    let archiver =
-        Archiver { wal_dir, dest, member, options, progress, tell, shared: Default::default() };
-    let shipper = ship::Shipper::new(&archiver, stored, runs.last());
-    let (sender, marks) = sync_channel(WAITING);
-    std::thread::scope(|scope| {
-        scope.spawn(|| archiver.ending_all(|| watch::run(&archiver, sender)));
-        if let Some(metrics) = &metrics {
-            scope.spawn(|| archiver.ending_all(|| gauges::run(&archiver, metrics)));
-        }
-        let shipping = scope.spawn(|| archiver.ending_all(|| shipper.run(marks)));
-        archiver.ending_all(|| tidy::run(&archiver));
-        shipping.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })?;
-    let stored = archiver.shared().stored.take();
-    if stored
-        .is_none_or(|(run, _)| archiver.dest.contents(&run).is_ok_and(|it| it.bases.is_empty()))
-    {
-        archiver.alert(
-            "no base snapshot was stored yet, so the member's present state cannot be restored",
-        );
-    }
-    Ok(())
+    let clock = &clock::Machine(Instant::now());
+    let (dest, shared) = (Dest::open(dest, &sources, unpacking, clock)?, Default::default());
+    threads::run(
+        &Archiver { wal_dir, dest, member, clock, options, progress, tell, shared },
+        &gauges,
+    )
 }
 
 fn refused(path: &Path, why: impl Into<std::borrow::Cow<'static, str>>) -> Error {
@@ -184,3 +155,6 @@ fn refused(path: &Path, why: impl Into<std::borrow::Cow<'static, str>>) -> Error
 fn unanswered(error: io::Error) -> Error {
     Cause::Server(error).into()
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,128 +1,213 @@
-//! Stores the entries as pieces. While the store fails, they wait in the member's WAL, not in memory.
+//! Turns the entries into pieces, and notes the steps of the clock. While the store fails, entries wait in the member's WAL.
 
-use std::{
-    path::PathBuf,
-    sync::mpsc::Receiver,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
 use super::{
+    Incident,
+    clock::Now,
     follow::{Break, Followed, Follower},
+    outbox::{Outbox, Parcel},
+    plan::due,
     refused,
-    shared::{Archiver, Trouble, now},
+    shared::{Archiver, Role, Trouble, Turn},
     watch::{Mark, TICK},
 };
 use crate::{
-    base::{progress::Progress as _, staging::parent},
+    base::{ids::ClusterId, progress::Progress as _, time::Time},
     error::Error,
-    input::continuous::{End, Piece, Run, block::seal},
+    input::continuous::{End, Piece, Run, Step, block::seal},
     jobs::reading::input::of_archive,
 };
 
-/// How long a stopped archiver tries to store the rest, and how long the WAL may lack what the member has applied.
+/// How long the WAL may lack what the member has applied.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A longer pause between two writers may be a clock that is ahead.
+const PAUSE: Duration = Duration::from_secs(3600);
 
 /// The run that is being written.
 struct Open {
     run: Run,
     folder: PathBuf,
-    /// Where the store ends; `None` before the first piece.
-    stored: Option<End>,
-    /// Where `block` ends.
+    /// Where the last piece ends; `None` before the first.
+    sealed: Option<End>,
+    /// Where `block` ends, and the running time of `end.current`.
     end: End,
+    proven: Option<Duration>,
     block: Vec<u8>,
 }
 
-pub(super) struct Shipper<'s> {
-    archiver: &'s Archiver<'s>,
-    follower: Option<Follower<'s>>,
-    open: Option<Open>,
-    /// The number and the history of the next run.
-    next: (u64, u64),
-    storing: Trouble,
-    /// Since when the WAL and the member disagree.
-    short_since: Option<Instant>,
+/// The name of the next run.
+struct Next {
+    number: u64,
+    history: u64,
+    /// Runs start in their order, whatever the clock says.
+    after: Time,
 }
 
-impl<'s> Shipper<'s> {
-    /// Continues after the last piece that is `stored`. The `newest` run may have none.
-    pub fn new(
-        archiver: &'s Archiver<'s>,
-        stored: Option<(Run, Piece)>,
-        newest: Option<&Run>,
+pub(super) struct Shipper {
+    /// The cluster that this turn is for.
+    cluster: ClusterId,
+    follower: Option<Follower>,
+    open: Option<Open>,
+    next: Next,
+    outbox: Outbox,
+    /// The mark that a failure of the store has interrupted, and when the one before it was asked.
+    mark: Option<Mark>,
+    asked: Option<Now>,
+    /// When the last piece was made, and the last with entries.
+    sealed_at: Duration,
+    busy_at: Duration,
+    /// Since when the WAL and the member disagree.
+    short_since: Option<Duration>,
+    reading: Trouble,
+    /// Why the last entries could not be read.
+    pub unread: Option<Error>,
+}
+
+impl Shipper {
+    /// Begins a turn after the last piece that is `stored`. The newest of the `runs` may have none.
+    pub fn begin(
+        archiver: &Archiver<'_>,
+        cluster: ClusterId,
+        stored: Option<(Run, End, Vec<Step>)>,
+        runs: &[Run],
     ) -> Self {
-        let next = newest
-            .map_or((1, 1), |run| (run.number.saturating_add(1), run.history.saturating_add(1)));
-        let open = stored.map(|(run, Piece { path, end, .. })| {
+        let began = archiver.now().running;
+        let mut turn = Turn { began, ..Turn::default() };
+        let open = stored.map(|(run, mut end, steps)| {
             archiver.note(&format!("continuing {} after entry {}", run.path.display(), end.index));
-            archiver.shared().stored = Some((run.clone(), end));
-            Open {
-                run,
-                folder: parent(&path).to_owned(),
-                stored: Some(end),
-                end,
-                block: Vec::new(),
-            }
+            let wall = last_time(&end, &steps);
+            end.current = end.current.min(wall);
+            (turn.stored, turn.steps) = (Some((run.clone(), end)), steps);
+            turn.noted = Some(Now { wall, running: began });
+            // No folder that the last writer may still create is later than this one.
+            let folder = run.folder(end.index);
+            Open { run, folder, sealed: Some(end), end, proven: None, block: Vec::new() }
         });
+        let mut shared = archiver.shared();
+        (shared.turn, shared.role) = (turn, Role::Writer);
+        let next = |of: fn(&Run) -> u64| runs.iter().map(of).max().unwrap_or(0).saturating_add(1);
+        let after = runs.iter().map(|run| run.started).max().unwrap_or(Time::from_seconds(0));
         Self {
-            archiver,
+            cluster,
             follower: None,
             open,
-            next,
-            storing: Trouble::new("storing the log"),
+            next: Next { number: next(|run| run.number), history: next(|run| run.history), after },
+            outbox: Outbox::default(),
+            mark: None,
+            asked: None,
+            sealed_at: began,
+            busy_at: began,
             short_since: None,
+            reading: Trouble::new("following the WAL"),
+            unread: None,
         }
     }
 
-    pub fn run(mut self, marks: Receiver<Mark>) -> Result<(), Error> {
-        let (archiver, mut reading) = (self.archiver, Trouble::new("following the WAL"));
+    /// Reads the entries of all marks that wait, and stores them if that is due. So a slow store gets longer pieces, not more.
+    pub fn step(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        self.outbox.send(archiver)?;
+        while let Some(mark) = self.mark.or_else(|| archiver.shared().turn.marks.pop_front()) {
+            self.mark = Some(mark);
+            self.note_clock(archiver, mark.asked)?;
+            if self.take(archiver, &mark)? {
+                self.mark = None;
+            }
+            self.outbox.send(archiver)?;
+        }
+        if self.is_due(archiver) { self.store(archiver) } else { Ok(()) }
+    }
+
+    /// Stores the rest, with all that the WAL itself commits.
+    pub fn finish(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        self.step(archiver)?;
+        if self.unread.is_none() {
+            let asked = archiver.now();
+            self.mark = Some(Mark { asked, answered: asked, applied: None, current: None });
+            self.step(archiver)?;
+        }
+        self.store(archiver)
+    }
+
+    fn is_due(&self, archiver: &Archiver<'_>) -> bool {
+        let (Some(open), Some(asked)) = (&self.open, self.asked) else { return false };
+        let interval = archiver.options.interval;
+        let pause = match open.block.is_empty() && archiver.dest.is_store() {
+            true => due::idle_pause(interval, asked.since(self.busy_at)),
+            false => interval,
+        };
+        let turn = &archiver.shared().turn;
         // Marks do not come exactly on time.
-        let interval = archiver.options.interval - TICK.min(archiver.options.interval) / 2;
-        let (mut last, mut unread) = (Instant::now(), None);
-        for mark in marks {
-            self.persist(|| archiver.dest.hold())?;
-            // A block has one release line.
-            if let Some(applied) = mark
-                .applied
-                .filter(|it| self.open.as_ref().is_some_and(|open| open.end.line != it.line))
-            {
-                self.store()?;
-                self.open.iter_mut().for_each(|open| open.end.line = applied.line);
-            }
-            loop {
-                let followed = match self.follow(&mark) {
-                    Err(error) if archiver.interrupted() => Err(error),
-                    followed => Ok(reading.check(archiver, followed)),
-                };
-                match followed {
-                    Ok(Some(Followed::Full)) => self.store()?,
-                    Ok(Some(Followed::Broken(why))) => self.end_run(why)?,
-                    ended => {
-                        unread = ended.err();
-                        break;
-                    }
-                }
-            }
-            let is_new = self.open.as_ref().is_some_and(|open| open.stored.is_none());
-            if is_new
-                || archiver.shared().is_awaited
-                || mark.asked.saturating_duration_since(last) >= interval
-            {
-                // Marks that wait meanwhile go into one piece.
-                last = Instant::now();
-                self.store()?;
-            }
-        }
-        self.store()?;
-        unread.map_or(Ok(()), |error| Err(error.while_doing("the last entries were not stored")))
+        asked.since(self.sealed_at) >= pause - TICK.min(interval) / 2
+            || (turn.proven < turn.awaited && turn.awaited <= open.proven)
+            || (turn.proven.is_none() && open.proven.is_some())
     }
 
-    fn follow(&mut self, mark: &Mark) -> Result<Followed, Error> {
-        let wal_dir = self.archiver.wal_dir;
+    /// Notes the start of the turn, or a step of the clock, before any entry has a time by the new clock.
+    fn note_clock(&mut self, archiver: &Archiver<'_>, now: Now) -> Result<(), Error> {
+        let from = match self.asked {
+            Some(before) if now.running < before.running => return Ok(()),
+            Some(before) => now.has_stepped(before).then(|| now.by(before)),
+            None => archiver.shared().turn.noted.map(|noted| noted.wall),
+        };
+        from.map_or(Ok(()), |_| self.store(archiver))?;
+        let is_measured = self.asked.replace(now).is_some();
+        let mut shared = archiver.shared();
+        let Some((from, (run, end))) =
+            from.and_then(|from| Some((from, shared.turn.stored.clone()?)))
+        else {
+            shared.turn.noted = Some(now);
+            return Ok(());
+        };
+        let number = shared.turn.steps.last().map_or(1, |last| last.number.saturating_add(1));
+        let step = Step { number, index: end.index, from, to: now.wall, is_measured };
+        shared.clock_steps += usize::from(is_measured || step.is_back());
+        drop(shared);
+        alert(archiver, &step);
+        if let Some(open) = &mut self.open {
+            open.end.current = open.end.current.minus(from.since(now.wall));
+        }
+        self.outbox.parcels.extend(is_measured.then_some(Parcel::Fence));
+        self.outbox.parcels.push_back(Parcel::Note(run, step, now));
+        self.outbox.send(archiver)
+    }
+
+    /// Returns whether it is done with `mark`.
+    fn take(&mut self, archiver: &Archiver<'_>, mark: &Mark) -> Result<bool, Error> {
+        // A block has one release line.
+        if let Some(applied) = mark
+            .applied
+            .filter(|it| self.open.as_ref().is_some_and(|open| open.end.line != it.line))
+        {
+            self.seal(archiver)?;
+            self.open.iter_mut().for_each(|open| open.end.line = applied.line);
+        }
+        self.unread = None;
+        let followed = match self.follow(archiver, mark) {
+            Err(error) if archiver.interrupted() => {
+                self.unread = Some(error);
+                return Ok(true);
+            }
+            followed => self.reading.check(archiver, followed),
+        };
+        if !archiver.interrupted() {
+            let since = &mut archiver.shared().turn.unfollowed;
+            *since = followed.is_none().then(|| since.unwrap_or(mark.asked.running));
+        }
+        match followed {
+            Some(Followed::Full) => self.seal(archiver).map(|()| false),
+            Some(Followed::Broken(why)) => self.end_run(archiver, why).map(|()| false),
+            _ => Ok(true),
+        }
+    }
+
+    fn follow(&mut self, archiver: &Archiver<'_>, mark: &Mark) -> Result<Followed, Error> {
+        let (wal_dir, now) = (archiver.wal_dir, archiver.now());
         // A later mark gives these entries better times.
         if mark.applied.is_none()
-            && now().since(mark.answered) > TICK
-            && !self.archiver.interrupted()
+            && (now.has_stepped(mark.asked)
+                || (now.since(mark.answered.running) > TICK && !archiver.interrupted()))
         {
             return Ok(Followed::All);
         }
@@ -131,37 +216,25 @@ impl<'s> Shipper<'s> {
         let follower =
             self.follower.insert(kept.map_or_else(|| Follower::before(index, wal_dir), Ok)?);
         mark.applied.map_or(Ok(()), |applied| applied.require_owner(follower.owner, wal_dir))?;
+        if follower.owner.cluster != self.cluster {
+            // The next turn asks whether this cluster belongs here.
+            archiver.shared().role = Role::Leaving;
+            return Ok(Followed::All);
+        }
         let followed = match &mut self.open {
-            Some(open) if open.run.cluster != follower.owner.cluster => {
-                Followed::Broken(Break::Restored)
-            }
-            Some(open) => follower.follow(mark, &mut open.end, &mut open.block)?,
-            None => follower.begin(mark)?.map_or(Followed::Short, |end| {
-                let run = Run::new(
-                    &self.archiver.dest.path,
-                    self.next,
-                    follower.owner.cluster,
-                    end.current,
-                );
-                self.archiver.note(&format!(
-                    "beginning {} at entry {}",
-                    run.path.display(),
-                    end.index
-                ));
-                self.next.0 = self.next.0.saturating_add(1);
-                self.open = Some(Open {
-                    folder: run.folder(end.index),
-                    run,
-                    stored: None,
-                    end,
-                    block: Vec::new(),
-                });
-                Followed::All
-            }),
+            Some(open) if open.run.cluster != self.cluster => Followed::Broken(Break::Restored),
+            Some(open) => follower.follow(mark, archiver.clock, &mut open.end, &mut open.block)?,
+            None => match follower.begin(mark, archiver.clock)? {
+                Some(end) => self.begin_run(archiver, end, mark.asked).map(|()| Followed::All)?,
+                None => Followed::Short,
+            },
         };
+        if let (Followed::Current, Some(open)) = (&followed, &mut self.open) {
+            open.proven = Some(mark.asked.running);
+        }
         let is_short = matches!(followed, Followed::Short) && mark.current.is_some();
-        self.short_since = is_short.then(|| self.short_since.unwrap_or_else(Instant::now));
-        match self.short_since.is_some_and(|since| since.elapsed() > PATIENCE) {
+        self.short_since = is_short.then(|| self.short_since.unwrap_or(now.running));
+        match self.short_since.is_some_and(|since| now.since(since) > PATIENCE) {
             true => Err(refused(
                 wal_dir,
                 "the WAL does not end where the member is: it is damaged, or the member uses another data dir",
@@ -170,62 +243,92 @@ impl<'s> Shipper<'s> {
         }
     }
 
-    fn end_run(&mut self, why: Break) -> Result<(), Error> {
-        self.store()?;
-        self.follower = None;
-        let Some(Open { run, end, .. }) = self.open.take() else { return Ok(()) };
-        self.next.1 = run.history.saturating_add(u64::from(why == Break::Restored));
-        let End { index, current, .. } = end;
-        self.archiver.alert(&match why {
-            Break::Gap => format!(
-                "the WAL does not continue entry {index}, because it was purged or the leader sent a snapshot: the archive has a gap from {current} until the next base"
-            ),
-            Break::Restored => format!("the cluster was restored or replaced: history {} ends at {current}, and a new history begins", run.history),
-        });
+    fn begin_run(&mut self, archiver: &Archiver<'_>, end: End, now: Now) -> Result<(), Error> {
+        let Next { number, history, after } = self.next;
+        let started = end.current.max(after.plus(Duration::from_millis(1)));
+        let run = Run::new(&archiver.dest.path, (number, history), self.cluster, started);
+        archiver.note(&format!("beginning {} at entry {}", run.path.display(), end.index));
+        archiver.shared().turn.begun = Some(run.path.clone());
+        self.next = Next { number: number.saturating_add(1), history, after: started };
+        let (folder, proven) = (run.folder(end.index), Some(now.running));
+        self.open =
+            Some(Open { run: run.clone(), folder, sealed: None, end, proven, block: Vec::new() });
+        self.seal(archiver)?;
+        let step =
+            Step { number: 1, index: end.index, from: now.wall, to: now.wall, is_measured: false };
+        self.outbox.parcels.push_back(Parcel::Note(run, step, now));
         Ok(())
     }
 
-    /// Stores the block. One without entries says that nothing was written.
-    fn store(&mut self) -> Result<(), Error> {
-        let archiver = self.archiver;
-        let Some(mut open) = self
-            .open
-            .take_if(|open| open.stored.is_none_or(|stored| stored.reach() != open.end.reach()))
-        else {
+    fn end_run(&mut self, archiver: &Archiver<'_>, why: Break) -> Result<(), Error> {
+        self.seal(archiver)?;
+        self.follower = None;
+        let Some(Open { run: Run { history, .. }, end, .. }) = self.open.take() else {
             return Ok(());
         };
-        let after = open.stored.unwrap_or(open.end).index;
-        if std::mem::take(&mut archiver.shared().needs_folder) {
-            open.folder = open.run.folder(after);
+        self.next.history = history.saturating_add(u64::from(why == Break::Restored));
+        let End { index, current, .. } = end;
+        match why {
+            Break::Gap => archiver.report(Incident::Gap { after: index }, &format!(
+                "the WAL does not continue entry {index}, because it was purged or the leader sent a snapshot: the archive has a gap from {current} until the next base"
+            )),
+            Break::Restored => archiver.report(Incident::HistoryEnded { history }, &format!(
+                "the cluster was restored or replaced, or has started empty: history {history} ends at {current}, and a new history begins"
+            )),
         }
-        let block = std::mem::take(&mut open.block);
-        let frame =
-            seal(&open.run, (after, &open.end), &block, archiver.options.recipients.as_ref());
-        let frame = frame.map_err(of_archive(&open.folder))?;
-        let piece = Piece::new(&open.folder, after, open.end, frame.len() as u64);
-        self.persist(|| archiver.dest.put(&piece.path, &mut frame.as_slice()))?;
-        let mut shared = archiver.shared();
-        shared.entry_bytes += block.len() as u64;
-        (shared.stored, open.stored) = (Some((open.run.clone(), open.end)), Some(open.end));
-        self.open = Some(open);
         Ok(())
     }
 
-    /// Repeats `work` until it succeeds, another writer has the archive, or a stop has waited long enough.
-    fn persist(&mut self, work: impl Fn() -> Result<(), Error>) -> Result<(), Error> {
-        let (archiver, mut stopped) = (self.archiver, None);
-        loop {
-            let is_late = archiver.interrupted()
-                && stopped.get_or_insert_with(Instant::now).elapsed() > PATIENCE;
-            match work() {
-                Err(error) if is_late || archiver.dest.is_lost() => {
-                    return Err(error.while_doing("the last entries were not stored"));
-                }
-                done => match self.storing.check(archiver, done) {
-                    Some(()) => return Ok(()),
-                    None => std::thread::sleep(TICK),
-                },
-            }
-        }
+    fn store(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        self.seal(archiver).and_then(|()| self.outbox.send(archiver))
     }
+
+    /// Makes a piece of the block. One without entries says that nothing was written.
+    fn seal(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
+        let is_news =
+            |open: &&mut Open| open.sealed.is_none_or(|it| it.reach() != open.end.reach());
+        let Some(open) = self.open.as_mut().filter(is_news) else { return Ok(()) };
+        let (after, recipients) =
+            (open.sealed.unwrap_or(open.end).index, &archiver.options.recipients);
+        let frame = seal(&open.run, (after, &open.end), &open.block, recipients.as_ref())
+            .map_err(of_archive(&open.folder))?;
+        if std::mem::take(&mut archiver.shared().turn.needs_folder) || open.sealed.is_none() {
+            open.folder = open.run.folder(after);
+            self.outbox.parcels.push_back(Parcel::Fence);
+        }
+        let entry_bytes = std::mem::take(&mut open.block).len() as u64;
+        let piece = Piece::new(&open.folder, after, open.end, frame.len() as u64);
+        let (run, proven) = (open.run.clone(), open.proven);
+        self.outbox.parcels.push_back(Parcel::Piece { run, piece, frame, entry_bytes, proven });
+        (open.sealed, self.sealed_at) = (Some(open.end), archiver.now().running);
+        self.busy_at = if entry_bytes > 0 { self.sealed_at } else { self.busy_at };
+        Ok(())
+    }
+}
+
+/// The last time that the writers of a run have stored. After a step back, the piece with the latest time is not the last.
+fn last_time(end: &End, steps: &[Step]) -> Time {
+    let idle = || steps.iter().filter(|step| step.index >= end.index);
+    match idle().next_back() {
+        Some(last) if idle().any(Step::is_back) => last.to,
+        last => last.map_or(end.current, |last| last.to.max(end.current)),
+    }
+}
+
+fn alert(archiver: &Archiver<'_>, step: &Step) {
+    let Step { from, to, .. } = *step;
+    let is_long = to.since(from).saturating_sub(archiver.options.interval) > PAUSE;
+    let text = match (step.is_back(), step.is_measured) {
+        (true, _) => format!(
+            "the clock went back from {from} to {to}: check the clocks of all archivers, and choose the moments near these times by revision"
+        ),
+        (false, true) => format!(
+            "the clock jumped from {from} to {to}: check it; files age by the archiver's running time, so the jump removes nothing"
+        ),
+        (false, false) if is_long => format!(
+            "the archive ends at {from}, and the clock says {to}: no archiver ran, or the clock jumped; files do not age by that interval"
+        ),
+        (false, false) => return,
+    };
+    archiver.report(Incident::ClockStep { from, to }, &text);
 }

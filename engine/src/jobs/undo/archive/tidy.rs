@@ -1,237 +1,239 @@
-//! The slow work: decides when a base is due, merges small pieces, and removes what no kept moment needs.
+//! The slow work of a turn: makes the bases that are due, merges small pieces, and lets old files expire.
 //!
 //! A file is only removed after what replaces it was read back, so a kill at any step loses no moment.
 
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use super::{
+    Incident, Removal,
+    about::About,
     bases::{Maker, Packed},
-    refused,
-    shared::{Archiver, POLL, Trouble, now},
+    expire::{self, Expirer},
+    plan::{
+        due::{self, SinceBase, Supplier},
+        expiry::Catalog,
+        merge::{self, Merge},
+    },
+    shared::{Archiver, Trouble},
 };
 use crate::{
     base::progress::Progress as _,
     error::Error,
-    input::continuous::{Base, Contents, Made, Piece, Run, pieces, uncovered},
+    input::continuous::{Base, Made, Piece, Run, uncovered},
     jobs::reading::input::of_archive,
 };
-
-/// So many entries, or so many bytes of them, bring a new base. A restore holds them in memory.
-const BASE_AFTER: (u64, u64) = (1_000_000, 512 << 20);
-
-/// Pieces are merged after so many intervals, up to this length.
-const MERGE_AFTER: u32 = 60;
-const MERGED_BYTES: u64 = 4 << 20;
 
 /// The first and the longest pause after a base has failed. A snapshot costs the member much.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
-pub(super) fn run(archiver: &Archiver<'_>) {
-    let mut tidier = Tidier { archiver, newest: None, unsent: None, merged: HashMap::new() };
-    let (mut basing, mut tidying) =
-        (Trouble::new("making a base"), Trouble::new("tidying the archive"));
-    let (mut tidied, mut next_base, mut pause) = (None::<Instant>, Instant::now(), PAUSES.0);
-    while !archiver.interrupted() {
-        if let Some(made) =
-            (Instant::now() >= next_base).then(|| tidier.base_if_due().transpose()).flatten()
-        {
-            match basing.check(archiver, made) {
-                Some(()) => (tidied, pause) = (None, PAUSES.0),
-                None => (next_base, pause) = (Instant::now() + pause, PAUSES.1.min(2 * pause)),
-            }
-        }
-        if tidied
-            .is_none_or(|at| at.elapsed() >= archiver.options.interval.saturating_mul(MERGE_AFTER))
-        {
-            tidying.check(archiver, tidier.tidy());
-            tidied = Some(Instant::now());
-        }
-        std::thread::sleep(POLL);
-    }
+/// The newest base of a run.
+struct Newest {
+    run: Run,
+    base: Option<Base>,
+    about: Option<About>,
 }
 
-struct Tidier<'t> {
-    archiver: &'t Archiver<'t>,
-    /// The number of the current run, and its newest base.
-    newest: Option<(u64, Option<Base>)>,
+pub(super) struct Tidier {
+    newest: Option<Newest>,
     unsent: Option<Packed>,
+    has_damage: bool,
+    basing: Trouble,
+    next_base: Duration,
+    pause: Duration,
+    tidying: Trouble,
+    tidied: Option<Duration>,
+    expirer: Expirer,
     /// Up to which entry each folder is merged; `None` if it is finished.
     merged: HashMap<PathBuf, Option<u64>>,
 }
 
-impl Tidier<'_> {
-    fn base_if_due(&mut self) -> Result<Option<()>, Error> {
-        let archiver = self.archiver;
-        let Some((run, end)) = archiver.shared().stored.clone() else { return Ok(None) };
-        if self.newest.as_ref().is_none_or(|(number, _)| *number != run.number) {
-            self.newest = Some((run.number, archiver.dest.contents(&run)?.bases.pop()));
+impl Tidier {
+    pub fn new() -> Self {
+        Self {
+            newest: None,
+            unsent: None,
+            has_damage: false,
+            basing: Trouble::new("making a base"),
+            next_base: Duration::ZERO,
+            pause: PAUSES.0,
+            tidying: Trouble::new("tidying the archive"),
+            tidied: None,
+            expirer: Expirer::default(),
+            merged: HashMap::new(),
         }
-        let previous = self.newest.as_ref().and_then(|(_, base)| base.as_ref());
-        previous.inspect(|base| archiver.shared().based = Some((run.number, base.time)));
-        let is_due = previous.is_none_or(|base| {
-            let entries = end.index.saturating_sub(base.index);
-            let is_long = entries >= BASE_AFTER.0 || archiver.shared().entry_bytes >= BASE_AFTER.1;
-            entries > 0 && (is_long || now().since(base.time) >= archiver.options.base_every)
-        });
-        // While the member or the store fails, a base would be made in vain.
-        let is_current = now().since(end.current).saturating_sub(archiver.options.interval)
-            < Duration::from_secs(5);
-        if self.unsent.is_none() && is_due && is_current {
-            self.unsent = Some(Maker { archiver, run: &run }.after(previous)?);
+    }
+
+    /// Does what is due. It calls `wait` while a base waits for the log.
+    pub fn step(&mut self, archiver: &Archiver<'_>, wait: &dyn Fn()) {
+        let may_try = archiver.now().running >= self.next_base;
+        if let Some(made) = may_try.then(|| self.base_if_due(archiver, wait).transpose()).flatten()
+        {
+            match self.basing.check(archiver, made) {
+                Some(()) => (self.tidied, self.pause) = (None, PAUSES.0),
+                None => {
+                    self.next_base = archiver.now().running + self.pause;
+                    self.pause = PAUSES.1.min(2 * self.pause);
+                }
+            }
         }
-        let Some(packed) = &mut self.unsent else { return Ok(None) };
-        packed.store(archiver)?;
-        let Base { index, revision, made, .. } = packed.base;
-        let from = if made == Made::Replayed {
-            "the archive; its HashKV is the member's"
-        } else {
-            "the member"
-        };
-        archiver.note(&format!("stored a base at revision {revision} (entry {index}) from {from}"));
-        (self.newest, self.unsent) = (None, None);
-        let mut shared = archiver.shared();
-        (shared.entry_bytes, shared.needs_folder) = (0, true);
+        let (options, pieces) = (archiver.options, archiver.shared().turn.new_pieces);
+        let waited = self.tidied.map_or(Duration::MAX, |at| archiver.now().since(at));
+        if due::tidying(pieces, waited, options.interval, options.keep) {
+            archiver.shared().turn.new_pieces = 0;
+            let tidied = self.tidy(archiver);
+            self.tidying.check(archiver, tidied);
+            self.tidied = Some(archiver.now().running);
+        }
+    }
+
+    fn base_if_due(
+        &mut self,
+        archiver: &Archiver<'_>,
+        wait: &dyn Fn(),
+    ) -> Result<Option<()>, Error> {
+        let Some((run, _)) = archiver.shared().turn.stored.clone() else { return Ok(None) };
+        if self.newest.as_ref().is_none_or(|newest| newest.run != run) {
+            let base = archiver.dest.contents(&run)?.bases.pop();
+            let about = base.as_ref().map_or(Ok(None), |base| About::read(archiver, &run, base))?;
+            self.know(archiver, Newest { run: run.clone(), base, about });
+        }
+        if let Some(supplier) = self.supplier(archiver).filter(|_| self.unsent.is_none()) {
+            let previous = self.newest.as_ref().and_then(|newest| newest.base.as_ref());
+            let maker = Maker::new(archiver, &run, wait);
+            self.unsent = Some(maker.after(previous.filter(|_| supplier == Supplier::Archive))?);
+        }
+        self.unsent.as_mut().map_or(Ok(()), |packed| packed.store(archiver))?;
+        let Some(Packed { run, base, about, .. }) = self.unsent.take() else { return Ok(None) };
+        let (Base { index, revision, .. }, from_member) = (&base, base.made != Made::Replayed);
+        let from =
+            if from_member { "the member" } else { "the archive; its HashKV is the member's" };
+        let text = format!("stored a base at revision {revision} (entry {index}) from {from}");
+        archiver.report(Incident::Base { revision: *revision, from_member }, &text);
+        self.know(archiver, Newest { run, base: Some(base), about: Some(about) });
+        let turn = &mut archiver.shared().turn;
+        (turn.entry_bytes, turn.needs_folder, self.has_damage) = (0, true, false);
         Ok(Some(()))
     }
 
-    fn list(&self) -> Result<Vec<(Run, Contents)>, Error> {
-        let dest = &self.archiver.dest;
-        dest.runs()?
-            .into_iter()
-            .map(|run| dest.contents(&run).map(|contents| (run, contents)))
-            .collect()
+    fn know(&mut self, archiver: &Archiver<'_>, newest: Newest) {
+        if let Some(base) = &newest.base {
+            archiver.shared().turn.based = Some((newest.run.path.clone(), base.time));
+        }
+        self.newest = Some(newest);
     }
 
-    fn tidy(&mut self) -> Result<(), Error> {
+    /// Returns `None` unless a base is due. While the member, its WAL or the store fails, one would be made in vain.
+    fn supplier(&self, archiver: &Archiver<'_>) -> Option<Supplier> {
+        let (newest, present) = (self.newest.as_ref()?, About::present(archiver));
+        let shared = archiver.shared();
+        let turn = &shared.turn;
+        turn.proven
+            .filter(|_| shared.is_current && !turn.is_failing && turn.unfollowed.is_none())?;
+        let since = SinceBase {
+            last_index: turn.stored.as_ref()?.1.index,
+            entry_bytes: turn.entry_bytes,
+            has_damage: self.has_damage,
+            is_alike: newest.about.as_ref().is_some_and(|about| about.is_like(&present)),
+        };
+        due::base(newest.base.as_ref(), since, archiver.now().wall, archiver.options.base_every)
+    }
+
+    fn tidy(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
         // Removing comes first, because merging needs space.
-        let expired = self.archiver.options.keep.map_or(Ok(()), |keep| self.expire(keep));
-        let runs = self.list()?;
-        let bases = || runs.iter().flat_map(|(_, contents)| &contents.bases);
+        let mut catalog = archiver.dest.catalog()?;
+        let removed =
+            expire::strays(archiver, &catalog).and_then(|any| match archiver.options.keep {
+                Some(keep) => Ok(self.expirer.expire(archiver, &catalog, keep)? || any),
+                None => Ok(any),
+            });
+        if !matches!(removed, Ok(false)) {
+            catalog = archiver.dest.catalog()?;
+        }
+        let bases = || catalog.iter().flat_map(|(_, contents)| &contents.bases);
         {
-            let mut shared = self.archiver.shared();
+            let mut shared = archiver.shared();
             (shared.oldest, shared.gaps) =
-                (bases().next().map(|base| base.time), runs.len().saturating_sub(1));
+                (bases().next().map(|base| base.time), catalog.len().saturating_sub(1));
             shared.mismatches = bases().filter(|base| base.made == Made::Mismatch).count();
         }
-        // If somebody has removed the bases, the run needs a new one.
-        self.newest = None;
+        // If somebody has removed the base, the run needs a new one.
+        self.newest.take_if(|newest| bases().all(|base| Some(base) != newest.base.as_ref()));
+        self.merge_all(archiver, &catalog).and(removed.map(drop))
+    }
+
+    fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
         let folders =
-            Vec::from_iter(runs.iter().flat_map(|(run, contents)| {
-                contents.folders.iter().map(|after| run.folder(*after))
-            }));
-        self.merged.retain(|folder, _| folders.binary_search(folder).is_ok());
-        for folder in &folders {
+            catalog.iter().flat_map(|(run, it)| it.folders.iter().map(|after| run.folder(*after)));
+        let folders = Vec::from_iter(folders);
+        self.merged =
+            folders.iter().filter_map(|folder| self.merged.remove_entry(folder)).collect();
+        let recent = std::mem::take(&mut archiver.shared().turn.recent);
+        for folder in folders.iter().rev() {
             let Some(merged) = self.merged.get(folder).copied().unwrap_or(Some(0)) else {
                 continue;
             };
+            // A new turn looks at every folder, and a base that cannot wait comes first.
+            if archiver.now().running >= self.next_base
+                && self.supplier(archiver) == Some(Supplier::Member)
+            {
+                break;
+            }
             // So each entry is stored three times: alone, with its minute, and with its finished folder.
             let is_open = Some(folder) == folders.last();
-            let reached = self.merge(folder, if is_open { merged } else { 0 })?;
+            let reached =
+                self.merge(archiver, folder, if is_open { merged } else { 0 }, &recent)?;
             self.merged.insert(folder.clone(), is_open.then_some(reached));
         }
-        expired
-    }
-
-    fn pieces(&self, folder: &Path) -> Result<Vec<Piece>, Error> {
-        pieces(folder, self.archiver.dest.unpacking).map_err(of_archive(folder))
-    }
-
-    /// Returns `None` for a damaged piece, which stays as it is.
-    fn read(&self, piece: &Piece) -> Result<Option<Vec<u8>>, Error> {
-        self.archiver.go_on()?;
-        let bytes =
-            piece.read_sound(self.archiver.dest.unpacking).map_err(of_archive(&piece.path))?;
-        if bytes.is_none() {
-            self.archiver.alert(&format!("{}; a new base follows", piece.damaged()));
-            self.archiver.shared().entry_bytes = BASE_AFTER.1;
-        }
-        Ok(bytes)
-    }
-
-    /// Merges the pieces after the entry `from`, and returns the last entry.
-    fn merge(&self, folder: &Path, from: u64) -> Result<u64, Error> {
-        let mut groups: Vec<(Piece, Vec<Piece>)> = Vec::new();
-        let parts = uncovered(self.pieces(folder)?).into_iter().map(|(piece, _)| piece);
-        for piece in parts.filter(|piece| (from..piece.end.index).contains(&piece.after)) {
-            match groups.last_mut() {
-                Some((whole, parts))
-                    if piece.after <= whole.end.index
-                        && whole.bytes.saturating_add(piece.bytes) <= MERGED_BYTES =>
-                {
-                    *whole = Piece::new(folder, whole.after, piece.end, whole.bytes + piece.bytes);
-                    parts.push(piece);
-                }
-                _ => groups.push((piece.clone(), vec![piece])),
-            }
-        }
-        for (whole, parts) in groups.iter().filter(|(_, parts)| parts.len() > 1) {
-            let read: Option<Vec<Vec<u8>>> =
-                parts.iter().map(|part| self.read(part)).collect::<Result<_, _>>()?;
-            read.map_or(Ok(()), |read| {
-                self.archiver.dest.put(&whole.path, &mut read.concat().as_slice())
-            })?;
-        }
-        for (whole, parts) in uncovered(self.pieces(folder)?) {
-            if !parts.is_empty() && self.read(&whole)?.is_some() {
-                parts.iter().try_for_each(|part| self.remove(&part.path))?;
-            }
-        }
-        Ok(groups.last().map_or(from, |(whole, _)| whole.end.index))
-    }
-
-    /// Removes all before the newest base that is older than `keep`.
-    fn expire(&self, keep: Duration) -> Result<(), Error> {
-        let (dest, runs, horizon) = (&self.archiver.dest, self.list()?, now().minus(keep));
-        let bases = runs
-            .iter()
-            .flat_map(|(run, contents)| contents.bases.iter().map(move |base| (run, base)));
-        let Some((kept_run, kept)) = bases.take_while(|(_, base)| base.time <= horizon).last()
-        else {
-            return Ok(());
-        };
-        let (mut files, mut folders) = (Vec::new(), Vec::new());
-        for (run, contents) in runs.iter().filter(|(run, _)| run.number <= kept_run.number) {
-            let is_old = |index: u64| run != kept_run || index < kept.index;
-            // Bases go first: one without its pieces would look like damage.
-            files.extend(
-                contents.bases.iter().filter(|base| is_old(base.index)).map(|base| base.path(run)),
-            );
-            for folder in contents
-                .folders
-                .iter()
-                .filter(|after| is_old(**after))
-                .map(|after| run.folder(*after))
-            {
-                files.extend(
-                    self.pieces(&folder)?
-                        .into_iter()
-                        .filter(|piece| is_old(piece.end.index))
-                        .map(|piece| piece.path),
-                );
-                folders.push(folder);
-            }
-            folders.push(run.path.clone());
-        }
-        let path = kept.path(kept_run);
-        if !files.is_empty()
-            && !kept.is_sound(kept_run, dest.unpacking, self.archiver).map_err(of_archive(&path))?
-        {
-            return Err(refused(
-                &path,
-                "this base is damaged, so all before it stays until the next base is old enough",
-            ));
-        }
-        files.iter().try_for_each(|file| self.remove(file))?;
-        folders.iter().for_each(|folder| dest.remove_if_empty(folder));
         Ok(())
     }
 
-    fn remove(&self, path: &Path) -> Result<(), Error> {
-        self.archiver.go_on()?;
-        self.archiver.dest.remove(path)
+    /// Merges the pieces after the entry `from`, and returns the last entry.
+    fn merge(
+        &mut self,
+        archiver: &Archiver<'_>,
+        folder: &Path,
+        from: u64,
+        recent: &HashMap<PathBuf, Vec<u8>>,
+    ) -> Result<u64, Error> {
+        archiver.go_on()?;
+        let mut pieces = archiver.dest.pieces(folder)?;
+        let groups = merge::groups(folder, pieces.clone(), from);
+        let merges = Vec::from_iter(groups.iter().filter(|merge| merge.parts.len() > 1));
+        for Merge { whole, parts } in &merges {
+            let read = parts.iter().map(|part| match recent.get(&part.path) {
+                Some(bytes) => Ok(Some(bytes.clone())),
+                None => self.read(archiver, part),
+            });
+            if let Some(read) = read.collect::<Result<Option<Vec<_>>, _>>()? {
+                archiver.dest.put(&whole.path, &mut read.concat().as_slice())?;
+            }
+        }
+        if !merges.is_empty() {
+            pieces = archiver.dest.pieces(folder)?;
+        }
+        let mut covered = Vec::new();
+        for (whole, parts) in uncovered(pieces) {
+            if !parts.is_empty() && self.read(archiver, &whole)?.is_some() {
+                covered.extend(parts.into_iter().map(|part| part.path));
+            }
+        }
+        covered.sort();
+        archiver.remove(&covered, Removal::Merged)?;
+        Ok(groups.last().map_or(from, |merge| merge.whole.end.index))
+    }
+
+    /// Returns `None` for a damaged piece, which stays as it is.
+    fn read(&mut self, archiver: &Archiver<'_>, piece: &Piece) -> Result<Option<Vec<u8>>, Error> {
+        archiver.go_on()?;
+        let bytes = piece.read_sound(archiver.dest.unpacking).map_err(of_archive(&piece.path))?;
+        if bytes.is_none() {
+            archiver.report(Incident::Damage, &format!("{}; a new base follows", piece.damaged()));
+            self.has_damage = true;
+        }
+        Ok(bytes)
     }
 }

@@ -1,20 +1,16 @@
 //! Asks the member what it has applied. This goes on while the store fails, so the times stay exact.
 
-use std::{
-    path::Path,
-    sync::mpsc::SyncSender,
-    time::{Duration, Instant},
-};
+use std::{path::Path, time::Duration};
 
 use super::{
+    clock::Now,
     refused,
-    shared::{Archiver, Trouble, by_now, now},
+    shared::{Archiver, Role},
     unanswered,
 };
 use crate::{
     base::{
         ids::{ClusterId, MemberId},
-        progress::Progress as _,
         time::Time,
     },
     error::{Cause, Error},
@@ -24,6 +20,9 @@ use crate::{
 
 /// The longest pause between two questions, and so the usual width of an entry's time.
 pub(super) const TICK: Duration = Duration::from_millis(250);
+
+/// How many answers of the member wait while the store fails: those of four hours. Later entries get wider times.
+const WAITING: usize = 1 << 16;
 
 /// The last entry that a member has applied. Unlike its commit index, this comes with a term.
 #[derive(Clone, Copy, Debug)]
@@ -75,31 +74,37 @@ impl Applied {
 /// One question to the member.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mark {
-    pub asked: Instant,
+    pub asked: Now,
     pub applied: Option<Applied>,
     /// The entries up to `applied` were committed by this time.
-    pub answered: Time,
+    pub answered: Now,
     /// No later entry was committed before this time. `None` if the member may be cut off.
     pub current: Option<Time>,
 }
 
-pub(super) fn run(archiver: &Archiver<'_>, marks: SyncSender<Mark>) {
-    let mut asking = Trouble::new("asking the member");
-    loop {
-        let (is_last, asked, before) = (archiver.interrupted(), Instant::now(), now());
-        let read = archiver.member.read_linearizably().map_err(unanswered);
-        let status =
-            archiver.member.status().map_err(unanswered).and_then(|status| Applied::of(&status));
-        let (applied, answered) = (status.as_ref().ok().copied(), by_now());
-        let read = read.map_err(|error| error.while_doing("it cannot prove that it is current"));
-        let current = asking.check(archiver, status.and(read)).map(|()| before);
-        let mark = Mark { asked, applied, answered, current };
-        // A full queue drops the mark. If the shipper has ended, it reports its own error.
-        if is_last {
-            let _ = marks.send(mark);
-            return;
-        }
-        let _ = marks.try_send(mark);
-        std::thread::sleep(TICK.min(archiver.options.interval).saturating_sub(asked.elapsed()));
+/// Asks once. Fails unless the member is current.
+pub(super) fn ask(archiver: &Archiver<'_>) -> Result<(), Error> {
+    let asked = archiver.now();
+    archiver.shared().unproven.get_or_insert(asked.running);
+    let read = archiver.member.read_linearizably().map_err(unanswered);
+    let status = archiver.member.status().map_err(unanswered).and_then(|status| {
+        archiver.shared().version = format!("{}/{}", status.version, status.storage_version);
+        Applied::of(&status)
+    });
+    let (applied, answered) = (status.as_ref().ok().copied(), archiver.now());
+    let proof =
+        status.and(read.map_err(|error| error.while_doing("it cannot prove that it is current")));
+    let mut shared = archiver.shared();
+    shared.is_current = proof.is_ok();
+    shared.unproven.take_if(|_| proof.is_ok());
+    // An answer from before the turn may be behind the archive, which would look like a restore.
+    if shared.role == Role::Writer
+        && asked.running >= shared.turn.began
+        && !answered.has_stepped(asked)
+    {
+        let current = proof.is_ok().then_some(asked.wall);
+        shared.turn.marks.truncate(WAITING);
+        shared.turn.marks.push_back(Mark { asked, applied, answered, current });
     }
+    proof
 }

@@ -1,0 +1,57 @@
+//! Puts the runs of an archive in order.
+//!
+//! Their numbers give the order, unless a writer has counted anew: one that started before its file system was mounted saw no run.
+
+use super::Run;
+use crate::input::archive::{Error, Unpacking};
+
+/// Sorts `runs`, the oldest first, and lets their histories rise.
+pub(super) fn sort(runs: &mut [Run], unpacking: &Unpacking) -> Result<(), Error> {
+    runs.sort_by_key(|run| (run.number, run.started));
+    let mut is_counted_anew = false;
+    for (one, next) in runs.iter().zip(runs.iter().skip(1)) {
+        // A later start alone may come from a wrong clock.
+        is_counted_anew |= one.number == next.number
+            || (one.started > next.started
+                && may_follow(one, runs.last().unwrap_or(next), unpacking)?);
+    }
+    if !is_counted_anew {
+        return Ok(());
+    }
+    runs.sort_by_key(|run| run.started);
+    let named = runs.to_vec();
+    let mut history = named.first().map_or(0, |run| run.history);
+    for (before, run) in named.iter().zip(runs.iter_mut().skip(1)) {
+        let is_same = run.cluster == before.cluster
+            && (run.history == before.history
+                || match run.number > before.number {
+                    true => run.history == history,
+                    false => may_follow(run, before, unpacking)?,
+                });
+        history = if is_same { history } else { run.history.max(history.saturating_add(1)) };
+        run.history = history;
+    }
+    Ok(())
+}
+
+/// Whether the log of `run` begins where that of `earlier` ends, or after it.
+fn may_follow(run: &Run, earlier: &Run, unpacking: &Unpacking) -> Result<bool, Error> {
+    let (own, other) = (run.contents(unpacking)?, earlier.contents(unpacking)?);
+    let ends = run.last_piece(&own, unpacking)?.zip(earlier.last_piece(&other, unpacking)?);
+    Ok(run.cluster == earlier.cluster
+        && ends.is_some_and(|(last, before)| {
+            own.folders.first() >= Some(&before.end.index) && last.end.term >= before.end.term
+        }))
+}
+
+/// Names two sorted runs whose numbers and times contradict each other.
+pub fn disorder(runs: &[Run]) -> Option<String> {
+    let mut pairs = runs.iter().zip(runs.iter().skip(1));
+    let (one, next) =
+        pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;
+    Some(format!(
+        "the numbers and the times of two runs disagree, as after a late mount or with a wrong clock: {} is read as newer than {}",
+        next.path.display(),
+        one.path.display()
+    ))
+}

@@ -1,0 +1,59 @@
+//! The note beside each base. It tells the next writer what it cannot read from an encrypted base.
+
+use serde::{Deserialize, Serialize};
+
+use super::shared::Archiver;
+use crate::{
+    error::Error,
+    formats::bolt::Db,
+    input::archive::Recipients,
+    input::continuous::{Base, Run},
+    jobs::reading::input::of_archive,
+    keyspace::schema::{Store, members},
+    keyspace::snapshot::Digest,
+};
+
+const MOST_BYTES: u64 = 64 << 10;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct About {
+    /// The versions of the member and of its storage.
+    pub version: String,
+    /// A hash of the public keys.
+    pub recipients: Option<String>,
+    /// Hashes of the ids and the names of the members.
+    pub members: Vec<String>,
+}
+
+impl About {
+    /// Describes a base that would begin now, without its members.
+    pub fn present(archiver: &Archiver<'_>) -> Self {
+        let recipients = archiver.options.recipients.as_ref().map(Recipients::fingerprint);
+        Self { version: archiver.shared().version.clone(), recipients, members: Vec::new() }
+    }
+
+    /// Returns `None` if the note is missing or damaged.
+    pub fn read(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<Option<Self>, Error> {
+        let path = base.about(run);
+        let file = archiver.dest.unpacking.bytes(&path, archiver);
+        match file.and_then(|file| Ok(file.read(0..MOST_BYTES)?)) {
+            Err(error) if error.is_gone() => Ok(None),
+            bytes => Ok(serde_json::from_slice(&bytes.map_err(of_archive(&path))?).ok()),
+        }
+    }
+
+    pub fn store(&self, archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), Error> {
+        let json = serde_json::to_vec(self).expect("strings serialise");
+        archiver.dest.put(&base.about(run), &mut json.as_slice())
+    }
+
+    pub fn is_like(&self, other: &Self) -> bool {
+        (&self.version, &self.recipients) == (&other.version, &other.recipients)
+    }
+}
+
+pub(super) fn members_of(db: Db<'_>) -> Result<Vec<String>, Error> {
+    let members = members::members(&Store::new(db))?.records;
+    let words = members.into_iter().flat_map(|member| [member.id.to_string(), member.name]);
+    Ok(words.filter(|it| !it.is_empty()).map(|it| Digest::of(it.as_bytes()).to_string()).collect())
+}

@@ -1,0 +1,143 @@
+//! Carries out `plan::expiry`. Files only go after the base that replaces them was read.
+
+use std::{collections::HashMap, path::PathBuf, time::Duration};
+
+use super::{
+    Incident, Removal, kin,
+    plan::expiry::{self, Catalog, Cut},
+    refused,
+    shared::Archiver,
+};
+use crate::{
+    base::progress::Progress as _,
+    error::Error,
+    input::continuous::{Base, Run},
+    jobs::reading::input::of_archive,
+};
+
+#[derive(Default)]
+pub(super) struct Expirer {
+    /// For the last run of each earlier history, whether its end stays.
+    pinned: HashMap<PathBuf, bool>,
+}
+
+impl Expirer {
+    /// Returns whether it has removed anything.
+    pub fn expire(
+        &mut self,
+        archiver: &Archiver<'_>,
+        catalog: &Catalog,
+        keep: Duration,
+    ) -> Result<bool, Error> {
+        let shared = archiver.shared();
+        let (Some((own, _)), Some(noted)) = (&shared.turn.stored, shared.turn.noted) else {
+            return Ok(false);
+        };
+        // The notes and the time must belong together, and the clock may have stepped since the listing.
+        let mut catalog = catalog.to_vec();
+        catalog.truncate(
+            catalog.iter().position(|(run, _)| run.path == own.path).map_or(0, |at| at + 1),
+        );
+        let Some((_, contents)) = catalog.last_mut() else { return Ok(false) };
+        contents.steps.clone_from(&shared.turn.steps);
+        drop(shared);
+        let Some(horizon) = expiry::horizon(&catalog, archiver.now().by(noted), keep) else {
+            return Ok(false);
+        };
+        let mut pinned = Vec::new();
+        for end in expiry::ends(&catalog, &horizon) {
+            pinned.extend(self.is_pinned(archiver, &catalog, &end)?.then_some(end));
+        }
+        let groups = expiry::cuts(&catalog, horizon, &pinned);
+        groups.iter().try_fold(false, |any, cuts| Ok(carry_out(archiver, cuts)? || any))
+    }
+
+    fn is_pinned(
+        &mut self,
+        archiver: &Archiver<'_>,
+        catalog: &Catalog,
+        end: &Cut<'_>,
+    ) -> Result<bool, Error> {
+        let Run { path, history, .. } = end.run;
+        if archiver.options.released_histories.contains(history) {
+            return Ok(false);
+        }
+        if let Some(known) = self.pinned.get(path) {
+            return Ok(*known);
+        }
+        let mut later = catalog.iter().skip_while(|(run, _)| run != end.run).skip(1);
+        let next = later.find_map(|(run, contents)| Some((run, contents.bases.first()?)));
+        let is_pinned = match end.kept.zip(next) {
+            Some((base, next)) => !kin::descends(archiver, (end.run, base), next)?,
+            None => true,
+        };
+        if is_pinned {
+            let text = format!(
+                "the end of history {history} stays until it is released, because the next history is not known to have its keys: {}",
+                path.display()
+            );
+            archiver.report(Incident::HistoryKept { history: *history }, &text);
+        }
+        self.pinned.insert(path.clone(), is_pinned);
+        Ok(is_pinned)
+    }
+}
+
+fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
+    let (dest, mut batches, mut folders) = (&archiver.dest, Vec::new(), Vec::new());
+    for cut in cuts {
+        // Bases go first: one without its pieces would look like damage.
+        batches.extend(cut.bases().into_iter().map(|base| vec![base]));
+        for folder in cut.folders() {
+            batches.push(cut.pieces(dest.pieces(&folder)?));
+            folders.push(folder);
+        }
+        batches.push(cut.notes());
+        folders.push(cut.run.path.clone());
+    }
+    batches.retain(|files| !files.is_empty());
+    if let (Some(Cut { run, kept: Some(base), .. }), [_, ..]) = (cuts.last(), &batches[..]) {
+        require_sound(archiver, run, base)?;
+    }
+    for files in &batches {
+        archiver.go_on()?;
+        archiver.remove(files, Removal::Expired)?;
+    }
+    folders.iter().for_each(|folder| dest.remove_if_empty(folder));
+    Ok(!batches.is_empty())
+}
+
+fn require_sound(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), Error> {
+    let path = base.path(run);
+    match base.is_sound(run, archiver.dest.unpacking, archiver).map_err(of_archive(&path))? {
+        true => Ok(()),
+        false => Err(refused(
+            &path,
+            "this base is damaged, so all before it stays until the next base is old enough",
+        )),
+    }
+}
+
+/// Removes the runs that a deposed writer has begun too late: they follow the writer's own, and have neither a base nor an entry.
+pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool, Error> {
+    let (own, begun) = {
+        let turn = &archiver.shared().turn;
+        (turn.stored.as_ref().map(|(run, _)| run.path.clone()), turn.begun.clone())
+    };
+    let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own.as_ref()).skip(1);
+    let mut any = false;
+    for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun.as_ref()) {
+        let ([], [after]) = (&contents.bases[..], &contents.folders[..]) else { continue };
+        let (cut, pieces) =
+            (Cut { run, contents, kept: None }, archiver.dest.pieces(&run.folder(*after))?);
+        if pieces.iter().all(|piece| piece.end.index == *after) {
+            archiver.remove(&cut.notes(), Removal::Unfinished)?;
+            archiver.remove(&cut.pieces(pieces), Removal::Unfinished)?;
+            [&run.folder(*after), &run.path]
+                .iter()
+                .for_each(|it| archiver.dest.remove_if_empty(it));
+            any = true;
+        }
+    }
+    Ok(any)
+}

@@ -1,0 +1,108 @@
+//! Applies the entries after a base in portions, each to a temporary file. So the memory does not grow with their number.
+
+use std::io::{Seek as _, SeekFrom, Write as _};
+
+use super::shared::Archiver;
+use crate::{
+    base::progress::Progress as _,
+    error::Error,
+    formats::{
+        bolt::{Db, patch::Patched},
+        pb::entry::Decoded,
+    },
+    input::continuous::{Base, Log, Run, Stop, missing},
+    input::member::{self, Start},
+    input::replay::{self, Line, State},
+    jobs::{
+        Input,
+        reading::input::{of_archive, refused},
+    },
+    keyspace::schema::Store,
+};
+
+/// A portion ends with the block that brings it to this weight. Each portion costs a scan of the keys.
+const PORTION_BYTES: usize = if cfg!(test) { 16 << 10 } else { 32 << 20 };
+
+/// What an entry weighs besides its data.
+const ENTRY_BYTES: usize = 256;
+
+/// The state of `run` at the entry `to`, or at its end.
+pub(super) fn state(
+    archiver: &Archiver<'_>,
+    run: &Run,
+    base: &Base,
+    to: Option<u64>,
+) -> Result<Input, Error> {
+    let (reading, path) = (&archiver.options.reading, &run.path);
+    let start = Start::new(run, base.clone(), archiver.dest.contents(run)?.folders.into());
+    let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+    {
+        let (source, _) =
+            start.open_base(reading, archiver).map_err(|error| refused(path, error))?;
+        let base = Input::of_source(path, source);
+        spool.write_all(base.bytes()).map_err(of_archive(path))?;
+        base.settle()?;
+    }
+    let log = Log::after(base.index, run, &start.folders, &reading.unpacking);
+    let mut rest = Rest { start: &start, log, index: base.index, to };
+    loop {
+        let source = spool.source(path, reading.access).map_err(of_archive(path))?;
+        let state = Input::of_source(path, source);
+        if rest.is_done() {
+            return Ok(state);
+        }
+        let patched = rest.portion(state.db()?, archiver).map_err(|error| refused(path, error))?;
+        state.settle()?;
+        drop(state);
+        for (offset, bytes) in patched.writes() {
+            let written = spool.seek(SeekFrom::Start(offset)).and_then(|_| spool.write_all(bytes));
+            written.map_err(of_archive(path))?;
+        }
+    }
+}
+
+/// The entries after `index`.
+struct Rest<'r> {
+    start: &'r Start,
+    log: Log<'r>,
+    index: u64,
+    to: Option<u64>,
+}
+
+impl Rest<'_> {
+    fn is_done(&self) -> bool {
+        self.to.is_some_and(|to| self.index >= to)
+    }
+
+    fn portion(&mut self, db: Db<'_>, archiver: &Archiver<'_>) -> Result<Patched, member::Error> {
+        let (start, mut weight) = (self.start, 0);
+        let lost = |why| member::Error::Unusable { path: start.run.path.clone(), why };
+        let mut state = State::load(&Store::new(db), Line::V3_4, archiver)
+            .map_err(|error| start.failed(error))?;
+        while weight < PORTION_BYTES && !self.is_done() {
+            archiver.go_on()?;
+            let block = match (self.log.next_block(), self.to) {
+                (Ok(Some(block)), _) => block,
+                (Ok(None), Some(to)) => return Err(lost(missing(&start.run, self.index, to))),
+                (Ok(None), None) => {
+                    self.to = Some(self.index);
+                    break;
+                }
+                (Err(Stop::Lost(why)), _) => return Err(lost(why)),
+                (Err(Stop::Failed(path, error)), _) => {
+                    return Err(member::Error::of_archive(&path, error));
+                }
+            };
+            state.restart_as(block.line);
+            let wanted = self.index.saturating_add(1)..=self.to.unwrap_or(u64::MAX);
+            for entry in block.entries().filter(|entry| wanted.contains(&entry.index)) {
+                let decoded = Decoded::new(entry.kind, entry.data);
+                state
+                    .apply(entry.index, entry.term, &decoded)
+                    .map_err(|error| start.failed(error))?;
+                (self.index, weight) = (entry.index, weight + entry.data.len() + ENTRY_BYTES);
+            }
+        }
+        replay::patch(&db, state).map_err(|error| start.failed(error))
+    }
+}
