@@ -118,3 +118,17 @@ fn the_chosen_objects_of_an_archive_are_those_of_its_snapshot() {
     let custom = said(dir, "kube deleted a ledger/books -n shop --until 2026-12-28T04:23:18Z", 0);
     assert_eq!(custom["objects"], 1);
 }
+
+#[test]
+fn a_step_of_the_clock_hides_no_change() {
+    // The revisions from 22 on were written at 04:13:27, while the archiver's clock was nine hours behind.
+    let dir = case("archive-clock-behind");
+    let changes = lines(dir.path(), "log a --since 2026-12-28T04:13:24Z");
+    assert_eq!(numbers(&changes.clone().into(), "revision"), Vec::from_iter(22..=41));
+    assert!(changes[0]["inputFindings"].is_array(), "{}", changes[0]);
+
+    // Here it was 30 days ahead for a while, and the client had written some 455 keys by this time.
+    let dir = case("archive-clock-ahead");
+    let first = &lines(dir.path(), "log a --since 2026-12-28T04:13:45.303Z")[0];
+    assert!((400..=460).contains(&first["revision"].as_i64().unwrap()), "{first}");
+}

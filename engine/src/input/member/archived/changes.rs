@@ -1,12 +1,15 @@
 //! What a job that lists changes needs of an archive, and what it learns about their beginning.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::{Archived, Start};
 use crate::{
     base::{progress::Progress, time::Time},
-    input::member::Opened,
+    input::{continuous::STEP, member::Opened},
 };
+
+/// A base is dated when it has arrived, so the entries that follow it may be this much older.
+const SENDING: Duration = Duration::from_secs(600);
 
 /// Tells whether a job needs the changes of a key.
 pub(crate) type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
@@ -46,7 +49,8 @@ impl Changes {
 
     /// Whether the base of `start` has none of the changes.
     pub(super) fn follow(&self, start: &Start) -> bool {
-        start.base.revision < self.from || self.since.is_some_and(|since| start.base.time < since)
+        start.base.revision < self.from
+            || self.since.is_some_and(|since| start.dated().time < since)
     }
 }
 
@@ -68,8 +72,15 @@ impl Archived {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first base is.
     pub fn earlier_than(&self, time: Time) -> Option<i64> {
         let joined = self.joined.as_ref().filter(|joined| joined.base_time < time)?;
-        let earlier = self.times.iter().take_while(|(_, (_, latest))| *latest < time).last();
-        Some(earlier.map_or(joined.base_revision, |(revisions, _)| *revisions.end()))
+        let (mut revision, mut shown) = (joined.base_revision, joined.base_time.minus(SENDING));
+        for (revisions, (earliest, latest)) in self.times.iter() {
+            // A time that runs backwards shows nothing.
+            if *latest >= time || shown.since(*latest) > STEP {
+                break;
+            }
+            (revision, shown) = (*revisions.end(), *earliest);
+        }
+        Some(revision)
     }
 
     /// The time at which the archive ends, if that is before `time`.

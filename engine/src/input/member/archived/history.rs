@@ -42,6 +42,7 @@ pub(super) fn joined(
         starts.extend(Start::all(run, options)?);
     }
     starts.retain(|start| start.base.index < last.base.index);
+    starts.iter_mut().for_each(|start| start.clocks = Arc::clone(&last.clocks));
     starts.push(last.clone());
     // After a step back of the clock, a later base may seem early enough too.
     let earlier = starts.iter().take_while(|start| changes.follow(start)).count();
@@ -56,7 +57,7 @@ pub(super) fn joined(
     let unwritten = |error: io::Error| Error::of_archive(path, error.into());
     let mut writer =
         Writer::new(options.unpacking.spool().map_err(unwritten)?, Default::default())?;
-    let (first, newest) = (&starts.first().unwrap_or(last).base, Arc::new(newest));
+    let (first, newest) = (starts.first().unwrap_or(last).dated(), Arc::new(newest));
     let filter = changes.keys.as_ref().and_then(|choose| choose(&newest, progress));
     let mut joiner = Joiner {
         is_wanted: &|key| filter.as_ref().is_none_or(|has| has(key)),
