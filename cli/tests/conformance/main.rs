@@ -21,6 +21,7 @@
 //! Start reading at `suite.rs`, which runs the tests, and `dataset.rs`, which creates the data for most of them.
 
 mod backup;
+mod deploy;
 mod faults;
 mod forensics;
 mod inspect;
@@ -47,6 +48,7 @@ fn main() {
     kubernetes::trials(&mut suite);
     serve::trials(&mut suite);
     faults::trials(&mut suite);
+    deploy::trials(&mut suite);
     manual::trials(&mut suite);
     if !arguments.list {
         eprintln!("conformance: ETCDSNAP_SEED={}", dataset::seed());

@@ -63,7 +63,7 @@ fn now() -> Time {
     SystemTime::now().into()
 }
 
-fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     loop {
         match attempt() {

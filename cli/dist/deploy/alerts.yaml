@@ -1,0 +1,89 @@
+# Rules for Prometheus. The labels `cluster` and `backup` tell one backup from another. A CronJob runs on any control plane node, and
+# leaves its metrics on each, so most rules ask for the newest run of all nodes.
+groups:
+  - name: etcdsnap
+    rules:
+      - alert: EtcdBackupFailed
+        expr: etcdsnap_save_success == 0 and topk by (cluster, backup) (1, etcdsnap_save_last_run_timestamp_seconds)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The last run of the etcd backup {{ $labels.backup }} failed. Its log has the reason.
+
+      # It looks back, so that it also fires if the metrics have gone with their node. A time in the future is not fresh.
+      - alert: EtcdBackupOld
+        expr: |
+          max by (cluster, backup) (last_over_time(etcdsnap_save_last_success_timestamp_seconds[7d]))
+          unless on (cluster, backup)
+          (time() - last_over_time(etcdsnap_save_last_success_timestamp_seconds[26h]) < 26 * 3600) > -3600
+        labels: {severity: critical}
+        annotations:
+          summary: The etcd backup {{ $labels.backup }} has not succeeded in the last 26 hours.
+
+      - alert: EtcdBackupNeverSucceeded
+        expr: |
+          max by (cluster, backup) (etcdsnap_save_success)
+          unless on (cluster, backup) last_over_time(etcdsnap_save_last_success_timestamp_seconds[7d])
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: The etcd backup {{ $labels.backup }} runs, but has never saved a snapshot.
+
+      # Prometheus cannot know which backups you expect. For several, repeat this rule with the labels of each.
+      - alert: EtcdBackupNeverRan
+        expr: absent(etcdsnap_save_success)
+        for: 26h
+        labels: {severity: critical}
+        annotations:
+          summary: No etcd backup reports. It does not start, or the node exporter does not read its folder.
+
+      # Each node has its own shelf, so a later run on another node does not end this alert.
+      - alert: EtcdBackupDamaged
+        expr: etcdsnap_verify_damaged_backups > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The etcd backup {{ $labels.backup }} has damaged files. `etcdsnap verify` names them.
+
+      - alert: EtcdBackupCheckFailed
+        expr: |
+          etcdsnap_verify_success == 0 and topk by (cluster, backup) (1, etcdsnap_verify_last_run_timestamp_seconds)
+          unless etcdsnap_verify_damaged_backups > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The last check of the etcd backup {{ $labels.backup }} found it old, unreadable or unable to boot.
+
+      - alert: EtcdBackupCheckOld
+        expr: time() - max by (cluster, backup) (etcdsnap_verify_last_run_timestamp_seconds) > 50 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Nothing has verified the etcd backup {{ $labels.backup }} for two days.
+
+      # A dead archiver leaves a file with a small lag, so the rule goes by the newest moment.
+      - alert: EtcdArchiveLagging
+        expr: |
+          count by (cluster, backup) (last_over_time(etcdsnap_archive_writer[7d]))
+          unless on (cluster, backup) abs(time() - etcdsnap_archive_newest_timestamp_seconds) < 300
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: The etcd archive {{ $labels.backup }} lacks the last five minutes or more.
+
+      - alert: EtcdArchiveMismatch
+        expr: etcdsnap_archive_mismatches > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The etcd archive {{ $labels.backup }} gave another HashKV than its member.
+
+      - alert: EtcdArchiveGap
+        expr: |
+          max by (cluster, backup) (etcdsnap_archive_gaps)
+          > max by (cluster, backup) (last_over_time(etcdsnap_archive_gaps[7d] offset 6h))
+        labels: {severity: warning}
+        annotations:
+          summary: The etcd archive {{ $labels.backup }} could not go on, and began anew. `etcdsnap info` shows where.
+
+      - alert: EtcdArchiveClockStepped
+        expr: etcdsnap_archive_clock_steps > 0 unless etcdsnap_archive_clock_steps == etcdsnap_archive_clock_steps offset 6h
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} has jumped, so some times in the etcd archive are doubtful.
