@@ -2,8 +2,8 @@
 //! membership.
 //!
 //! [`diagnose`] gives a verdict on one member from the collected [`Evidence`]. `compare` finds the differences between
-//! two members of a cluster. [`cluster`] compares several members. The caller opens the members. Only
-//! [`against_log`] opens one again itself, to get the state that the log alone produces.
+//! two members of a cluster. [`cluster`] compares several members. The caller opens the members. This room opens
+//! one again where it needs another state of it, as [`against_log`] does for that of the log alone.
 
 mod against;
 pub mod cluster;
