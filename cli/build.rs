@@ -4,12 +4,13 @@ use std::{env, process::Command};
 
 /// What the program is made of. Cargo compiles the program again after each run of this script, so the script watches these and not
 /// HEAD. After a commit that leaves them alone, the program still names the earlier commit, which has the same code.
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 12] = [
     "../Cargo.lock",
     "../Cargo.toml",
     "../benches/Cargo.toml",
     "../benches/compare",
     "../benches/entries.rs",
+    "../benches/etcd.rs",
     "../benches/lib.rs",
     "../engine/Cargo.toml",
     "../engine/src",
