@@ -85,9 +85,8 @@ fn examples(page: &str) -> Result<Vec<Example>> {
             Part::Block { language, body } => match language.as_str() {
                 // `guide.rs` and `undo/chapter.rs` fail unless they run all of these.
                 "sh" if page == GUIDE => continue,
-                "sh" | "ini" if page == crate::undo::CHAPTER => continue,
+                "sh" if page == crate::undo::CHAPTER => continue,
                 "sh" => commands(&body)?,
-                "ini" if body.contains("ExecStart=") => vec![service(&body)],
                 "text" => {
                     examples.last_mut().context("output without a command")?.output += &body;
                     continue;
@@ -116,17 +115,6 @@ fn examples(page: &str) -> Result<Vec<Example>> {
     Ok(examples)
 }
 
-/// Turns a systemd service into a script.
-fn service(unit: &str) -> String {
-    let lines = unit.lines().filter_map(|line| match line.split_once('=')? {
-        ("StateDirectory", name) => Some(format!("mkdir /var/lib/{name}\n")),
-        ("Environment", variables) => Some(format!("export {variables}\n")),
-        ("ExecStart", command) => Some(command.replace("$$", "$").replace("%%", "%") + "\n"),
-        _ => None,
-    });
-    lines.collect()
-}
-
 fn without_comment(line: &str) -> &str {
     line.split_once(" # ").map_or(line, |(command, _)| command.trim_end())
 }
@@ -147,7 +135,7 @@ fn follow(examples: &[Example], dir: &Path) -> Result<()> {
 
 fn links() -> Result<()> {
     let contents = fs::read_to_string(repository().join(CONTENTS))?;
-    for page in pages()? {
+    for page in pages()?.into_iter().chain(["cli/dist/deploy/README.md".to_owned()]) {
         if let Some(chapter) = page.strip_prefix("cli/docs/").filter(|_| page != CONTENTS) {
             ensure!(contents.contains(&format!("]({chapter})")), "{CONTENTS} lacks {chapter}");
         }

@@ -25,23 +25,22 @@ pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["zstd"]);
     suite.add("undo::a_prefix_comes_back_beside_a_writer", needs(), prefix);
     suite.add(
-        "undo::the_sidecar_works_with_tls_and_users",
+        "undo::the_archiver_works_with_tls_and_users",
         Needs::lines(&[Line::V36]).and_tools(&["openssl"]),
-        sidecar,
+        guarded,
     );
 }
 
-/// The blocks for the unit, a look, a prefix, a namespace, a change and a restore, with the test's paths.
+/// The blocks for the archiver, a look, a prefix, a namespace, a change and a restore, with the test's paths.
 pub(super) fn blocks() -> Result<[String; 6]> {
     let blocks = Page::read(CHAPTER)?.parts.into_iter().filter_map(|(_, part)| match part {
-        Part::Block { language, body } if language != "yaml" => Some(body),
+        Part::Block { body, .. } => Some(body),
         _ => None,
     });
     let own = [
         ("/backups/archive", "a"),
         ("/var/lib/etcd", "data"),
         ("--endpoints 127.0.0.1:2379", "$E"),
-        ("/var/lib/node_exporter/", ""),
         ("/etc/kubernetes/encryption.yaml", "encryption.json"),
     ];
     let blocks =
@@ -49,13 +48,8 @@ pub(super) fn blocks() -> Result<[String; 6]> {
     Vec::from_iter(blocks).try_into().ok().context("each block needs a test")
 }
 
-pub(super) fn start(desk: &Desk, unit: &str) -> Result<Archiver> {
-    Archiver::start(
-        desk,
-        unit.lines()
-            .find_map(|line| line.strip_prefix("ExecStart=etcdsnap archive"))
-            .context("a command")?,
-    )
+pub(super) fn start(desk: &Desk, block: &str) -> Result<Archiver> {
+    Archiver::start(desk, block.trim().strip_prefix("etcdsnap archive").context("a command")?)
 }
 
 pub(super) fn at(block: &str, time: Time) -> String {
@@ -63,9 +57,9 @@ pub(super) fn at(block: &str, time: Time) -> String {
 }
 
 fn prefix(dir: &Path) -> Result<()> {
-    let (mut desk, [unit, look, back, _, _, restore]) = (Desk::new(dir), blocks()?);
+    let (mut desk, [keep, look, back, _, _, restore]) = (Desk::new(dir), blocks()?);
     let member = serve(Line::V36, &mut desk, &[])?;
-    let (gateway, archiver) = (member.gateway(), start(&desk, &unit)?);
+    let (gateway, archiver) = (member.gateway(), start(&desk, &keep)?);
     let name = |number| format!("/shop/cfg/{number:03}");
     (0..400).try_for_each(|number| put(&gateway, &name(number), "old").map(drop))?;
     let time = caught_up(&desk, "a")?;
@@ -89,7 +83,7 @@ fn prefix(dir: &Path) -> Result<()> {
     archiver.stop().map(drop)
 }
 
-fn sidecar(dir: &Path) -> Result<()> {
+fn guarded(dir: &Path) -> Result<()> {
     let (desk, url) = (Desk::new(dir), free_url()?.replace("http:", "https:"));
     desk.ok("mkdir pki")?;
     Authority::new(dir)?.issue(&dir.join("pki"), &["127.0.0.1".to_owned()])?;
@@ -99,27 +93,12 @@ fn sidecar(dir: &Path) -> Result<()> {
     }
     spec.extra.push("--client-cert-auth".to_owned());
     let _member = Member::spawn_at(spec, url.clone())?;
-    let command = Page::read(CHAPTER)?.parts.into_iter().find_map(|(_, part)| match part {
-        Part::Block { body, .. } => {
-            Some(body.split_once("[etcdsnap, archive,")?.1.split_once(']')?.0.to_owned())
-        }
-        _ => None,
-    });
-    let own = [
-        ("/var/lib/etcd", "data"),
-        ("/archive", "a"),
-        ("https://127.0.0.1:2379", &url),
-        ("/pki", "pki"),
-        ("healthcheck-client", "peer"),
-    ];
-    let words = command.context("a sidecar")?.replace([',', '"', '\n'], " ");
-    let words = own.iter().fold(words, |words, (theirs, own)| words.replace(theirs, own));
     let flags =
-        format!("--endpoints={url} {}", words.split_once(&url).context("the test's endpoint")?.1);
+        format!("--endpoints={url} --cacert=pki/ca.crt --cert=pki/peer.crt --key=pki/peer.key");
     let program = etcdctl(Line::V36, &url)?.get_program().display().to_string();
     let ctl = |words: &str| desk.ok(&format!("{program} {flags} {words}"));
     eventually(|| ctl("put k open"))?;
-    let archiver = Archiver::start(&desk, &format!("{words} --base-every 1s"))?;
+    let archiver = Archiver::start(&desk, &format!("data a {flags} --keep 7d --base-every 1s"))?;
     archiver.says("stored a base")?;
 
     // The name in the certificate is the user.

@@ -53,11 +53,11 @@ impl Shell<'_> {
 }
 
 fn night(dir: &Path) -> Result<()> {
-    let (mut desk, [unit, _, _, back, change, _]) =
+    let (mut desk, [keep, _, _, back, change, _]) =
         (case("namespace-owned-data-left-out", dir)?, blocks()?);
     desk.ok("mv enc.json encryption.json; etcdsnap restore backup.db.zst --data-dir data")?;
     let member = serve(Line::V36, &mut desk, &[])?;
-    let archiver = start(&desk, &unit.replace("--keep", "--base-every 5s --keep"))?;
+    let archiver = start(&desk, &keep.replace("--keep", "--base-every 5s --keep"))?;
     let cluster = Cluster::above(dir, &member.client_url)?;
     let _controllers = cluster.controller_manager()?;
     let helm = format!(
