@@ -1,4 +1,4 @@
-//! Parses codes of findings, and suggests similar ones for an unknown code.
+//! Parses what `explain` is asked, and suggests similar codes for an unknown one.
 
 use std::ffi::OsStr;
 
@@ -15,17 +15,40 @@ const SUGGESTED: usize = 5;
 /// Longer words are not compared with codes.
 const LONGEST: usize = 64;
 
-/// Parses a code, as JSON has it and as it stands in brackets after a finding.
+/// What `explain` is asked about.
+#[derive(Clone, Debug)]
+pub enum Question {
+    /// A finding.
+    Code(Code),
+    /// Text from etcd's log.
+    Text(String),
+    /// The log on standard input.
+    Log,
+}
+
+/// Parses a code, as JSON has it and as it stands in brackets after a finding. Anything but a misspelt code is text.
 #[derive(Clone, Copy, Debug)]
-pub struct CodeParser;
+pub struct QuestionParser;
 
-impl TypedValueParser for CodeParser {
-    type Value = Code;
+impl TypedValueParser for QuestionParser {
+    type Value = Question;
 
-    fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<Code, Error> {
+    fn parse_ref(
+        &self,
+        command: &Command,
+        _: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<Question, Error> {
         let text = value.to_string_lossy();
         let word = text.trim_matches(['[', ']', ' ']).to_ascii_lowercase();
-        word.parse().map_err(|_| refused(command, &text, &word))
+        match word.parse() {
+            Ok(code) => Ok(Question::Code(code)),
+            Err(_) if text == "-" => Ok(Question::Log),
+            Err(_) if word.contains(' ') || nearest(&word).is_empty() => {
+                Ok(Question::Text(text.into_owned()))
+            }
+            Err(_) => Err(refused(command, &text, &word)),
+        }
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
@@ -36,7 +59,7 @@ impl TypedValueParser for CodeParser {
 
 fn refused(command: &Command, text: &str, word: &str) -> Error {
     let mut error = Error::new(ErrorKind::InvalidValue).with_cmd(command);
-    error.insert(ContextKind::InvalidArg, ContextValue::String("[CODE]".to_owned()));
+    error.insert(ContextKind::InvalidArg, ContextValue::String("[CODE|TEXT]".to_owned()));
     error.insert(ContextKind::InvalidValue, ContextValue::String(text.to_owned()));
     let near: Vec<String> = nearest(word).into_iter().map(|code| code.to_string()).collect();
     if !near.is_empty() {

@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    Archive, Bench, Carve, Compact, Connection, Convert, Diff, Evidence, Explain, File, Get,
-    Global, HashKv, History, Input, InputAt, Keys, List, Log, Page, Prune, PutBack, Recover,
-    Redact, RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    Archive, Bench, Carve, Compact, Connection, Convert, Diff, Doctor, Explain, File, Get, Global,
+    HashKv, History, Input, InputAt, Keys, List, Log, Page, Prune, PutBack, Recover, Redact,
+    RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
     kube::Kube,
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
@@ -203,7 +203,7 @@ pub enum Command {
     #[command(
         after_help = "Checks db, WAL, snapfiles and membership, builds the best state of all inputs, and checks that against each of them. The first line is the verdict, and the second the next step.\n\nExample:\n  etcdsnap doctor /backup/cp1 /backup/cp2 /backup/cp3"
     )]
-    Doctor(Evidence),
+    Doctor(Doctor),
     /// Write the best state of all data dirs and backups, as data dirs for a new cluster or as a snapshot.
     #[command(after_help = RECOVER_HELP)]
     Recover(Box<Recover>),
@@ -243,9 +243,9 @@ pub enum Command {
         after_help = "Jobs: status, hashkv, check, verify, top, carve, diff (with a copy without digest), save, restore, restore-all (three members), compact, compress, save-live (from a running server). With a raised revision: first-write (restore until etcd takes a write), etcd-start (the part after the restore), compacted (until etcd has no compaction left), and each with -3 for three members. Without flags: restore-serve, etcd-start-plain. kube-get and kube-export run only if --job names them. Each job runs alone, as a command, with the input in the page cache; etcdsnap and the other tools on PATH take turns. RSSANON is the peak of memory that maps no file. Ctrl-C prints the rounds that are done.\n\nExample:\n  etcdsnap bench backup.db --rounds 7\n  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7\n  etcdsnap bench --compare old.json new.json"
     )]
     Bench(Bench),
-    /// Explain what a finding means and what to do about it.
+    /// Explain a finding or a line of etcd's log, and what to do about it.
     #[command(
-        after_help = "Without CODE, explain lists all codes.\n\nExample:\n  etcdsnap explain multiple-references"
+        after_help = "Without an argument, explain lists all codes.\n\nExample:\n  etcdsnap explain multiple-references\n  etcdsnap explain 'walpb: crc mismatch'\n  journalctl -u etcd | etcdsnap explain -"
     )]
     Explain(Explain),
     /// Run doctor, info, verify, save and restore on a small member that ships with the program.

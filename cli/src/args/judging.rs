@@ -3,9 +3,12 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use etcdsnap_engine::{finding::Code, shelf::Shard};
+use etcdsnap_engine::{jobs::doctor::Server, shelf::Shard};
 
-use super::{Inputs, code::CodeParser};
+use super::{
+    Inputs,
+    code::{Question, QuestionParser},
+};
 
 /// Arguments of `verify`.
 #[derive(Debug, Default, Args)]
@@ -45,6 +48,25 @@ pub struct Verify {
 fn share(text: &str) -> Result<f64, &'static str> {
     let share = text.strip_suffix('%').and_then(|number| Some(number.parse::<f64>().ok()? / 100.0));
     share.filter(|share| *share > 0.0 && *share <= 1.0).ok_or("expected a share such as 5%")
+}
+
+/// Arguments of `doctor`.
+#[derive(Debug, Default, Args)]
+pub struct Doctor {
+    /// The inputs.
+    #[command(flatten)]
+    pub evidence: Evidence,
+    /// The release of etcd that is to start on the data dirs, such as 3.6. [default: that of the manifest, or the one that wrote them]
+    #[arg(long, value_name = "VERSION", value_parser = release)]
+    pub for_etcd: Option<Server>,
+    /// The static pod of etcd. The tag of its image names the release.
+    #[arg(long, value_name = "FILE")]
+    pub manifest: Option<PathBuf>,
+}
+
+fn release(text: &str) -> Result<Server, &'static str> {
+    Server::of_version(text)
+        .ok_or("expected a release of etcd from 3.4 to 3.7, such as 3.5 or 3.5.21")
 }
 
 /// Arguments of `doctor`, which `recover` has too.
@@ -88,7 +110,10 @@ pub struct Report {
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// Code of the finding: the word in brackets after its message, or `code` in JSON.
-    #[arg(value_parser = CodeParser, hide_possible_values = true)]
-    pub code: Option<Code>,
+    /// Code of the finding: the word in brackets after its message, or `code` in JSON. Or text from etcd's log, in quotes; `-` reads a log from standard input.
+    #[arg(value_name = "CODE|TEXT", value_parser = QuestionParser, hide_possible_values = true)]
+    pub question: Option<Question>,
+    /// List the messages of etcd that explain knows.
+    #[arg(long, conflicts_with = "question")]
+    pub messages: bool,
 }

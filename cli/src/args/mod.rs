@@ -26,13 +26,14 @@ mod time;
 mod undo;
 
 pub use bench::Bench;
+pub use code::Question;
 pub use command::{Arguments, Command, Snapshot};
 pub use connection::Connection;
 pub use global::{Format, Global, ProgressKind};
 pub use inside::{
     Carve, Choosing, Diff, Events, Get, HashKv, History, Keys, Log, Page, Showing, Top, Values, Wal,
 };
-pub use judging::{Evidence, Explain, Report, Verify};
+pub use judging::{Doctor, Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
 pub use owner::owner;
 pub use parse::parse;

@@ -22,7 +22,7 @@ const GROUPS: [Group; 9] = [
             ("restore", "Make new data dirs from a snapshot or an old data dir"),
             ("salvage", "Recover what a damaged db still has, and list the losses"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),
-            ("explain", "Explain a finding, and what to do about it"),
+            ("explain", "Explain a finding, or a line of etcd's log"),
         ],
     ),
     (

@@ -4,7 +4,9 @@ use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
 
 use super::{Context, doctor, info, put_back, restore, save, verify};
 use crate::{
-    args::{Evidence, Input, InputAt, Inputs, PutBack, Reading, Restore, Save, Verify, When},
+    args::{
+        Doctor, Evidence, Input, InputAt, Inputs, PutBack, Reading, Restore, Save, Verify, When,
+    },
     exit::Answer,
 };
 use anyhow::{Context as _, Result};
@@ -59,7 +61,8 @@ fn tour(context: &Context, work: &Path) -> Result<String> {
         inputs: Inputs { paths: vec![path.to_path_buf()], reading: now() },
         ..Verify::default()
     };
-    let doctor_args = Evidence { paths: vec![data_dir.clone()], ..Evidence::default() };
+    let evidence = Evidence { paths: vec![data_dir.clone()], ..Evidence::default() };
+    let doctor_args = Doctor { evidence, ..Doctor::default() };
     step(&mut text, &format!("etcdsnap doctor {data}"), &doctor::run(context, &doctor_args)?);
     step(&mut text, &format!("etcdsnap info {data}"), &info::run(context, &input())?);
     step(&mut text, &format!("etcdsnap verify {data}"), &verify::run(context, &inputs(&data_dir))?);

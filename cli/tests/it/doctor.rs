@@ -74,7 +74,7 @@ fn the_recommended_commands_keep_every_acknowledged_write() {
         let majority = given.len() > 1;
         assert_eq!(quorum["complete"], majority, "{found}");
         assert_eq!(codes(&found).contains(&"no-majority"), !majority, "{found}");
-        let first = &found["next"][0];
+        let first = crate::health::first_if_down(&found);
         assert_eq!(first["command"] == "systemctl start etcd", majority, "{found}");
         assert_eq!(found["recovery"]["bumpRevision"], 1_000_000_000);
         assert!(
@@ -404,8 +404,7 @@ fn a_damaged_learner_is_replaced() {
 fn for_a_running_member_doctor_recommends_a_snapshot_from_its_server() {
     let dir = case("quorum-committed-37");
     let n1 = dir.path().join("n1");
-    let db = File::options().write(true).open(n1.join("member/snap/db")).unwrap();
-    rustix::fs::flock(&db, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    let _locks = crate::health::as_if_running(&n1);
     let (_, found) = doctor(&[&n1]);
     let first = &found["next"][0];
     assert!(first["why"].as_str().unwrap().contains("stop it first"), "{found}");
@@ -421,14 +420,8 @@ fn for_a_running_member_doctor_recommends_a_snapshot_from_its_server() {
 fn a_running_majority_needs_no_recovery() {
     let dir = case("quorum-committed-37");
     let members = ["n1", "n2", "n3"].map(|name| dir.path().join(name));
-    let locks: Vec<File> = members[..2]
-        .iter()
-        .map(|member| {
-            let db = File::options().write(true).open(member.join("member/snap/db")).unwrap();
-            rustix::fs::flock(&db, rustix::fs::FlockOperation::LockExclusive).unwrap();
-            db
-        })
-        .collect();
+    let locks: Vec<File> =
+        members[..2].iter().flat_map(|member| crate::health::as_if_running(member)).collect();
     let paths: Vec<&Path> = members.iter().map(PathBuf::as_path).collect();
     let (_, found) = doctor(&paths);
     let all = commands(&found);

@@ -102,3 +102,83 @@ fn a_wrong_meta_page_header_does_not_hide_keys() {
     let (exit, stdout, stderr) = said(&["status", text(&path)]);
     assert!(exit == Some(1) && !stdout.is_empty() && stderr.contains("[meta-header]"), "{stderr}");
 }
+
+#[test]
+fn a_message_is_recognised_in_every_form_of_a_log() {
+    for (line, id) in [
+        ("snapshot file doesn’t exist", "db-behind-snapshot"),
+        (
+            "panic: freepages: failed to get all\n  reachable pages (page 7: multiple references)",
+            "page-tree",
+        ),
+        ("Error: etcdserver: mvcc: database space exceeded", "quota"),
+        (
+            "Dec 28 11:26:26 cp1 etcd[7]: 2026-12-28 11:26:26.355883 C | etcdmain: walpb: crc mismatch",
+            "wal-checksum",
+        ),
+        (
+            r#"{"log":"{\"error\":\"version \\\"3.7.0\\\" is not supported\"}\n"}"#,
+            "storage-version",
+        ),
+        ("SIGBUS", "db-cut"),
+    ] {
+        let found = json(&["explain", line, "-w", "json"]);
+        assert_eq!(found["messages"][0]["id"], id, "{line}");
+        assert!(said(&["explain", line]).1.contains(found["commands"][0].as_str().unwrap()));
+    }
+}
+
+#[test]
+fn a_log_gives_each_message_once_and_the_latest_first() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let lines = [
+        &b"walpb: crc mismatch"[..],
+        &[0xff; 9],
+        &vec![b'x'; 1_100_000],
+        b"database space exceeded",
+        b"crc mismatch",
+    ];
+    fs::write(&log, lines.join(&b'\n')).unwrap();
+    let mut explain = std::process::Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let ran = explain.args(["explain", "-", "-w", "json"]).stdin(log.reopen().unwrap()).output();
+    let found: Value = serde_json::from_slice(&ran.unwrap().stdout).unwrap();
+    let each = found["messages"].as_array().unwrap().iter();
+    let each = Vec::from_iter(
+        each.map(|one| format!("{} {} {}", one["id"], one["lines"], one["lastLine"])),
+    );
+    assert_eq!(each, [r#""wal-checksum" 2 5"#, r#""quota" 1 4"#]);
+}
+
+#[test]
+fn unknown_text_gets_doctor() {
+    for text in ["apply request took too long", "etcdserver: permission denied", "-"] {
+        let (exit, stdout, _) = said(&["explain", text]);
+        assert!(exit == Some(2) && stdout.ends_with("  etcdsnap doctor DATA-DIR\n"), "{stdout}");
+    }
+}
+
+/// The page keeps its introduction; the rest is generated.
+#[test]
+fn the_manual_lists_the_messages_of_the_table() {
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/etcd-messages.md")).unwrap();
+    let mut wanted = page.split("\n## ").next().unwrap().to_owned();
+    for one in json(&["explain", "--messages", "-w", "json"]).as_array().unwrap() {
+        let word = |name: &str| one[name].as_str().unwrap();
+        let each = |name: &str| {
+            Vec::from_iter(
+                one[name]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|it| format!("`{}`", it.as_str().unwrap())),
+            )
+        };
+        wanted += &format!("\n## {}\n\n{}\n\n{}\n\n", word("text"), word("cause"), word("advice"));
+        wanted += &format!("- Run: {}\n", each("commands").join(", then "));
+        if !each("variants").is_empty() {
+            wanted += &format!("- Also: {}\n", each("variants").join(", "));
+        }
+    }
+    crate::golden::assert_golden("../../docs/etcd-messages.md", &wanted);
+}

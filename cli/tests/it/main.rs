@@ -16,6 +16,7 @@ mod facts;
 mod few_records;
 mod foreign;
 mod golden;
+mod health;
 mod help;
 mod histories;
 #[path = "../../../engine/tests/it/holes.rs"]

@@ -319,8 +319,7 @@ fn a_healthy_cluster_takes_a_few_lines() {
         !short.contains("note: ") && shown(dir, "doctor n1 n2 n3 --verbose", 0).contains("note: ")
     );
 
-    let db = fs::File::options().write(true).open(dir.join("n1/member/snap/db")).unwrap();
-    rustix::fs::flock(&db, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    let _locks = crate::health::as_if_running(&dir.join("n1"));
     let running = shown(dir, "doctor n1", 0);
     assert!(
         running.starts_with("HEALTHY: 1 member is running") && !running.contains("lost"),

@@ -91,7 +91,15 @@ fn too_wide(text: &str, columns: usize) -> Vec<&str> {
     let is_whole = |line: &&str| {
         let word = line.trim_start();
         let starts = |words: &[&str]| words.iter().any(|start| word.starts_with(start));
-        let command = starts(&["$ ", "next: ", "etcdsnap ", "etcd ", "for try ", "--all-members "]);
+        let command = starts(&[
+            "$ ",
+            "next: ",
+            "etcdsnap ",
+            "etcd ",
+            "etcdctl ",
+            "for try ",
+            "--all-members ",
+        ]);
         let member = word.chars().take(16).all(|c| c.is_ascii_hexdigit());
         let change = word.split_once(" put ").is_some_and(|(at, _)| at.contains('/'));
         let file = word.split_once("B  ").is_some_and(|(size, _)| size.len() < 8);

@@ -4,12 +4,12 @@ mod render;
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Error,
     jobs::{
         Words,
-        doctor::{Options, Task, doctor_with},
+        doctor::{Options, Server, Task, doctor_with, release_of},
     },
 };
 
@@ -22,9 +22,17 @@ use crate::{
 };
 
 /// Diagnoses the given paths and prints the next steps.
-pub fn run(context: &Context, args: &args::Evidence) -> Result<Answer> {
-    let judged = doctor_with(&args.paths, &options(context, args)?, &context.ui, &Told(context))?;
-    let text = render(context.global.format, &judged, args.verbose)?;
+pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
+    let mut options = options(context, &args.evidence)?;
+    options.release = match (args.for_etcd, &args.manifest) {
+        (None, Some(manifest)) => Some(release_of(manifest).map_err(|error| {
+            anyhow!("{}; pass what `etcd --version` prints as --for-etcd", engine_sentence(&error))
+        })?),
+        (named, _) => named,
+    };
+    let words = ForRelease(Told(context), options.release);
+    let judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
+    let text = render(context.global.format, &judged, args.evidence.verbose)?;
     Ok(Answer::new(text, if judged.sound { Exit::Sound } else { Exit::Damage }))
 }
 
@@ -52,5 +60,29 @@ impl Words for Told<'_> {
 
     fn refused(&self, _: &Path, error: &Error) {
         self.0.warn(&format!("error: {}", engine_sentence(error)));
+    }
+}
+
+/// Passes the release that the user named on to the next commands.
+struct ForRelease<'c>(Told<'c>, Option<Server>);
+
+impl Words for ForRelease<'_> {
+    fn sentence(&self, error: &Error) -> String {
+        self.0.sentence(error)
+    }
+
+    fn command(&self, task: &Task) -> String {
+        let command = self.0.command(task);
+        match (task, self.1) {
+            (Task::Doctor { .. } | Task::Recover { snapshot: None, .. }, Some(release)) => {
+                let (line, _patch) = release.version().rsplit_once('.').unwrap_or_default();
+                format!("{command} --for-etcd {line}")
+            }
+            _ => command,
+        }
+    }
+
+    fn refused(&self, path: &Path, error: &Error) {
+        self.0.refused(path, error);
     }
 }

@@ -101,7 +101,24 @@ fn calm(answer: &Answer) -> String {
             &format!("{}: {}", paths.join(", "), equal.first().map(state).unwrap_or_default()),
         );
     }
-    text + "--verbose prints the notes and every step\n"
+    text + &refusals(answer) + "--verbose prints the notes and every step\n"
+}
+
+/// Names the neighbouring releases for which the verdict does not hold.
+fn refusals(answer: &Answer) -> String {
+    let stopped = answer.members.iter().filter(|member| !member.running);
+    let mut all = Vec::from_iter(stopped.flat_map(|member| &member.refused_by));
+    all.sort_by_key(|one| &one.version);
+    all.dedup_by(|one, other| one.version == other.version);
+    if all.is_empty() {
+        return String::new();
+    }
+    let all =
+        Vec::from_iter(all.iter().map(|one| format!("{} ({})", one.version, escape(&one.why))));
+    wrapped(
+        "refused by: ",
+        &format!("etcd {}; to run that, use `recover --for-etcd`", all.join(" and ")),
+    )
 }
 
 fn simple(answer: &Answer, verbose: bool) -> String {
@@ -119,6 +136,7 @@ fn simple(answer: &Answer, verbose: bool) -> String {
     for member in &answer.members {
         text += &paragraph(member, answer.recovery.is_some(), verbose);
     }
+    text += &refusals(answer);
     let several = answer.members.len() > 1;
     if let Some(quorum) = &answer.quorum {
         text += &votes(quorum, several);

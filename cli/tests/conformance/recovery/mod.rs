@@ -11,6 +11,9 @@ pub mod mended;
 pub mod partial_logs;
 pub mod power_cut;
 pub mod rebuilt;
+pub mod starting;
+pub mod troubles;
+pub mod ward;
 
 use crate::support::suite::Suite;
 
@@ -25,4 +28,6 @@ pub fn trials(suite: &mut Suite) {
     rebuilt::trials(suite);
     partial_logs::trials(suite);
     lent::trials(suite);
+    starting::trials(suite);
+    troubles::trials(suite);
 }

@@ -22,6 +22,9 @@ const START: &str = "systemctl start etcd";
 /// The beginning of the first command that creates a new cluster.
 const OURS: &str = "etcdsnap recover ";
 
+/// The situation of the steps for one member of a running cluster.
+pub const OTHERS_RUN: &str = "only if the other members still run";
+
 /// The answer of `doctor -w json`.
 #[derive(Clone, Debug)]
 pub struct Advice {
@@ -32,6 +35,7 @@ pub struct Advice {
     /// The dirs that count for the majority.
     pub counting: Vec<PathBuf>,
     pub codes: Vec<String>,
+    /// The steps if no other member runs.
     pub next: Vec<Next>,
     /// The paths that lack something, each with the path that has it.
     pub lacking: Vec<(PathBuf, PathBuf)>,
@@ -88,7 +92,11 @@ pub fn doctor(paths: &[impl AsRef<Path>]) -> Result<Advice> {
             .map(|one| text(&one["path"]).into())
             .collect(),
         codes: list(&said["findings"]).iter().map(|finding| text(&finding["code"])).collect(),
-        next: list(&said["next"]).iter().map(next).collect(),
+        next: list(&said["next"])
+            .iter()
+            .filter(|step| !text(&step["onlyIf"]).starts_with(OTHERS_RUN))
+            .map(next)
+            .collect(),
         lacking: list(&said["lacking"])
             .iter()
             .map(|one| (text(&one["path"]).into(), text(&one["heldBy"]).into()))
@@ -186,11 +194,16 @@ impl Desk {
             .env("ETCD_BCRYPT_COST", "4");
     }
 
-    /// Runs a command and waits for it.
-    pub fn run(&self, line: &str) -> Result<()> {
+    /// Runs a command, which may fail.
+    pub fn output(&self, line: &str) -> Result<Ran> {
         let mut shell = Command::new("sh");
         self.set(&mut shell);
-        let ran = run(shell.args(["-e", "-c", line]))?;
+        run(shell.args(["-e", "-c", line]))
+    }
+
+    /// Runs a command and waits for it.
+    pub fn run(&self, line: &str) -> Result<()> {
+        let ran = self.output(line)?;
         // A record that is damaged at the end of a log may have been a write. The caller's ledger judges what is served.
         let names_loss = ran.stdout.starts_with(b"RECOVERED WITH LOSS");
         ensure!(ran.code == Some(i32::from(names_loss)), "{ran}");
@@ -198,7 +211,7 @@ impl Desk {
     }
 
     /// Starts the server for a command line.
-    fn serve(&self, line: &str) -> Result<Member> {
+    pub fn serve(&self, line: &str) -> Result<Member> {
         // A member that never ran gets etcd's usual address, which other tests and programs may use.
         let line = &format!("{line} ").replace("http://127.0.0.1:2379 ", &(free_url()? + " "));
         // Let a shell split the words, one per line. No flag has a value with a line break.

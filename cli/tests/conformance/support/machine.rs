@@ -23,6 +23,8 @@ pub enum Ability {
     LoopDevices,
     /// Counts the bytes that a process reads from the disk of the target directory.
     CountingReads,
+    /// Gives a process a loopback network and mounts of its own.
+    OwnNetwork,
     /// Runs a program in a directory as its root, without a network.
     Isolating,
 }
@@ -30,7 +32,7 @@ pub enum Ability {
 impl Ability {
     /// Returns why this machine lacks the ability, or `None`.
     pub fn missing(self) -> Option<String> {
-        static PROBED: [OnceLock<Option<String>>; 5] = [const { OnceLock::new() }; 5];
+        static PROBED: [OnceLock<Option<String>>; 6] = [const { OnceLock::new() }; 6];
         let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
         PROBED[self as usize].get_or_init(probe).clone()
     }
@@ -45,6 +47,7 @@ impl Ability {
                 Ok(())
             }
             Ability::Mounting => succeeds(dir.path(), &private, &format!("mkdir out; {TMPFS}")),
+            Ability::OwnNetwork => succeeds(dir.path(), &["unshare", "--net", "--mount"], "true"),
             Ability::LoopDevices => {
                 let script = format!(
                     "mkdir -p work/out; cd work; {FORMAT}; {EXT4}; ls /sys/dev/block/$(mountpoint -d out)/loop"

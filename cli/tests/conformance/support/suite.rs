@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use libtest_mimic::{Completion, Failed, Trial};
 
-use crate::support::peers::Needs;
+use crate::support::{machine::Ability, peers::Needs};
 
 /// Returns whether an environment variable is set to something other than `0`.
 pub fn flag(name: &str) -> bool {
@@ -47,6 +47,33 @@ impl Suite {
                 None => run(&title, body).map(|()| Completion::Completed),
             }
         }));
+    }
+
+    /// Like [`Suite::add`], in a process with a network and mounts of its own. Recorded members call the ports of their
+    /// recording, which others may use on this machine.
+    pub fn add_isolated(
+        &mut self,
+        name: String,
+        needs: Needs,
+        body: impl FnOnce(&Path) -> Result<()> + Send + 'static,
+    ) {
+        const INSIDE: &str = "ETCDSNAP_ISOLATED";
+        let needs = needs.and_abilities(&[Ability::OwnNetwork]).and_tools(&["ip"]);
+        self.add(name.clone(), needs, move |dir| {
+            if flag(INSIDE) {
+                return body(dir);
+            }
+            let mut again = crate::support::server::tied(Path::new("unshare"));
+            again.args(["--net", "--mount", "sh", "-ec", "ip link set lo up; exec \"$@\"", "-"]);
+            again.arg(std::env::current_exe()?).args(["--exact", &name]).env(INSIDE, "1");
+            let ran = crate::support::run::run(again.env("TMPDIR", dir))?;
+            anyhow::ensure!(
+                ran.code == Some(0) && ran.stdout_text().contains(" 1 passed"),
+                "{ran}"
+            );
+            ran.stderr_text().lines().skip(1).for_each(|line| eprintln!("{line}"));
+            Ok(())
+        });
     }
 
     pub fn into_trials(self) -> Vec<Trial> {

@@ -319,7 +319,7 @@ catalogue! {
     /// Raft has a member that the db does not list.
     MissingMember("missing-member", Member, [Warning],
         "The log has a member that is missing from the db's list. No key is lost, but the cluster may count a member that does not appear in its member list.",
-        "Repair the list of members, or restore, which writes a new list.", [ShowMembers, RepairMembership]),
+        "Recover a new cluster, which gets a new list. etcd 3.6 and later take their members from this list, so do it before an upgrade.", [ShowMembers, Recover]),
     /// The end of the file is missing.
     MissingTail("missing-tail", Pages, [Damage],
         "The file is shorter than the database in it: a copy was interrupted, the disk was full, or the file was truncated. Records on the missing pages are lost from this copy.",
@@ -611,7 +611,7 @@ catalogue! {
     /// The db lists a member that the cluster does not have.
     ZombieMember("zombie-member", Records, [Warning],
         "The db lists a member that was removed or that raft does not have. Restores by etcd 3.4 and some 3.5 releases leave such members behind. No key is lost.",
-        "Repair the list of members, or restore, which writes a new list.", [ShowMembers, RepairMembership]),
+        "Recover a new cluster, which gets a new list. etcd 3.6 and later take their members from this list, so do it before an upgrade.", [ShowMembers, Recover]),
     /// The disk of a member is full, or was when its server ended.
     DiskFull("disk-full", Member, [Warning],
         "A server allocates 64 MB for each segment of its log, and ends if it cannot. It acknowledges nothing that it could not write, so no data is lost.",
@@ -708,4 +708,12 @@ catalogue! {
     ArchiveClock("archive-clock", Snapshot, [Warning],
         "The clock of an archiver stepped, two archivers had different clocks, or one numbered its runs anew. No entry is lost, but a time in the named span may choose an earlier or a later state.",
         "Choose the moment by its revision. Synchronise the clocks before the archivers start.", [History, Info]),
+    /// A process that is no server has locked the db.
+    DbLocked("db-locked", Member, [Warning],
+        "etcd waits for this lock when it starts. Tools that open a db in place take it, such as bbolt and etcdutl. No data is lost.",
+        "Let that process finish, or end it. A server that waits then goes on. Remove no file.", []),
+    /// The release of etcd that is to run does not start on the data dir.
+    RefusingRelease("refusing-release", Member, [Warning],
+        "The versions or the members in the db, or a request in the log, stop this release. Unless you name one, it is the release that wrote last. No data is lost.",
+        "Start a release that the finding names as starting, or recover a new cluster for the release that you need.", [Info, Recover]),
 }

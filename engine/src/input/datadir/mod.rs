@@ -15,8 +15,8 @@ pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
 pub(crate) use nearby::is_member;
 pub use nearby::{Near, Nearby, data_dir_of};
-pub(crate) use running::is_in_use;
 pub use running::is_running;
+pub(crate) use running::{foreign_lock, is_in_use};
 
 use std::{
     io,

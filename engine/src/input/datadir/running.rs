@@ -22,18 +22,38 @@ pub(crate) fn is_in_use(path: &Path) -> bool {
     is_running(&listed.unwrap_or(db_alone)) == Some(true)
 }
 
+/// Names the process that has locked the db, if that is no server. A server locks its log too, except while it starts.
+pub(crate) fn foreign_lock(files: &MemberFiles) -> Option<String> {
+    let locks = fs::read_to_string("/proc/locks").ok()?;
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let process = holder(&locks, &mounts, &files.db)?;
+    let name = fs::read_to_string(format!("/proc/{process}/comm"));
+    let name = name.as_deref().map_or("name unknown", str::trim_end);
+    let may_serve = matches!(name, "etcd" | "k3s" | "k3s-server")
+        || files.segments.is_empty()
+        || files.segments.iter().any(|(_, path)| is_locked(&locks, &mounts, path));
+    (!may_serve).then(|| format!("process {process} ({})", name.escape_debug()))
+}
+
 fn is_locked(locks: &str, mounts: &str, path: &Path) -> bool {
-    let Ok(file) = path.metadata() else { return false };
+    holder(locks, mounts, path).is_some()
+}
+
+/// The id of the process that has locked `path`. Those that wait for the lock are listed after it.
+fn holder<'l>(locks: &'l str, mounts: &str, path: &Path) -> Option<&'l str> {
+    let file = path.metadata().ok()?;
     let by_stat = os::name_in_locks(&file);
     // On overlayfs and btrfs, `stat` gives another device than the one in the locks, which is that of the mount.
     let by_mount = path.canonicalize().ok().and_then(|path| device(mounts, &path));
     let by_mount = by_mount.map(|device| format!("{device}:{}", file.ino()));
     // Format: `1: FLOCK  ADVISORY  WRITE 4711 08:01:1234 0 EOF`
-    locks.lines().any(|line| {
+    locks.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        fields.windows(2).any(|pair| {
-            let [process, name] = pair else { return false };
-            *name == by_stat || (by_mount.as_deref() == Some(name) && may_hold(process, &file))
+        fields.windows(2).find_map(|pair| {
+            let [process, name] = pair else { return None };
+            let holds =
+                *name == by_stat || (by_mount.as_deref() == Some(name) && may_hold(process, &file));
+            holds.then_some(*process)
         })
     })
 }

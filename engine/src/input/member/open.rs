@@ -24,7 +24,7 @@ use crate::{
     input::datadir::{Located, MemberFiles, is_blank, is_tar},
     input::in_place::Outline,
     input::replay::{
-        self, Base, Boot, BootError, Commit, RaftFiles, ReadSnapfile, Until, empty_db,
+        self, Base, Boot, BootError, Commit, DbMembers, RaftFiles, ReadSnapfile, Until, empty_db,
     },
     input::shelf::Chain,
     keyspace::schema::{MetaRecords, NotEtcd, Program, Store, program},
@@ -639,6 +639,7 @@ impl<'a> StateBuilder<'_, 'a> {
         }
         let damaged = findings.iter().any(is_damage);
         let state = if damaged || meta.is_none() { DbState::Damaged } else { DbState::Sound };
-        Ok(DbCheck { state, meta, findings, pages: Some(pages), error: None })
+        let members = (!damaged).then(|| DbMembers::read(&Store::new(db))).flatten();
+        Ok(DbCheck { state, meta, members, findings, pages: Some(pages), error: None })
     }
 }

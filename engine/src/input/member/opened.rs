@@ -18,7 +18,7 @@ use crate::{
     input::archive::{self, PackedSeries, Unapplied, Unpacked},
     input::datadir::{Kind, Located, MemberFiles},
     input::in_place::{Outline, Values},
-    input::replay::{Base, RaftFiles, Report, Requests},
+    input::replay::{Base, DbMembers, RaftFiles, Report, Requests},
     input::v2store,
     keyspace::schema::{
         MetaRecords,
@@ -78,6 +78,8 @@ pub(super) struct Raft {
 #[derive(Debug)]
 pub(super) struct FullRead {
     pub requests: Requests,
+    /// The releases that do not start with the members in the db.
+    pub by_members: Vec<(Server, Obstacle)>,
     /// `None` if there cannot be a v2 store.
     pub v2: Option<Result<v2store::Summary, v2store::Error>>,
 }
@@ -88,6 +90,8 @@ pub(super) struct DbCheck {
     pub state: DbState,
     /// Its settings, if they can be read.
     pub meta: Option<MetaRecords>,
+    /// Its members, if it is sound and has a log.
+    pub members: Option<DbMembers>,
     /// The findings in the file, if the state was created without it.
     pub findings: Vec<Finding>,
     /// The findings in its pages, or `None` if they were not checked.
@@ -98,7 +102,7 @@ pub(super) struct DbCheck {
 
 impl DbCheck {
     pub fn of(state: DbState) -> Self {
-        Self { state, meta: None, findings: Vec::new(), pages: None, error: None }
+        Self { state, meta: None, members: None, findings: Vec::new(), pages: None, error: None }
     }
 
     /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
@@ -420,8 +424,17 @@ impl Opened {
         if broken || matches!(raft.facts.end, Some(LogEnd::Damaged(..))) {
             return Vec::new();
         }
-        let requests = &self.full_read(raft).requests;
-        Server::ALL.into_iter().map(|server| (server, requests.starts(server, meta))).collect()
+        let FullRead { requests, by_members, .. } = self.full_read(raft);
+        let starts = |server| {
+            let start = requests.start(server);
+            if raft.member.segments.first().is_some_and(|(name, _)| name.index > start) {
+                return Err(Obstacle::NoSegment(start));
+            }
+            requests.starts(server, meta)?;
+            let refusal = by_members.iter().find(|(refusing, _)| *refusing == server);
+            refusal.map_or(Ok(()), |(_, obstacle)| Err(obstacle.clone()))
+        };
+        Server::ALL.into_iter().map(|server| (server, starts(server))).collect()
     }
 
     /// Describes the damage if the log is damaged before its end, unless an earlier end was requested.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     formats::wal::Log,
-    input::replay::{Line, ReadSnapfile, Report, Requests},
+    input::replay::{Base, Line, ReadSnapfile, Report, Requests},
     input::v2store::{Error, Summary, V2Store},
     keyspace::schema::MetaRecords,
 };
@@ -42,7 +42,17 @@ impl Opened {
             let (log, snapfiles) = (raft.files.log(), raft.files.snapfiles());
             let v2 = (!self.has_no_v2()).then(|| self.read_v2(raft, &log, &snapfiles));
             let v2 = v2.map(|read| read.map(|store| store.summary()));
-            FullRead { requests: Requests::of(&log, &snapfiles), v2 }
+            let report = self.report().filter(|report| report.base == Base::Db);
+            let by_members = raft
+                .db_check
+                .members
+                .as_ref()
+                .zip(report)
+                .map(|(members, report)| {
+                    members.obstacles(&log, &snapfiles, report.consistent_index)
+                })
+                .unwrap_or_default();
+            FullRead { requests: Requests::of(&log, &snapfiles), by_members, v2 }
         })
     }
 

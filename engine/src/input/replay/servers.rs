@@ -87,13 +87,18 @@ impl Requests {
         }
     }
 
+    /// Index of the raft snapshot from which `server` starts.
+    pub(crate) fn start(&self, server: Server) -> u64 {
+        if server >= Server::V3_7 { self.mark } else { self.snapfile }
+    }
+
     /// Whether `server` starts on this data dir if nothing is damaged. `meta` contains the settings of its db.
     ///
     /// # Errors
     /// The reason why it does not start.
     pub fn starts(&self, server: Server, meta: &MetaRecords) -> Result<(), Obstacle> {
         let contained = meta.consistent_index.unwrap_or_default();
-        let start = if server >= Server::V3_7 { self.mark } else { self.snapfile };
+        let start = self.start(server);
         let mut downgrade = meta.downgrade.clone();
         if server <= Server::V3_5 {
             server.accepts(self.summary.version.as_deref(), downgrade.as_ref())?;

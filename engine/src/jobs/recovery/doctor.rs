@@ -10,11 +10,12 @@ use crate::{
     jobs::{Input, Words, reading::meant::backups_beside},
 };
 
+pub use crate::keyspace::schema::servers::Server;
 pub use crate::recovery::diagnose::{
     Way,
     cluster::{
         Answer, Choice, DifferenceAnswer, LackingAnswer, LedgerLine, LedgerStatus, LeftOut,
-        MemberAnswer, QuorumAnswer, Recovery, Step, Task,
+        MemberAnswer, QuorumAnswer, Recovery, Refusal, Step, Task,
     },
 };
 
@@ -34,6 +35,32 @@ pub struct Options {
     /// Whether a recovery writes only data dirs. It then reads a compressed snapshot in place if that is the only input, and checks
     /// its digest while it writes.
     pub only_data_dirs: bool,
+    /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each. Only a diagnosis uses it.
+    pub release: Option<Server>,
+}
+
+/// The release of etcd that the static pod in `manifest` runs, by the tag of its image.
+///
+/// # Errors
+/// If the file is no such pod, or the tag names no release from 3.4 to 3.7.
+#[cfg(feature = "kube")]
+pub fn release_of(manifest: &Path) -> Result<Server, Error> {
+    use crate::{
+        base::edited::Wanted,
+        jobs::reading::text::small_text,
+        kubernetes::manifest::{Kind, image},
+    };
+
+    let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
+    let text = small_text(manifest, Wanted::Manifest)?;
+    if Kind::of(&text).is_some() {
+        return Err(refused("the settings of a service name no release of etcd".to_owned()));
+    }
+    let image = image(&text).map_err(|error| refused(error.to_string()))?;
+    let named = image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
+    named.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
+        refused(format!("the image {image:?} names no release of etcd from 3.4 to 3.7"))
+    })
 }
 
 /// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the
@@ -71,7 +98,8 @@ pub fn doctor_with(
     };
     let options = Options { wal_dirs: placed(&options.wal_dirs), ..options.clone() };
     let (paths, readings) = readings(&placed(paths), &options, progress)?;
-    let mut examiner = Examiner::new(&paths, &readings, progress, words);
+    let mut examiner =
+        Examiner::new(&paths, &readings, progress, words).for_release(options.release);
     let mut answer =
         examiner.recovered((options.restored_with_bump, options.quota_bytes))?.1.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {

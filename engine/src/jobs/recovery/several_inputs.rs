@@ -8,6 +8,7 @@ use crate::{
     input::datadir,
     input::member::{LogClaim, Opened, Options, until_still},
     jobs::{Input, Words, backup::shelved::name_newest},
+    keyspace::schema::servers::Server,
     recovery::diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
 };
 
@@ -24,8 +25,10 @@ pub(crate) struct Examiner<'e> {
     words: &'e dyn Words,
     /// Why an input cannot be read, for each path.
     refused: Vec<Option<Error>>,
-    /// Whether to find the times of the revisions.
-    with_times: bool,
+    /// Whether to find the times of the revisions, and the releases that start.
+    diagnoses: bool,
+    /// The release that is to start, if the caller knows it.
+    release: Option<Server>,
 }
 
 impl<'e> Examiner<'e> {
@@ -36,12 +39,17 @@ impl<'e> Examiner<'e> {
         words: &'e dyn Words,
     ) -> Self {
         let refused = paths.iter().map(|_| None).collect();
-        Self { paths, readings, progress, words, refused, with_times: true }
+        Self { paths, readings, progress, words, refused, diagnoses: true, release: None }
     }
 
-    /// Spares the pass that finds the times of the revisions.
-    pub fn without_times(self) -> Self {
-        Self { with_times: false, ..self }
+    /// Judges the data dirs for this release of etcd.
+    pub fn for_release(self, release: Option<Server>) -> Self {
+        Self { release, ..self }
+    }
+
+    /// Spares the passes that find the times of the revisions, and the releases that start.
+    pub fn only_for_state(self) -> Self {
+        Self { diagnoses: false, ..self }
     }
 
     /// Examines the inputs and builds their best state, until their files hold still.
@@ -135,7 +143,14 @@ impl<'e> Examiner<'e> {
         (restored_with_bump, quota_bytes): Known,
     ) -> Result<Recovered, Error> {
         let reading = self.readings.first().map(Options::for_file).unwrap_or_default();
-        let given = Given { reading, restored_with_bump, quota_bytes, unread: self.unread() };
+        let with_neighbours = self.diagnoses && self.release.is_none();
+        let given = Given {
+            reading,
+            with_neighbours,
+            restored_with_bump,
+            quota_bytes,
+            unread: self.unread(),
+        };
         Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)
     }
 
@@ -182,7 +197,12 @@ impl<'e> Examiner<'e> {
             input.settle()?;
             return Err(error);
         }
-        Ok(Examined::of(path, input.into_opened(), (reading, self.with_times), self.progress)?)
+        let mut examined =
+            Examined::of(path, input.into_opened(), (reading, self.diagnoses), self.progress)?;
+        if self.diagnoses {
+            examined.hold_against(self.release);
+        }
+        Ok(examined)
     }
 }
 

@@ -37,6 +37,13 @@ impl Server {
         }
     }
 
+    /// The tested release of the same line as `version`, such as `3.5`, `v3.5.21` or `3.5.21-0`.
+    pub fn of_version(version: &str) -> Option<Server> {
+        let mut numbers = version.strip_prefix('v').unwrap_or(version).split(['.', '-']);
+        let line = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+        Self::ALL.into_iter().find(|server| server.line() == line)
+    }
+
     /// Major and minor version.
     fn line(self) -> (u64, u64) {
         match self {
@@ -133,6 +140,18 @@ pub enum Obstacle {
     /// The entry with this raft index is only known to later releases.
     #[error("entry {0} of the log is a request of a later version")]
     LaterRequest(u64),
+    /// It takes the members from the db, which lacks the one with this id.
+    #[error("the db does not list member {0:x}")]
+    UnlistedMember(u64),
+    /// It takes the roles from the db, which lacks the promotion of the member with this id.
+    #[error("the db lists voter {0:x} as a learner")]
+    LostPromotion(u64),
+    /// It takes the voters from the db, and the real ones are no majority of these.
+    #[error("the db lists so many former voters that no leader is elected")]
+    FormerVoters,
+    /// It finds the segment for the raft snapshot with this index by its name, and no name fits.
+    #[error("no segment of the log is named for entry {0} or an earlier one")]
+    NoSegment(u64),
 }
 
 /// Lists the releases that do not start: `3.5.35 (reason)`, separated by commas. `None` if all of them start.

@@ -16,5 +16,6 @@ mod volumes;
 pub use copy::{Change, Edited};
 pub use error::Error;
 pub use pod::Manifest;
+pub(crate) use pod::image;
 pub(crate) use service::{Copied, Kind, Machine, Service};
 pub use volumes::Directory;

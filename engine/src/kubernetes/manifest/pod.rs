@@ -64,6 +64,14 @@ impl Manifest {
     }
 }
 
+/// Returns the image of the container that runs etcd, whatever its settings are.
+pub(crate) fn image(text: &str) -> Result<String, Error> {
+    let pod = yaml::read(text)?;
+    let containers = &pod["spec"]["containers"];
+    let (container, _) = etcd(containers.as_array().map_or(&[][..], Vec::as_slice))?;
+    Ok(containers[container]["image"].as_str().unwrap_or_default().to_owned())
+}
+
 /// Returns the index of the container that runs etcd, and its settings.
 fn etcd(containers: &[Value]) -> Result<(usize, Settings), Error> {
     let mut found = Vec::new();

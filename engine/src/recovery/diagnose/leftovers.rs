@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::shell,
-    input::datadir::size_bytes,
+    input::datadir::{foreign_lock, size_bytes},
     input::member::{DbState, Opened, Stray, StrayKind},
     input::replay::Base,
 };
@@ -20,7 +20,12 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         found.add(Verdict::Healthy, Finding::warning(Code::Running, Place::File, RUNNING));
     }
     let Some(files) = evidence.opened.files() else { return };
-
+    if let Some(process) = foreign_lock(files) {
+        let message = format!(
+            "the db is locked by {process}, and no server has the log open. etcd waits for this lock, and does not answer meanwhile"
+        );
+        found.warn(Verdict::Recoverable, Code::DbLocked, message);
+    }
     for path in &files.leftovers {
         let stray = evidence.strays.iter().find(|stray| stray.path == *path);
         if let Some(stray) = stray.filter(|stray| stray.is_needed) {

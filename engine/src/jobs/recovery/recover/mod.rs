@@ -98,7 +98,7 @@ pub fn find(
     {
         *only = only.needing(member::Unpack::RecordsOrPages(None));
     }
-    let mut examiner = Examiner::new(&paths, &readings, progress, words).without_times();
+    let mut examiner = Examiner::new(&paths, &readings, progress, words).only_for_state();
     let (mut examined, recovered) =
         examiner.recovered((options.restored_with_bump, options.quota_bytes))?;
     if let Some(error) = examiner.into_unread() {

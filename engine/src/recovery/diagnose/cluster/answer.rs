@@ -132,6 +132,9 @@ pub struct MemberAnswer {
     pub name: Option<String>,
     /// The release of etcd that its cluster ran, such as `3.6`.
     pub version: Option<String>,
+    /// If the caller named no release, and its own starts: those before and after it that do not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_by: Vec<Refusal>,
     /// `voter`, `learner`, `former`, `snapshot` or `unknown`.
     pub role: &'static str,
     /// Whether its log counts for the majority.
@@ -161,6 +164,16 @@ pub struct MemberAnswer {
     /// Findings about this path alone.
     #[serde(serialize_with = "finding::alone")]
     pub findings: Vec<Finding>,
+}
+
+/// A release of etcd that does not start on a data dir.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The release, such as `3.5`.
+    pub version: String,
+    /// What stops it.
+    pub why: String,
 }
 
 /// Differences between two paths.

@@ -56,7 +56,9 @@ impl Examined {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
-        Self::of(path, opened, (options, true), progress)
+        let mut examined = Self::of(path, opened, (options, true), progress)?;
+        examined.hold_against(None);
+        Ok(examined)
     }
 
     /// Like [`Examined::new`]. Finding the times of the revisions takes a pass over all records, which the caller can spare.
@@ -87,6 +89,18 @@ impl Examined {
                 .then(|| Line::detect(&MetaRecords::default(), &log).to_string())
         };
         stored.or_else(by_log)
+    }
+
+    /// The members by the log, if the state does not list the owner of the files: its db is damaged, or it was removed.
+    pub(super) fn logged_members(&self) -> Vec<Member> {
+        let raft = self.opened.as_ref().and_then(Opened::raft_files);
+        let (Some(raft), Some(facts), None) = (raft, &self.facts.log, self.facts.name()) else {
+            return Vec::new();
+        };
+        let (log, snapfiles) = (raft.log(), raft.snapfiles());
+        let before_change = facts.change.as_ref().map(|change| change.index.saturating_sub(1));
+        let indexes = [facts.last().index].into_iter().chain(before_change);
+        indexes.filter_map(|index| proven(&log, &snapfiles, index)).flatten().collect()
     }
 
     /// Creates the entry for a path that could not be opened.
@@ -126,7 +140,9 @@ fn examine(
     };
     let of_member = opened.located().member.is_some();
     let files = opened.files().filter(|_| of_member);
-    let running = files.and_then(datadir::is_running);
+    let running = files.and_then(|files| {
+        Some(datadir::is_running(files)? && datadir::foreign_lock(files).is_none())
+    });
     let mut strays = Vec::new();
     let mut judged = match (files, &verification) {
         (Some(_), _) => {

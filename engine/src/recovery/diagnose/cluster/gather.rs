@@ -71,9 +71,13 @@ pub(crate) fn recovered(
         files: &best.files,
         command,
     };
-    let mut answer = judge_checked(&gathered, &checked, given);
+    let logged: Vec<Member> = examined.iter().flat_map(Examined::logged_members).collect();
+    let mut answer = judge_checked(&gathered, &checked, given, &logged);
     for (member, examined) in answer.members.iter_mut().zip(examined) {
         member.version = examined.version();
+        if given.with_neighbours {
+            member.refused_by = examined.refusing_neighbours();
+        }
     }
     let (roster, _) = Roster::of_new_cluster(&gathered, &checked);
     let chosen = gathered.chosen();

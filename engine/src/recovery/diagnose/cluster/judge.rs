@@ -19,6 +19,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::ids::MemberId,
     keyspace::mvcc::KeyName,
+    keyspace::schema::members::Member,
     recovery::diagnose::{Diagnosis, Verdict},
     recovery::start_command::DEFAULT_QUOTA,
 };
@@ -39,11 +40,16 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
                 ..Recovery::default()
             }
         });
-    judge_checked(gathered, &Checked { recovery, ..Checked::default() }, &Given::default())
+    judge_checked(gathered, &Checked { recovery, ..Checked::default() }, &Given::default(), &[])
 }
 
-/// Creates the answer about a checked state.
-pub(super) fn judge_checked(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Answer {
+/// Creates the answer about a checked state. `logged` are members that only the logs may name.
+pub(super) fn judge_checked(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+    logged: &[Member],
+) -> Answer {
     let mut found: Vec<Finding> =
         given.unread.iter().filter_map(|place| unreadable(gathered, *place)).collect();
     match &gathered.survey.kinship {
@@ -93,7 +99,7 @@ pub(super) fn judge_checked(gathered: &Gathered<'_>, checked: &Checked, given: &
         // The verdict is that on the chosen state, but the exit code covers every path.
         summary += "; another path needs attention";
     }
-    let next = steps::next(gathered, checked, given);
+    let next = steps::next(gathered, checked, given, logged);
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let initial_cluster = roster.initial_cluster(&voters);
     Answer {
@@ -632,6 +638,7 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             cluster_id: one.cluster.map(|id| id.to_string()),
             name: one.name().map(str::to_owned),
             version: None,
+            refused_by: Vec::new(),
             role: match standing.role {
                 _ if one.is_file => "snapshot",
                 Role::Voter => "voter",

@@ -103,10 +103,15 @@ fn tls_needs_files_that_only_the_operator_knows() {
     assert!(start.contains("--peer-cert-file /path/to/peer.crt"), "{start}");
 }
 
-/// The commands if `change` was applied to each of these facts.
+/// The commands if `change` was applied to each of these facts, and no other member runs.
 fn commands(mut facts: Vec<Facts>, change: impl Fn(&mut Facts)) -> Vec<String> {
     facts.iter_mut().for_each(change);
-    answer(&facts).next.into_iter().map(|step| step.command).collect()
+    let others_run = |only_if: &String| only_if.contains("other members still run");
+    let steps = answer(&facts).next.into_iter();
+    steps
+        .filter(|step| !step.only_if.as_ref().is_some_and(others_run))
+        .map(|step| step.command)
+        .collect()
 }
 
 #[test]

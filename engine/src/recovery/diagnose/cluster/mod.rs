@@ -35,6 +35,8 @@ mod losses;
 mod pair;
 mod recover;
 mod recovery;
+mod rejoin;
+mod release;
 mod replace;
 mod roster;
 mod rules;
@@ -51,7 +53,7 @@ mod survey;
 mod task;
 mod words;
 
-pub use answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer};
+pub use answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer, Refusal};
 pub use contents::{Content, Contents, Differing, Held};
 pub(crate) use distribution::Distribution;
 pub use examined::Examined;

@@ -56,9 +56,7 @@ impl Good {
 
     /// The client URLs of each voter. A learner refuses most requests.
     pub(super) fn client_urls(&self, gathered: &Gathered<'_>) -> Vec<Vec<String>> {
-        let roster = Roster::new(gathered);
-        let members = self.voters.iter().filter_map(|id| roster.member(*id));
-        members.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty()).collect()
+        Roster::new(gathered).client_urls(&self.voters)
     }
 }
 
@@ -277,7 +275,7 @@ pub(super) fn replace(
 
 /// How a lost member joins its cluster again.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
+pub(super) enum Role {
     /// As the learner that it was.
     Learner,
     /// As a learner that becomes a voter.
@@ -312,6 +310,9 @@ impl When {
             Some(one) if one.verdict() == Some(Verdict::Healthy) => {
                 Self::Always(format!("the data dir of {shown} does not fit the others"))
             }
+            Some(one) if one.has(Code::RefusingRelease) => {
+                Self::OnlyIf(format!("only if {shown} cannot run a release that its files suit"))
+            }
             Some(_) => Self::Always(format!("the data dir of {shown} is damaged")),
         }
     }
@@ -326,19 +327,19 @@ impl When {
 }
 
 /// A lost member that joins its cluster again.
-struct Returning<'r> {
-    roster: &'r Roster,
-    etcdctl: &'r Etcdctl,
-    member: &'r Member,
-    role: Role,
+pub(super) struct Returning<'r> {
+    pub roster: &'r Roster,
+    pub etcdctl: &'r Etcdctl,
+    pub member: &'r Member,
+    pub role: Role,
     /// Whether other voters are missing, which may still be in the cluster.
-    missing: bool,
+    pub missing: bool,
 }
 
 impl Returning<'_> {
     /// Returns the steps. `here` is its old dir, and `members` are all members of the cluster by then, including this
     /// one.
-    fn steps(&self, here: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
+    pub fn steps(&self, here: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
         let mut steps = Vec::new();
         let Self { roster, etcdctl, member, role, missing } = self;
         let shown = roster.display_name(member.id);
@@ -350,7 +351,7 @@ impl Returning<'_> {
             let moves: Vec<String> =
                 dirs.into_iter().flatten().map(|dir| renamed(dir, ".damaged")).collect();
             steps.push(step(
-                format!("on the node of {shown}, {ORIGINAL}: move its old data dir away"),
+                format!("on the node of {shown}, {ORIGINAL}: stop its etcd so that nothing restarts it, and move its old data dir away. Of a mount point, move the folder `member`"),
                 moves.join(" && "),
             ));
         }
@@ -425,7 +426,7 @@ fn moved_aside(files: &[PathBuf]) -> String {
 
 /// A command that adds `end` to the name of `path`.
 fn renamed(path: &Path, end: &str) -> String {
-    let mut new = path.to_path_buf().into_os_string();
+    let mut new = path.components().as_path().as_os_str().to_owned();
     new.push(end);
     shell::line(["mv".as_ref(), &*shell::operand(path), &shell::operand(&new)])
 }

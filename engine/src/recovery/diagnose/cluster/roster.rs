@@ -29,6 +29,11 @@ pub(super) struct Roster {
 
 impl Roster {
     pub(super) fn new(gathered: &Gathered<'_>) -> Self {
+        Self::with(gathered, &[])
+    }
+
+    /// Also knows the members `logged`, which no state may list.
+    pub(super) fn with(gathered: &Gathered<'_>, logged: &[Member]) -> Self {
         let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
         let chosen = gathered.chosen().into_iter();
         for state in chosen.chain(gathered.facts).filter_map(|one| one.state.as_ref()) {
@@ -45,6 +50,9 @@ impl Roster {
                     known.peer_urls.clone_from(&member.peer_urls);
                 }
             }
+        }
+        for member in logged {
+            members.entry(member.id).or_insert_with(|| member.clone());
         }
         for member in members.values_mut() {
             if !is_usable(&member.name) {
@@ -72,6 +80,12 @@ impl Roster {
 
     pub(super) fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.get(&id).filter(|member| !member.peer_urls.is_empty())
+    }
+
+    /// The client URLs of each of these members, as far as they are known.
+    pub(super) fn client_urls(&self, ids: &[MemberId]) -> Vec<Vec<String>> {
+        let members = ids.iter().filter_map(|id| self.member(*id));
+        members.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty()).collect()
     }
 
     /// How to start this member, with its name in the new cluster.

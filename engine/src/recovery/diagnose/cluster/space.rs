@@ -17,8 +17,13 @@ pub(super) fn free_space(gathered: &Gathered<'_>, urls: &[Vec<String>], steps: &
     // Each member must be defragmented once.
     let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
     let all = Etcdctl::new(gathered, &urls);
+    let once = if gathered.facts.iter().all(|one| one.running || one.is_file) {
+        ""
+    } else {
+        "once they run: "
+    };
     let mut first = format!(
-        "once they run: the alarm NOSPACE is active, so the cluster refuses writes until the next steps are done{}. ",
+        "{once}the alarm NOSPACE is active, so the cluster refuses writes until the next steps are done{}. ",
         all.to_fill_in()
     );
     // A server refuses to compact the same revision twice.

@@ -12,16 +12,18 @@ use super::{
     inputs::Given,
     losses::named,
     recover::{base, command, recover},
+    rejoin::Rest,
     replace::{Good, replace, start},
     space::free_space,
     step::Step,
     survey::{Kinship, Standing},
     task::Task,
-    words::{limit, step},
+    words::{limit, listed, step},
 };
 use crate::{
     base::{finding::Code, shell},
     input::member::StrayKind,
+    keyspace::schema::members::Member,
     recovery::diagnose::{Verdict, Way},
 };
 
@@ -49,7 +51,13 @@ impl Next {
 }
 
 /// Lists the steps.
-pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Next {
+pub(super) fn next(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+    logged: &[Member],
+) -> Next {
+    let rest = Rest::new(gathered, logged);
     let mut next = Next::default();
     let all: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend("check the data dir inside that path", inside(gathered));
@@ -57,6 +65,12 @@ pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) ->
         let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may hold writes that \
                    the others lack, so there is no plan for a new cluster";
         next.extend("correct the paths, and check again", [step(why, doctor(gathered, &all))]);
+    }
+    next.extend("end the process that has locked the db", locked(gathered));
+    if frees_space_first(gathered) {
+        let mut steps = Vec::new();
+        rest.free_space(&mut steps);
+        next.extend("compact and defragment, then disarm the alarm NOSPACE", steps);
     }
     next.add(|steps| Some(running(gathered, steps)));
     next.add(|steps| {
@@ -98,12 +112,17 @@ pub(super) fn next(gathered: &Gathered<'_>, checked: &Checked, given: &Given) ->
                 choices(gathered, checked).into_iter().chain(others),
             );
         }
-        Kinship::One => of_one_history(gathered, (checked, given), &mut next),
+        Kinship::One => of_one_history(gathered, (checked, given), &rest, &mut next),
     }
     next
 }
 
-fn of_one_history(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), next: &mut Next) {
+fn of_one_history(
+    gathered: &Gathered<'_>,
+    (checked, given): (&Checked, &Given),
+    rest: &Rest<'_>,
+    next: &mut Next,
+) {
     let chosen = gathered.chosen();
     let quorum = gathered.survey.quorum.as_ref().filter(|quorum| quorum.majority);
     let quorum = quorum.filter(|_| chosen.is_some_and(|chosen| !chosen.is_file));
@@ -111,10 +130,18 @@ fn of_one_history(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given),
     let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
     if let Some((quorum, good)) = &majority {
         next.add(|steps| start(gathered, checked, (quorum, good), steps));
-        free_space(gathered, &good.client_urls(gathered), &mut next.steps);
+        let urls = good.client_urls(gathered);
+        if !frees_space_first(gathered) {
+            free_space(gathered, &urls, &mut next.steps);
+        }
         replace(gathered, quorum, good, &mut next.steps);
+        let removed = rest.removed(&urls.concat(), &mut next.steps);
+        if let Some(first) = next.first.as_mut().filter(|_| !removed.is_empty()) {
+            *first += &format!(", then add {} again", listed(&removed));
+        }
     } else {
         next.extend("find the missing logs", find_logs(gathered));
+        next.add(|steps| rest.minority(steps));
     }
     if let Some(Obstacle::Unsure(..)) = checked.obstacle {
         let why = "pass only the backup that the cluster was restored from, and replace N with the bump of that restore, or with 0 \
@@ -135,6 +162,19 @@ fn of_one_history(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given),
             next.add(|steps| recover(gathered, (checked, given), chosen, majority.is_some(), steps))
         }
     }
+}
+
+/// Whether members run, and no step starts others that need space too.
+fn frees_space_first(gathered: &Gathered<'_>) -> bool {
+    let has_majority = gathered.survey.quorum.as_ref().is_some_and(|quorum| quorum.majority);
+    let waits = |one: &Facts| one.starts.is_some() && !one.running;
+    gathered.runs() && !(has_majority && gathered.facts.iter().any(waits))
+}
+
+fn locked(gathered: &Gathered<'_>) -> Option<Step> {
+    gathered.facts.iter().find(|one| one.has(Code::DbLocked))?;
+    let why = "let the process that has locked the db finish, or end it. A server that waits then goes on. This lists all locks";
+    Some(step(why, "lslocks -u"))
 }
 
 fn doctor(gathered: &Gathered<'_>, places: &[usize]) -> String {
@@ -316,7 +356,8 @@ fn nothing_chosen(
         since_restore(gathered, number, one, &mut *steps);
         let foreign_host = one.has(Code::BigEndian);
         // An intact path needs no salvage, and salvage cannot read big-endian files.
-        let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss) && steps.is_empty();
+        let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss)
+            && steps.iter().all(|step| step.only_if.is_some());
         if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way || foreign_host {
             continue;
         }

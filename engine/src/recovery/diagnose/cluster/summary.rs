@@ -6,7 +6,10 @@ use super::{
     gathered::Gathered,
     survey::Kinship,
 };
-use crate::{base::finding::counted, recovery::diagnose::Verdict};
+use crate::{
+    base::finding::{Code, counted},
+    recovery::diagnose::Verdict,
+};
 
 /// The verdict on the chosen state. If there is none, at best `recoverable-with-loss`.
 pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
@@ -22,6 +25,10 @@ pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
 
     let cannot_start = outvoted
         || is_unread
+        || gathered
+            .facts
+            .iter()
+            .any(|one| one.has(Code::DbLocked) || one.has(Code::RefusingRelease))
         || !checked.apart.is_empty()
         || (only_voter.is_some_and(|it| !it.majority) && !gathered.runs())
         || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.runs());
@@ -91,7 +98,19 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         (None, None) => return nothing_chosen(gathered).to_owned(),
     };
     let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
-    [state, votes].into_iter().flatten().collect::<Vec<_>>().join("; ")
+    let hindrances = [
+        (Code::DbLocked, "another process has locked the db"),
+        (Code::RefusingRelease, "the files do not suit this release of etcd"),
+        (Code::Removed, "a member was removed"),
+        (Code::Nospace, "the alarm NOSPACE is active"),
+    ];
+    let hindrance =
+        hindrances.into_iter().find(|(code, _)| gathered.facts.iter().any(|one| one.has(*code)));
+    [state, hindrance.map(|(_, words)| words.to_owned()), votes]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {

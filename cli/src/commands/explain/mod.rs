@@ -1,4 +1,7 @@
-//! `explain`: explains findings.
+//! `explain`: explains findings, and messages in etcd's log.
+
+mod log;
+mod messages;
 
 use anyhow::Result;
 use etcdsnap_engine::finding::Code;
@@ -6,7 +9,7 @@ use serde::Serialize;
 
 use super::Context;
 use crate::{
-    args::{Explain, Format},
+    args::{Explain, Format, Question},
     exit::Answer,
     hint,
     output::{self, Table, wrapped},
@@ -39,11 +42,14 @@ impl Json {
     }
 }
 
-/// Explains one code, or lists all codes.
+/// Explains a code or a log, or lists what it knows.
 pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
     let format = context.global.format;
-    Ok(Answer::sound(match args.code {
-        Some(code) => one(format, &Json::of(code))?,
+    Ok(Answer::sound(match &args.question {
+        Some(Question::Code(code)) => one(format, &Json::of(*code))?,
+        Some(Question::Text(text)) => return log::of_text(format, text),
+        Some(Question::Log) => return log::of_input(format),
+        None if args.messages => log::all(format)?,
         None => all(format)?,
     }))
 }

@@ -1,0 +1,223 @@
+//! The steps that bring single members back into a cluster that goes on without them. No file shows whether it does, so
+//! each step names its situation.
+
+use super::{
+    distribution::Distribution,
+    etcdctl::{Etcdctl, again},
+    facts::{Conf, Facts},
+    gathered::Gathered,
+    replace::{Returning, Role},
+    roster::Roster,
+    space::free_space,
+    step::Step,
+    survey::{self, Discount},
+    words::{limit, listed, step},
+};
+use crate::{
+    base::{finding::Code, ids::MemberId},
+    keyspace::schema::members::Member,
+    recovery::diagnose::Verdict,
+};
+
+const OTHERS_RUN: &str = "only if the other members still run";
+
+/// The cluster, as the files last knew it.
+pub(super) struct Rest<'r> {
+    gathered: &'r Gathered<'r>,
+    roster: Roster,
+    conf: Conf,
+}
+
+impl<'r> Rest<'r> {
+    pub fn new(gathered: &'r Gathered<'r>, logged: &[Member]) -> Self {
+        let by_logs = gathered.survey.quorum.as_ref().map(|quorum| &quorum.conf);
+        let by_db = || gathered.facts.iter().find_map(|one| Some(&one.log.as_ref()?.conf));
+        let conf = by_logs.or_else(by_db).cloned().unwrap_or_default();
+        Self { gathered, roster: Roster::with(gathered, logged), conf }
+    }
+
+    /// The newest dir of each member that does not run.
+    fn stopped(&self) -> impl Iterator<Item = (&'r Facts, &'r survey::Standing)> + use<'r> {
+        self.gathered.facts.iter().zip(&self.gathered.survey.standings).filter(|(one, standing)| {
+            let is_older = matches!(standing.discount, Some(Discount::Older(_)));
+            let has_data = one.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
+            has_data && !(one.is_file || one.running || is_older)
+        })
+    }
+
+    /// The voters that may be running. Those that are known to run come first.
+    fn others(&self) -> Vec<MemberId> {
+        let voters = self.conf.voters.iter().map(|id| MemberId(*id));
+        let mut others = self
+            .roster
+            .sorted(voters.filter(|id| self.stopped().all(|(one, _)| one.member != Some(*id))));
+        others.sort_by_key(|id| self.gathered.facts.iter().all(|one| one.member != Some(*id)));
+        others
+    }
+
+    /// Adds the steps that end the alarm NOSPACE of running members.
+    pub fn free_space(&self, steps: &mut Vec<Step>) {
+        free_space(self.gathered, &self.roster.client_urls(&self.others()), steps);
+    }
+
+    /// Adds the steps for dirs without which a majority may be running, and returns what they do.
+    pub fn minority(&self, steps: &mut Vec<Step>) -> Option<String> {
+        let mut up = self.others();
+        let nameless = self.stopped().filter(|(one, _)| one.member.is_none()).count();
+        self.stopped()
+            .next()
+            .filter(|_| up.len().saturating_sub(nameless) >= self.conf.majority())?;
+        let etcdctl = Etcdctl::new(self.gathered, &self.roster.client_urls(&up).concat());
+        let why = format!(
+            "see whether they have a leader. If so, they have every write, and a new cluster from these files would lose the later ones{}",
+            etcdctl.to_fill_in()
+        );
+        let mut first = vec![step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]))];
+        let (mut what, mut broken, mut intact) = (Vec::new(), Vec::new(), Vec::new());
+        for (one, standing) in self.stopped() {
+            let is_member = standing.role != survey::Role::Former && standing.discount.is_none();
+            let starts =
+                one.starts.as_ref().is_some_and(Vec::is_empty) || one.has(Code::RefusingRelease);
+            if is_member && starts {
+                what.push(format!("start {}", self.shown(one)));
+                first.push(self.start(one));
+                up.extend(one.member.filter(|id| self.conf.voters.contains(&id.0)));
+                // A new member gets the same versions and the same log from its leader.
+                intact.extend((!one.has(Code::RefusingRelease)).then_some(one));
+            } else if !self.is_replaced(one) {
+                what.push(format!("replace {}", self.shown(one)));
+                broken.push(one);
+            }
+        }
+        what.first()?;
+        if !self.gathered.runs() {
+            free_space(self.gathered, &self.roster.client_urls(&up), &mut first);
+        }
+        first.extend(self.replace(&broken, &etcdctl));
+        limit(&mut first, OTHERS_RUN);
+        steps.append(&mut first);
+        let mut later = self.replace(&intact, &etcdctl);
+        limit(
+            &mut later,
+            &format!(
+                "{OTHERS_RUN}, and that start fails, as with \"permanently removed\" or \"tocommit is out of range\""
+            ),
+        );
+        steps.append(&mut later);
+        Some(format!("see whether the other members run, then {}", listed(&what)))
+    }
+
+    /// Adds the steps for the members that a majority has removed, and returns their names. `urls` reach that majority.
+    pub fn removed(&self, urls: &[String], steps: &mut Vec<Step>) -> Vec<String> {
+        let former = self.stopped().filter(|(one, standing)| {
+            standing.role == survey::Role::Former && !self.is_replaced(one)
+        });
+        let mut names = Vec::new();
+        for (one, _) in former {
+            let mut new = self.join(one, &[], &Etcdctl::new(self.gathered, urls));
+            limit(
+                &mut new,
+                &format!("only if {}, which was removed, is to be a member again", self.shown(one)),
+            );
+            steps.append(&mut new);
+            names.push(self.shown(one));
+        }
+        names
+    }
+
+    fn members(&self) -> impl Iterator<Item = MemberId> {
+        self.conf.voters.iter().chain(&self.conf.learners).map(|id| MemberId(*id))
+    }
+
+    /// Whether another member has taken the address of this one.
+    fn is_replaced(&self, one: &Facts) -> bool {
+        let Some(own) = one.member.and_then(|id| self.roster.member(id)) else { return false };
+        let mut others =
+            self.members().filter(|id| *id != own.id).filter_map(|id| self.roster.member(id));
+        others.any(|other| other.peer_urls.iter().any(|url| own.peer_urls.contains(url)))
+    }
+
+    fn shown(&self, one: &Facts) -> String {
+        one.member.map_or_else(
+            || format!("the member of {}", one.path.display()),
+            |id| self.roster.display_name(id),
+        )
+    }
+
+    fn start(&self, one: &Facts) -> Step {
+        let unit = Distribution::of(self.gathered.facts).map_or("etcd", |one| one.unit);
+        let how = match one.verdict() {
+            _ if one.has(Code::RefusingRelease) => ", with a release that its files suit",
+            Some(Verdict::Healthy) => "",
+            _ => ", after you have seen to the warnings",
+        };
+        let why = format!(
+            "start {} on its node and its own data dir{how}. It then catches up. For a static pod, put its manifest back instead",
+            self.shown(one)
+        );
+        step(why, format!("systemctl start {unit}"))
+    }
+
+    /// etcd adds a member only if it reaches all voters, so all are removed first.
+    fn replace(&self, dirs: &[&Facts], etcdctl: &Etcdctl) -> Vec<Step> {
+        let mut steps: Vec<Step> = dirs.iter().map(|one| self.remove(one, etcdctl)).collect();
+        let mut waiting = dirs;
+        while let [one, later @ ..] = waiting {
+            steps.extend(self.join(one, later, etcdctl));
+            waiting = later;
+        }
+        steps
+    }
+
+    fn remove(&self, one: &Facts, etcdctl: &Etcdctl) -> Step {
+        let (shown, list) = (self.shown(one), etcdctl.line(&["member", "list"]));
+        match one.member {
+            _ if Distribution::of(self.gathered.facts).is_some() => step(
+                format!("delete the node of {shown}, which removes its member"),
+                "kubectl delete node NAME",
+            ),
+            Some(id) => {
+                let remove = etcdctl.line(&["member", "remove", &id.to_string()]);
+                step(
+                    format!("remove {shown} from the cluster, if that still lists it"),
+                    again(&format!("list=$({list}) && case $list in *{id},*) {remove};; esac")),
+                )
+            }
+            None => step(
+                format!(
+                    "remove {shown}. Its files do not say which one it is: take ID from `{list}`"
+                ),
+                again(&etcdctl.line(&["member", "remove", "ID"])),
+            ),
+        }
+    }
+
+    /// The steps that add a removed member. Those in `later` are not in the cluster by then.
+    fn join(&self, one: &Facts, later: &[&Facts], etcdctl: &Etcdctl) -> Vec<Step> {
+        let shown = self.shown(one);
+        if let Some(distribution) = Distribution::of(self.gathered.facts) {
+            return vec![distribution.rejoin(&format!("on the node of {shown}"))];
+        }
+        let Some(member) = one.member.and_then(|id| self.roster.member(id)) else {
+            let why = format!(
+                "stop {shown}, and move its data dir away. Add it with NAME and URL from its unit or manifest, and start it with the \
+                 settings that this prints"
+            );
+            return vec![step(
+                why,
+                again(&etcdctl.line(&["member", "add", "NAME", "--peer-urls=URL"])),
+            )];
+        };
+        // etcd allows only one learner by default.
+        let role = match self.conf.learners.as_slice() {
+            [] => Role::Promoted,
+            learners if learners.contains(&member.id.0) => Role::Learner,
+            _ => Role::Voter,
+        };
+        let stays =
+            |id: &MemberId| *id != member.id && later.iter().all(|one| one.member != Some(*id));
+        let members = self.roster.sorted(self.members().filter(stays).chain([member.id]));
+        Returning { roster: &self.roster, etcdctl, member, role, missing: true }
+            .steps(Some(one), &members)
+    }
+}
