@@ -1,5 +1,7 @@
 //! `save` and `convert`: write a snapshot.
 
+use std::time::SystemTime;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
@@ -121,7 +123,8 @@ fn finish(
                 &format!("{}: {path}\n", if pruned.dry_run { "would remove" } else { "removed" });
         } else if one.backup.damaged
             || one.backup.problem.is_some()
-            || one.reasons.contains(&"dated in the future")
+            || one.backup.revision.is_none()
+            || one.backup.time > SystemTime::now().into()
         {
             say(&format!(
                 "warning: {path} stays and counts for no rule: {}",

@@ -63,6 +63,7 @@ impl Server {
             .stdin(Stdio::null())
             .output()
             .with_context(wrong)?;
+        ensure!(ran.status.success(), wrong());
         let said = String::from_utf8_lossy(&ran.stdout);
         let version = said.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         Ok(Self { path, version: version.unwrap_or("of an unknown version").to_owned() })
@@ -85,11 +86,13 @@ impl Server {
         let in_memory = reading.unpacking.has_plaintext().then(|| in_memory(bytes)).flatten();
         let enclosure = Enclosure::new(&in_memory.clone().unwrap_or_else(env::temp_dir))?;
         let data = enclosure.path().join("data");
-        backup.restore(
-            restore::Options::one_member(NAME, PEER_URL, &data),
-            in_memory.is_some(),
-            progress,
-        )?;
+        backup
+            .restore(
+                restore::Options::one_member(NAME, PEER_URL, &data),
+                in_memory.is_some(),
+                progress,
+            )
+            .context("the data dir of a rehearsal goes to TMPDIR, which can name a tmpfs")?;
         let mut command = enclosure.command(&self.path);
         let settings = Settings::with_token(admit_root(&mut command, enclosure.path())?);
         // The path of a socket has at most 107 bytes, and TMPDIR may be longer.

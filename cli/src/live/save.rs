@@ -53,6 +53,9 @@ pub fn save(
     if options.dry_run {
         let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
         context.say_replaced(&expected.output);
+        if !args.keep.policy().is_empty() {
+            context.warn("note: a real run also prunes; `etcdsnap prune --dry-run` shows what the rules keep");
+        }
         return Ok(Answer::sound(match context.global.format {
             Format::Json => output::json(&expected)?,
             _ => output::planned(&expected.planned) + &source(&expected.sender, None) + DRY_RUN,

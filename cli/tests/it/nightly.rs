@@ -128,6 +128,12 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
         let said = shown(dir, &format!("save {words}"), code);
         assert!(said.contains(told) && shelf(dir) == [old.clone()].into(), "{said}");
     }
+    fs::write(dir.join(&old), "").unwrap();
+    assert!(
+        shown(dir, "save n1 shelf/ --keep-last 1 --metrics m.prom -q", 0)
+            .contains(&format!("warning: {old} stays"))
+    );
+    assert!(shown(dir, "verify plain.db --metrics m.prom", 2).contains("its own file"));
 }
 
 #[test]
@@ -226,6 +232,9 @@ fn eight_shards_verify_each_backup_of_a_thousand_clusters_once() {
     sh(dir, "mv shelf moved");
     assert_eq!(paths(&shard("moved", 3)), paths(&shards[3]));
     assert_eq!((0..8).map(|index| shard("moved/cluster-99", index).len()).sum::<usize>(), 1);
+    let globbed =
+        Vec::from_iter((20..60).map(|cluster| format!("moved/cluster-{cluster}"))).join(" ");
+    assert!((1..20).contains(&shard(&globbed, 0).len()));
     for words in ["shelf --shard 0/2", "shelf --shard 1/2", "moved --shard 8/8"] {
         shown(dir, &format!("verify {words}"), 2);
     }

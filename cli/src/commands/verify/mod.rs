@@ -4,7 +4,7 @@ mod jobs;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     Error, ErrorKind,
     finding::{Severity, causes, counted},
@@ -54,6 +54,17 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
         &args.metrics_label,
         (&sources, Path::new("-")),
     )?;
+    let before = args
+        .metrics
+        .as_ref()
+        .and_then(|file| std::fs::read_to_string(file).ok())
+        .unwrap_or_default();
+    let is_foreign =
+        ["etcdsnap_save_", "etcdsnap_archive_"].iter().any(|name| before.contains(name));
+    ensure!(
+        !is_foreign,
+        "the file of --metrics has the gauges of another command: give each its own file"
+    );
     let mut counts = None;
     let answer = verify(context, args, &mut counts);
     let is_success = answer.as_ref().is_ok_and(|answer| context.exit(answer.exit) == Exit::Sound);

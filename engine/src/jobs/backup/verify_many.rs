@@ -112,7 +112,9 @@ pub fn verify_jobs(
     let (started, reading) = (Instant::now(), &options.each.reading);
     let (mut companions, mut jobs) = (Vec::new(), Jobs::default());
     let listed = Vec::from_iter(
-        paths.iter().flat_map(|path| list(path, options, &mut companions, progress)),
+        paths
+            .iter()
+            .flat_map(|path| list(path, paths.len() == 1, options, &mut companions, progress)),
     );
     let inputs = Vec::from_iter(listed.iter().map(|one| one.path.clone()));
     let sources: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
@@ -153,16 +155,18 @@ pub fn verify_jobs(
 /// The inputs of this shard that `top` is or holds.
 fn list(
     top: &Path,
+    is_alone: bool,
     options: &Options,
     companions: &mut Vec<Companion>,
     progress: &dyn Progress,
 ) -> Vec<Listed> {
-    // Shards may mount the shelf at different places.
-    let below = |path: &Path| path.strip_prefix(top).unwrap_or(path).to_owned();
+    // Shards may mount one shelf at different places. Among several, its path tells the jobs apart.
+    let root = if is_alone { top } else { Path::new("") };
+    let below = |path: &Path| path.strip_prefix(root).unwrap_or(path).to_owned();
     let is_own = |job: &Path| options.shard.is_none_or(|shard| shard.has(job));
     // Folders such as `cluster-1` and `cluster-2` are not two nights of one job.
     let job_of = |path: &Path, shown: PathBuf| {
-        if path.is_dir() { job(&shown.join("member")) } else { job(&shown) }
+        if path.is_dir() { job(&shown.join("member")).with_file_name("") } else { job(&shown) }
     };
     let mut shelf = match shelf(top, &|path| is_own(&job_of(path, below(path))), options, progress)
     {
@@ -190,7 +194,7 @@ fn list(
     companions.extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path)));
     let items = shelf.items.into_iter().map(|item| {
         let path = item.file.path;
-        Listed { job: top.join(job_of(&path, below(&path))), path, chain: Ok(item.chain) }
+        Listed { job: root.join(job_of(&path, below(&path))), path, chain: Ok(item.chain) }
     });
     let archives = shelf.archives.into_iter().filter(|path| is_own(&below(path)));
     items.chain(archives.map(|path| Listed { job: path.clone(), path, chain: Ok(None) })).collect()
