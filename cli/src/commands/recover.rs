@@ -54,6 +54,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         options.quota_bytes = options.quota_bytes.or(quota);
     }
     let paths = &args.evidence.paths;
+    options.find_logs(paths, &manifests);
     options.reading.moment =
         args::When { rev: args.parts.rev.unwrap_or_default(), at: args.parts.at }.moment();
     input::say_understood(context, args.parts.at);
@@ -244,7 +245,9 @@ impl Recovering<'_> {
             false if self.recovery.left_out.is_empty() => ("RECOVERED WITH DOUBT", "see below"),
             false => ("RECOVERED WITH LOSS", "see below"),
         };
-        let word = if self.args.dry_run { format!("WOULD BE {word}") } else { word.to_owned() };
+        let is_plan = !self.args.plan_from.is_empty() && self.args.all_members.is_none();
+        let word =
+            if self.args.dry_run || is_plan { format!("WOULD BE {word}") } else { word.to_owned() };
         let applied = counted(*entries_applied, "entry", "entries");
         let mut text = wrapped(
             &format!("{word}: "),

@@ -39,6 +39,38 @@ fn the_new_data_goes_to_the_old_path() {
 }
 
 #[test]
+fn the_settings_of_a_node_name_its_log_and_its_release() {
+    let dir = case("back-from-3-7");
+    let (dir, root) = (dir.path(), dir.path().display());
+    let right = said(dir, "restore data --dry-run", 0)["entriesReplayed"].clone();
+    fs::rename(dir.join("data/member/wal"), dir.join("log")).unwrap();
+    let pod = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "etcd"}, "spec": {
+        "containers": [{
+            "name": "etcd",
+            "image": "etcd:3.6.4-0",
+            "command": ["etcd", "--name=m1", "--initial-advertise-peer-urls=http://127.0.0.1:2380", "--data-dir=/data", "--wal-dir=/log"],
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "log", "mountPath": "/log"}],
+        }],
+        "volumes": [{"name": "data", "hostPath": {"path": format!("{root}/data")}}, {"name": "log", "hostPath": {"path": format!("{root}/log")}}],
+    }});
+    write(dir, "etcd.json", &format!("{pod:#}"));
+    for command in ["restore", "recover"] {
+        let line = format!("{command} data --manifest etcd.json --dry-run");
+        let told = shown(dir, &line, 0);
+        assert!(
+            told.contains(&format!("WAL entries applied: {right};"))
+                && told.contains("manifest's image"),
+            "{told}"
+        );
+        assert!(!shown(dir, &format!("{line} --for-etcd 3.6"), 0).contains("manifest's image"));
+    }
+    assert!(
+        shown(dir, "doctor data --manifest etcd.json --for-etcd 3.7", 0).starts_with("HEALTHY")
+    );
+    assert!(shown(dir, "recover data --plan-from etcd.json", 0).starts_with("WOULD BE"));
+}
+
+#[test]
 fn drop_ins_apply_in_the_order_of_systemd() {
     let dir = case("unit-drop-in");
     let (dir, unit) = (dir.path(), "lib/systemd/system/etcd.service");

@@ -24,6 +24,7 @@ use crate::{
 /// Diagnoses the given paths and prints the next steps.
 pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     let mut options = options(context, &args.evidence)?;
+    options.find_logs(&args.evidence.paths, args.manifest.as_slice());
     options.release = match (args.for_etcd, &args.manifest) {
         (None, Some(manifest)) => Some(release_of(manifest).map_err(|error| {
             anyhow!("{}; pass what `etcd --version` prints as --for-etcd", engine_sentence(&error))

@@ -78,6 +78,7 @@ pub const ALL: &[Message] = &[
         variants: &[
             "failed to recover v3 backend from snapshot",
             "failed to find database snapshot file",
+            "failed to find [SNAPSHOT-INDEX].snap.db",
             "database file…does not match with snapshot",
             "database file…of the backend is missing",
         ],

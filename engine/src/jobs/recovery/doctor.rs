@@ -39,6 +39,23 @@ pub struct Options {
     pub release: Option<Server>,
 }
 
+#[cfg(feature = "kube")]
+impl Options {
+    /// Unless it has WAL dirs, takes them from the `manifests` whose data dirs are among `paths`.
+    pub fn find_logs(&mut self, paths: &[PathBuf], manifests: &[PathBuf]) {
+        let log_of = |path: &PathBuf| super::restore_nodes::log_of(path, manifests);
+        if self.wal_dirs.is_empty() && paths.iter().any(|path| log_of(path).is_some()) {
+            let dirs = paths.iter().filter(|path| {
+                paths.len() == 1 || LogClaim::of(path, &self.reading) == LogClaim::Member
+            });
+            let usual = |path: &PathBuf| {
+                path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
+            };
+            self.wal_dirs = dirs.map(|path| log_of(path).unwrap_or_else(|| usual(path))).collect();
+        }
+    }
+}
+
 /// The release of etcd that the static pod in `manifest` runs, by the tag of its image.
 ///
 /// # Errors

@@ -115,6 +115,8 @@ pub struct Contents {
     pub disable_auth: bool,
     /// The release that must start on the data, although a later one wrote it. This also ends a downgrade.
     pub for_etcd: Option<ReleaseLine>,
+    /// The oldest release that the manifests of the nodes name.
+    pub(crate) server: Option<crate::keyspace::schema::servers::Server>,
 }
 
 impl Contents {

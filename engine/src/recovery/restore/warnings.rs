@@ -93,7 +93,7 @@ pub(crate) fn warnings_with_highest(
         meta.downgrade = None;
     }
     found.extend(downgrade(&meta));
-    found.extend(refusing_servers(&meta));
+    found.extend(refusing_servers(&meta, plan.contents.server));
     Ok(found)
 }
 
@@ -238,7 +238,13 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
 }
 
 /// Lists the tested servers that do not start on the restored data.
-fn refusing_servers(meta: &MetaRecords) -> Option<Finding> {
+fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> {
+    if let Some(Err(why)) = own.map(|server| server.starts_on_restored(meta)) {
+        let message = format!(
+            "the etcd in the manifest's image does not start on the restored data, because {why}: change the image, or restore for its release"
+        );
+        return Some(Finding::warning(Code::RefusingServers, Place::File, message));
+    }
     let starts = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
     let accepting = starts.iter().filter(|(_, starts)| starts.is_ok());
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();

@@ -294,8 +294,30 @@ pub fn restore(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<RestoredNodes, Error> {
+    let mut options = options.clone();
+    if path.is_dir() && !options.restore.reading.no_wal && options.restore.reading.wal_dir.is_none()
+    {
+        options.restore.reading.wal_dir = log_of(path, &options.manifests);
+    }
     let sources = sources(path, &options.restore.reading);
-    restore_with(&sources, options, progress, |options| restore::restore(path, options, progress))
+    restore_with(&sources, &options, progress, |options| restore::restore(path, options, progress))
+}
+
+/// The WAL dir that one of the `manifests` sets beside the data dir `path`, if it has a log.
+pub(super) fn log_of(path: &Path, manifests: &[PathBuf]) -> Option<PathBuf> {
+    let path = path.canonicalize().ok()?;
+    let is_own = |node: &Node| {
+        node.old_data_dir.canonicalize().is_ok_and(|dir| dir == path || dir.join("member") == path)
+    };
+    let is_segment =
+        |file: std::fs::DirEntry| file.path().extension().is_some_and(|it| it == "wal");
+    // A pipe can be read only once.
+    manifests.iter().filter(|file| file.is_file()).find_map(|file| {
+        let options = Options { manifests: vec![file.clone()], ..Options::default() };
+        let nodes = unchecked(&options, &Site::new(&options, &[])).ok()?.nodes;
+        let wal_dir = nodes.into_iter().find(is_own)?.old_wal_dir?;
+        wal_dir.read_dir().ok()?.flatten().any(is_segment).then_some(wal_dir)
+    })
 }
 
 /// Like [`restore`], with a function that restores the input at `sources`.
@@ -310,6 +332,9 @@ pub(crate) fn restore_with(
     restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
     restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
     restoring.plan.target = target(&nodes.nodes, options)?;
+    let files = nodes.nodes.iter().map(|node| &node.manifest).filter(|file| file.is_file());
+    restoring.plan.contents.server =
+        files.filter_map(|file| super::doctor::release_of(file).ok()).min();
     let owner = nodes.nodes.first().and_then(|first| first.owner);
     if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
         restoring.plan.owner = owner;

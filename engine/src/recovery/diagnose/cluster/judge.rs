@@ -337,7 +337,7 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
             ids(&before.voters)
         );
         found.push(Finding::warning(Code::MembershipPending, Place::File, message));
-    } else if let Some((index, before)) = &quorum.outvoted {
+    } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
         let message = format!(
             "entry {index} changes the membership, but no log here shows that it is committed. Servers would start with the voters \
              before it, {}, and too few of these are here to elect a leader",
