@@ -44,9 +44,7 @@ impl TypedValueParser for QuestionParser {
         match word.parse() {
             Ok(code) => Ok(Question::Code(code)),
             Err(_) if text == "-" => Ok(Question::Log),
-            Err(_) if word.contains(' ') || nearest(&word).is_empty() => {
-                Ok(Question::Text(text.into_owned()))
-            }
+            Err(_) if !looks_like_code(&text, &word) => Ok(Question::Text(text.into_owned())),
             Err(_) => Err(refused(command, &text, &word)),
         }
     }
@@ -57,6 +55,11 @@ impl TypedValueParser for QuestionParser {
     }
 }
 
+fn looks_like_code(text: &str, word: &str) -> bool {
+    let has_its_letters = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    has_its_letters || !word.contains(' ') && !nearest(word).is_empty()
+}
+
 fn refused(command: &Command, text: &str, word: &str) -> Error {
     let mut error = Error::new(ErrorKind::InvalidValue).with_cmd(command);
     error.insert(ContextKind::InvalidArg, ContextValue::String("[CODE|TEXT]".to_owned()));
@@ -65,7 +68,10 @@ fn refused(command: &Command, text: &str, word: &str) -> Error {
     if !near.is_empty() {
         error.insert(ContextKind::SuggestedValue, ContextValue::Strings(near));
     }
-    let all = vec!["`etcdsnap explain` lists all codes".into()];
+    let all = vec![
+        "`etcdsnap explain` lists all codes".into(),
+        "`etcdsnap doctor DATA-DIR` diagnoses a member".into(),
+    ];
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(all));
     error
 }
