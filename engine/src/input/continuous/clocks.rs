@@ -57,8 +57,10 @@ impl Change {
 
     /// How long the clock was wrong, if this step back and `leap` cancel each other. A step between two writers includes their pause.
     fn distance(&self, leap: &Self, leap_is_earlier: bool) -> Option<Duration> {
-        let distance =
-            if leap_is_earlier { self.from.since(leap.to) } else { leap.from.since(self.to) };
+        let (start, end) =
+            if leap_is_earlier { (leap.to, self.from) } else { (self.to, leap.from) };
+        // An end long before the start is the time of yet another clock, and not near.
+        let distance = end.since(start).max(start.since(end));
         let is_alike = self.size().abs_diff(leap.size()) <= STEP + self.size() / 20;
         let fits = match leap.is_measured {
             true => is_alike,

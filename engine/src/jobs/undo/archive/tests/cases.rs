@@ -75,6 +75,18 @@ fn a_clock_that_is_behind_brings_no_later_write_and_is_named() {
 }
 
 #[test]
+fn two_wrong_clocks_of_about_one_size_are_not_confused() {
+    let site = Site::new(0, |_, _| {});
+    let mut bed = Bed::new(&site, &[0]);
+    let after = [1000 * DAY, 0, -990 * DAY, 0].map(|wall_ms| {
+        site.offsets(0).wall_ms = wall_ms;
+        bed.work(3, if wall_ms == 0 { DAY } else { HOUR });
+        bed.record.last().unwrap().clone()
+    });
+    assert_eq!(site.before(after[1].ms + SECOND).unwrap(), (after[1].keys.clone(), Vec::new()));
+}
+
+#[test]
 fn a_stranger_is_refused_unless_it_is_named() {
     // The last two share a name, or data.
     for (name, kept, is_refused) in [("test", 0, true), ("prod", 0, false), ("test", 5, false)] {
