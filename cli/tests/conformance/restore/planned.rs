@@ -132,6 +132,7 @@ fn comparable(mut answer: Value) -> Value {
     if let Some(answer) = answer.as_object_mut() {
         answer.remove("dryRun");
         answer.remove("sha256");
+        answer.remove("fileSha256");
     }
     if let Some(space) = answer["space"].as_array_mut() {
         for space in space.iter_mut().filter_map(Value::as_object_mut) {
