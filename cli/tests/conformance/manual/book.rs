@@ -196,7 +196,8 @@ fn help(dir: &Path) -> Result<()> {
             .context(command.clone())?;
         let (_, examples) =
             page.split_once("Example:\n").with_context(|| format!("{command} has no example"))?;
-        let examples = commands(&examples.replace("\\-", "-").replace("\\\\", "\\"))?;
+        let examples =
+            commands(&examples.replace(r"\*(Aq", "'").replace("\\-", "-").replace("\\\\", "\\"))?;
         let own: Vec<_> = examples.iter().filter(|line| line.starts_with("  etcdsnap ")).collect();
         ensure!(
             !own.is_empty() && help.contains("Example:\n  etcdsnap "),
