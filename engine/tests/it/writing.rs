@@ -41,7 +41,7 @@ fn the_json_fields_of_answers_do_not_change() {
     let saved = save::save(&snapshot, &out, &save::Options::default(), &Silent).unwrap();
     assert_eq!(
         fields(&saved),
-        "dryRun path replaced bytes sha256 revision keys walApplied entriesReplayed entriesUncommitted revisionCommitted \
+        "dryRun path replaced bytes sha256 fileSha256 revision keys walApplied entriesReplayed entriesUncommitted revisionCommitted \
          v2Keys files space"
     );
     let compacted =

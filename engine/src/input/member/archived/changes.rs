@@ -68,6 +68,10 @@ pub(crate) struct Joined {
     pub newest: Option<Arc<Opened>>,
 }
 
+// `Clock` contains this, and is released with both traits. It never reads `newest`.
+impl std::panic::UnwindSafe for Joined {}
+impl std::panic::RefUnwindSafe for Joined {}
+
 impl Archived {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first base is.
     pub fn earlier_than(&self, time: Time) -> Option<i64> {
