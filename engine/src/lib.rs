@@ -68,7 +68,7 @@
 //! with an [`ErrorKind`]. `{error:?}` prints it with its causes, as returning it from `main` does; `{error}` leaves them out.
 //!
 //! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, `archives` those that other programs
-//! packed, and `html` the report as a page.
+//! packed, `search` the jobs `find` and `trace`, and `html` the report as a page.
 //!
 //! # Below the jobs
 //!

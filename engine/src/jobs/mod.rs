@@ -33,6 +33,8 @@ pub(crate) mod reader;
 mod reading;
 mod recovery;
 pub mod report;
+#[cfg(feature = "search")]
+mod search;
 pub mod serve;
 mod undo;
 pub mod writing;
@@ -61,6 +63,8 @@ pub use reading::wording::{PlainWords, Words};
 #[cfg(feature = "kube")]
 pub use recovery::restore_nodes;
 pub use recovery::{doctor, recover, rehearsal, repair_membership, restore};
+#[cfg(feature = "search")]
+pub use search::{find, trace};
 pub use undo::{archive, deletion, put_back};
 pub use writing::{Output, Planned, Removed};
 

@@ -2,4 +2,6 @@
 
 pub mod kube;
 pub mod manifest;
+#[cfg(feature = "search")]
+pub(crate) mod search;
 pub mod yaml;

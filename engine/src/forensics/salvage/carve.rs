@@ -162,6 +162,12 @@ impl<'a> Carver<'a> {
         Ok(Self { pages, live, older, candidates, keys, high_water_mark })
     }
 
+    /// The same, but it also finds the copies of records that the database has.
+    #[cfg(feature = "search")]
+    pub(crate) fn with_copies(self) -> Self {
+        Self { keys: None, ..self }
+    }
+
     /// Calls `each` for every record, in file order, until it returns false.
     ///
     /// # Errors

@@ -41,6 +41,15 @@ impl InputKind {
         })
     }
 
+    /// Whether `path` is a directory or a prefix that has none of these kinds.
+    #[cfg(feature = "search")]
+    pub fn is_plain_folder(path: &Path, options: &Options) -> bool {
+        match Self::of(path, options) {
+            Ok(Self::File) => is_url(path) && matches!(options.unpacking.stored(path), Ok(None)),
+            kind => matches!(kind, Err(Error::Locate(datadir::Error::NoDatabase { .. }))),
+        }
+    }
+
     /// Takes a URL for an object, which spares a request if it is one.
     pub(super) fn presumed(path: &Path, options: &Options) -> Result<Self, Error> {
         let unpacking = &options.unpacking;

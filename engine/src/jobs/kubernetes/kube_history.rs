@@ -272,7 +272,7 @@ impl Reader<'_> {
 
 /// Returns whether to leave an object out unless it is requested, because such objects change all the time: Events,
 /// Leases, and those that API servers use internally.
-fn is_busy(key: &ObjectKey<'_>) -> bool {
+pub(in crate::jobs) fn is_busy(key: &ObjectKey<'_>) -> bool {
     let is_lease = (key.group, key.resource) == ("coordination.k8s.io", "leases");
     key.is_event() || is_lease || key.is_internal()
 }
@@ -294,10 +294,7 @@ impl<'o> Chosen<'o> {
             return Ok(Self { asked: Vec::new(), options });
         }
         let mut resources = known_resources(store, by)?;
-        // An argument after a type is a name, which can also contain dots.
-        let types = options.arguments.iter().enumerate();
-        let types = types.filter(|(place, argument)| *place == 0 || argument.contains('/'));
-        types.for_each(|(_, argument)| add_deleted(argument, &mut resources));
+        add_deleted(&options.arguments, &mut resources);
         let asked = Asked::parse(&options.arguments, &resources)
             .map_err(|error| Error::from(Cause::Option(error.to_string().into())))?;
         let asked = asked.into_iter().map(|one| (one, AtomicBool::new(false))).collect();
@@ -335,11 +332,15 @@ impl<'o> Chosen<'o> {
 
 /// Adds the resource that an argument names in full, such as `widgets.example.com`, if it is unknown. Its definition
 /// may have been deleted.
-fn add_deleted(argument: &str, resources: &mut Resources) {
-    let name = argument.split('/').next().unwrap_or_default();
-    if let Some((plural, group)) = name.split_once('.')
-        && resources.named(name).is_err()
-    {
-        resources.add(Resource::unknown(group, plural, plural, true));
+pub(in crate::jobs) fn add_deleted(arguments: &[String], resources: &mut Resources) {
+    // An argument after a type is a name, which can also contain dots.
+    let types = arguments.iter().enumerate();
+    for (_, argument) in types.filter(|(place, argument)| *place == 0 || argument.contains('/')) {
+        let name = argument.split('/').next().unwrap_or_default();
+        if let Some((plural, group)) = name.split_once('.')
+            && resources.named(name).is_err()
+        {
+            resources.add(Resource::unknown(group, plural, plural, true));
+        }
     }
 }

@@ -63,7 +63,7 @@ impl Wanted {
 }
 
 /// Whether a request names this object, in any namespace.
-pub(super) fn names(asked: &Asked, key: &ObjectKey<'_>) -> bool {
+pub(in crate::jobs) fn names(asked: &Asked, key: &ObjectKey<'_>) -> bool {
     (&*asked.resource.group, &*asked.resource.plural) == (key.group, key.resource)
         && asked.name.as_deref().is_none_or(|name| name == key.name)
 }

@@ -12,4 +12,4 @@ pub mod kube_history;
 pub(super) mod kube_read;
 pub(super) mod kube_store;
 pub mod kube_top;
-mod kube_wanted;
+pub(super) mod kube_wanted;

@@ -5,6 +5,7 @@ use serde::{Serialize, Serializer};
 use super::json::base64_or_null;
 use crate::{
     base::{finding::Finding, ids::MemberId},
+    formats::pb::wire::KeyValueRef,
     input::clock::{Bounds, Clock},
     input::member::Committed,
     jobs::KeyName,
@@ -85,7 +86,10 @@ pub struct Record {
 impl Record {
     /// Converts a put, with its value if `value` is true.
     pub(crate) fn of(record: &mvcc::Record<'_>, value: bool) -> Self {
-        let kv = &record.kv;
+        Self::of_put(&record.kv, value)
+    }
+
+    pub(crate) fn of_put(kv: &KeyValueRef<'_>, value: bool) -> Self {
         Self {
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
@@ -150,10 +154,7 @@ fn lease<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        formats::pb::wire::KeyValueRef,
-        keyspace::schema::{RecordKey, Revision},
-    };
+    use crate::keyspace::schema::{RecordKey, Revision};
 
     #[test]
     fn a_deletion_has_the_fields_of_a_put_as_null() {

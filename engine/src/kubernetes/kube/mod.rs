@@ -43,3 +43,5 @@ pub(crate) use managed::managed_bytes;
 pub use object::Object;
 pub use part::Fields;
 pub(crate) use prefix::{Held, Prefixes};
+#[cfg(feature = "search")]
+pub(crate) use types::field_names;

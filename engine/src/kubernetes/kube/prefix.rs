@@ -120,6 +120,18 @@ impl<'k> Held<'k> {
     }
 }
 
+#[cfg(feature = "search")]
+impl<'k> ObjectKey<'k> {
+    /// The object of one record, without a survey of the other keys.
+    pub(crate) fn of_record(key: &'k [u8], value: &[u8]) -> Option<Self> {
+        match Held::of(key, value) {
+            Held::Below(prefix) => Self::parse(prefix, key),
+            Held::Other if !is_built_in(super::PREFIX, key) => None,
+            Held::Stray | Held::Other => Self::parse(super::PREFIX, key),
+        }
+    }
+}
+
 fn names_type(value: &[u8]) -> bool {
     memchr::memmem::find(value, b"apiVersion").is_some()
 }

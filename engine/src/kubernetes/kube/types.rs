@@ -91,6 +91,12 @@ pub(super) enum Kind {
     Json,
 }
 
+/// The names of the fields of all built-in types. Protobuf stores numbers in their place.
+#[cfg(feature = "search")]
+pub(crate) fn field_names() -> &'static [&'static str] {
+    &Types::newest().names
+}
+
 impl Types {
     /// Returns the types of all versions.
     pub(super) fn newest() -> &'static Self {

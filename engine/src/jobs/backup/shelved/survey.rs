@@ -45,6 +45,17 @@ pub struct Companion {
     pub reason: &'static str,
 }
 
+const FOREIGN: &str = "not checked: another program must unpack or decrypt it";
+const TOO_DEEP: &str = "a folder that lies too deep";
+
+#[cfg(feature = "search")]
+impl Companion {
+    /// Whether it was skipped although it may be a backup, or have some.
+    pub(in crate::jobs) fn may_hold_backup(&self) -> bool {
+        [FOREIGN, TOO_DEEP].contains(&self.reason)
+    }
+}
+
 /// What an item is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Role {
@@ -215,7 +226,7 @@ impl Survey<'_> {
                 "a hidden folder"
             }
             () if final_name(name).is_some() => "unfinished",
-            () if level > LEVELS => "a folder that lies too deep",
+            () if level > LEVELS => TOO_DEEP,
             () if !is_member => return self.folder(&path, level),
             () if self.is_empty_beside_backup(&path) => "a copy of the v2 store without keys",
             () => {
@@ -274,7 +285,7 @@ impl Survey<'_> {
             Ok(Holds::Secret) if promise == Promise::Other => false,
             Ok(Holds::Backup | Holds::Secret) => return Ok(Ok(Role::Backup)),
             Ok(Holds::Foreign) if promise == Promise::Possible => {
-                return Ok(Err("not checked: another program must unpack or decrypt it"));
+                return Ok(Err(FOREIGN));
             }
             Ok(Holds::Blank | Holds::Ruin | Holds::Unknown) if shelf::is_packed(path) => {
                 promise != Promise::Other

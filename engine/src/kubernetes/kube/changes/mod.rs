@@ -12,3 +12,5 @@ mod shown;
 pub use author::{Author, Owned, author, authors, owned};
 pub use compare::{Changes, FieldChange, compare};
 pub use shown::{LEFT_OUT, Shown};
+#[cfg(feature = "search")]
+pub(crate) use {path::push_field, shown::is_hidden};

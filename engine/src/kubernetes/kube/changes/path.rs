@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 /// Appends the name of a field.
-pub(super) fn push_field(path: &mut String, name: &str) {
+pub(crate) fn push_field(path: &mut String, name: &str) {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_$".contains(&byte);
     if name.is_empty() || !name.bytes().all(plain) {
         push_place(path, &Value::from(name));

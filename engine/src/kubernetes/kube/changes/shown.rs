@@ -60,7 +60,7 @@ fn part<'o>(object: &'o mut Map<String, Value>, name: &str) -> Option<&'o mut Ma
 
 /// Returns whether a value of a Secret must be hidden. Only fields that are known to be harmless are shown, because an
 /// annotation can contain a copy of the whole Secret, and a damaged object can have its data anywhere.
-pub(super) fn is_hidden(path: &str, value: &Value) -> bool {
+pub(crate) fn is_hidden(path: &str, value: &Value) -> bool {
     if let Some(rest) = path.strip_prefix("metadata.") {
         let is_short = |text: &str| text.len() <= SHORT && !text.contains('{');
         return rest.starts_with("annotations") && !value.as_str().is_some_and(is_short)

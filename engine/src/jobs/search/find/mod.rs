@@ -1,0 +1,154 @@
+//! Searches keys and values for a pattern, also within objects, base64, gzip, JSON and certificates.
+
+mod past;
+mod records;
+mod report;
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+pub(super) use records::Finder;
+pub(super) use report::Report;
+
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::member,
+    jobs::{Answered, KeyName, Sink, ask, kube_history::ObjectName},
+};
+
+/// What to search for, and where.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the input is read.
+    pub reading: member::Options,
+    /// A regular expression in the syntax of the crate `regex`.
+    pub pattern: String,
+    /// Whether the pattern is plain text.
+    pub fixed: bool,
+    /// Whether upper and lower case are the same.
+    pub ignore_case: bool,
+    /// Search only keys with this prefix.
+    pub prefix: Vec<u8>,
+    /// Search only this Kubernetes namespace and the objects in it.
+    pub namespace: Option<String>,
+    /// The revision to search; 0 is the latest.
+    pub revision: i64,
+    /// Whether to search all other bytes of the files too: other revisions, the WAL and free pages.
+    pub past: bool,
+    /// Path of the API server's encryption configuration. Without it, encrypted objects stay unopened.
+    pub encryption_config: Option<PathBuf>,
+    /// Whether matches in Secrets have their text.
+    pub show_secrets: bool,
+    /// Whether to report only the first match of each key.
+    pub first_only: bool,
+}
+
+/// A line of a key or a value that matches.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Match {
+    /// The key; `None` for [`Place::OtherBytes`].
+    #[serde(flatten)]
+    pub key: Option<KeyName>,
+    /// The Kubernetes object, if the key names one.
+    #[serde(flatten)]
+    pub object: Option<ObjectName>,
+    /// `key`, `value` or the path of a field, followed by each layer of packing: `data.release > base64 > gzip > json.manifest`.
+    pub field: String,
+    /// The line around the match, with control characters escaped; `None` if it may belong to a Secret.
+    pub text: Option<String>,
+    /// Where it is stored.
+    #[serde(flatten)]
+    pub location: Location,
+}
+
+/// Where a match is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Location {
+    /// The kind of place.
+    pub place: Place,
+    /// The revision of the record. The WAL has none.
+    pub revision: Option<i64>,
+    /// The index of the entry in the WAL.
+    pub raft_index: Option<u64>,
+    /// The file, unless the match is part of the key space.
+    pub file: Option<String>,
+    /// The offset in that file, after unpacking it.
+    pub offset: Option<u64>,
+}
+
+/// The kinds of places.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Place {
+    /// What a client would read.
+    Current,
+    /// Another revision that a database still has.
+    History,
+    /// A request in the WAL, whether or not it succeeded.
+    Wal,
+    /// A record in space that the database no longer uses.
+    FreePages,
+    /// Bytes outside every record of a key: remains, users, members and the v2 store.
+    OtherBytes,
+}
+
+/// Values that were not searched completely, for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Unopened {
+    /// The reason.
+    pub reason: String,
+    /// How many values it concerns.
+    pub values: u64,
+    /// The key of the first one, if it has any.
+    #[serde(flatten)]
+    pub first: Option<KeyName>,
+}
+
+/// The result of a search. Without a match, the text is only absent if nothing is unopened.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Found<S> {
+    /// The sink with the matches: first those of the key space by key and revision, then those of each file.
+    #[serde(skip)]
+    pub sink: S,
+    /// The revision that was searched.
+    pub revision: i64,
+    /// Number of matches.
+    pub count: u64,
+    /// Number of matches without their text.
+    pub hidden: u64,
+    /// What was not searched.
+    pub unopened: Vec<Unopened>,
+}
+
+/// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.
+///
+/// # Errors
+/// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or record is damaged, the
+/// revision is compacted or in the future, or the sink fails.
+pub fn find<T, S: Sink<T>>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    render: impl Fn(Match) -> T,
+    begin: impl Fn() -> S,
+) -> Result<Answered<Found<S>>, Error> {
+    let finder = Finder::new(options, progress)?;
+    ask(path, &finder.reading(&options.reading), progress, |input| {
+        let mut sink = begin();
+        let mut push = |found| sink.push(render(found));
+        let mut report = Report::new(options, &mut push);
+        let revision = finder.run(input, &mut report)?;
+        let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
+        Ok(Found { sink, revision, count, hidden, unopened })
+    })
+}

@@ -1,0 +1,231 @@
+//! Searches every byte of the files that is not part of the key space.
+//!
+//! Whatever can be read as a record or a request is searched like a value. The bytes that remain are searched as they are, so
+//! damage here costs the key of a match, and not the match.
+
+use std::{ops::Range, path::Path};
+
+use memchr::memmem;
+use rayon::prelude::*;
+
+use super::{Finder, Location, Place, Report, records::BATCH, report::Outcome};
+use crate::{
+    base::limits::Limits,
+    error::Error,
+    forensics::salvage::{Carved, Carver},
+    formats::{
+        bolt::Db,
+        pb::{requestpb::KeyWrite, wire::KeyValueRef},
+        wal::{Log, LoggedEntry, Segment, SegmentName},
+    },
+    input::member::DbState,
+    jobs::{Input, forensics::carve, reading::input::moved},
+    keyspace::{
+        mvcc::{KeySpace, Record},
+        schema::{RecordKey, Store, bucket},
+    },
+    kubernetes::search::search_remains,
+};
+
+pub(super) fn search(
+    finder: &Finder<'_>,
+    input: &Input,
+    space: &KeySpace<'_>,
+    report: &mut Report<'_>,
+) -> Result<(), Error> {
+    // The state of these inputs is built in memory, and has other free pages than their files.
+    if input.archived.is_some() || !input.deltas.is_empty() {
+        report.leave("the free pages of its full snapshots; search each of these files", 1, None);
+    }
+    let files = input.files();
+    let mut paths = Vec::new();
+    match files.filter(|_| input.located().member.is_some()) {
+        // Applying the WAL has changed the pages in memory.
+        Some(files) => {
+            paths.extend((input.db_state() != Some(DbState::Missing)).then_some(&files.db))
+        }
+        None => File::new(finder, space, &input.located().db, input.bytes()).search(report)?,
+    }
+    if let Some(files) = files {
+        paths.extend(files.segments.iter().map(|(_, path)| path));
+        paths.extend(files.snapfiles.iter().map(|(_, path)| path));
+        paths.extend(files.received.iter().map(|(_, path)| path).chain(&files.leftovers));
+    }
+    for path in paths {
+        match input.open_beside(path, finder.options.reading.access) {
+            Ok(source) => {
+                File::new(finder, space, path, source.bytes()).search(report)?;
+                source.check().map_err(|error| moved(path, error))?;
+            }
+            Err(error) => report.leave(&format!("{:?}", Error::new(error)), 1, None),
+        }
+    }
+    Ok(())
+}
+
+struct File<'f> {
+    finder: &'f Finder<'f>,
+    space: &'f KeySpace<'f>,
+    name: String,
+    bytes: &'f [u8],
+    /// The bytes that belong to a key.
+    covered: Vec<Range<usize>>,
+}
+
+impl<'f> File<'f> {
+    fn new(finder: &'f Finder<'f>, space: &'f KeySpace<'f>, path: &Path, bytes: &'f [u8]) -> Self {
+        Self { finder, space, name: path.display().to_string(), bytes, covered: Vec::new() }
+    }
+
+    fn search(mut self, report: &mut Report<'_>) -> Result<(), Error> {
+        match Db::from_bytes(self.bytes, Limits::default()) {
+            Ok(db) => self.tree(db, report)?,
+            Err(_) => self.entries(report)?,
+        }
+        if !self.name.ends_with(".wal") {
+            self.free_pages(report)?;
+        }
+        self.remains(report)
+    }
+
+    /// The records that the state lacks: the WAL has compacted them, or the db is not the member's current one.
+    fn tree(&mut self, db: Db<'f>, report: &mut Report<'_>) -> Result<(), Error> {
+        let Ok(Some(keys)) = Store::new(db).bucket(bucket::KEY) else { return Ok(()) };
+        let mut items = keys.items().map_while(Result::ok).peekable();
+        while items.peek().is_some() {
+            let batch = items.by_ref().take(BATCH);
+            let batch =
+                Vec::from_iter(batch.filter_map(|it| Some((Record::decode(&it).ok()?, it.value))));
+            batch.iter().for_each(|(_, message)| self.cover(message));
+            self.finder.each(&batch, report, |(Record { key, kv }, message)| {
+                self.record(Place::History, *key, (kv.key, kv.value), message)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn free_pages(&mut self, report: &mut Report<'_>) -> Result<(), Error> {
+        let progress = self.finder.progress;
+        let carver = Carver::new(self.bytes, Limits::default(), progress).map_err(carve::named)?;
+        let (mut batch, mut result) = (Vec::new(), Ok(()));
+        let carved = carver.with_copies().run(progress, &mut |record| {
+            batch.push(record.clone());
+            if batch.len() == BATCH {
+                result = self.carved(&std::mem::take(&mut batch), report);
+            }
+            result.is_ok()
+        });
+        carved.map_err(carve::named).and(result)?;
+        self.carved(&batch, report)
+    }
+
+    fn carved(&mut self, batch: &[Carved<'_>], report: &mut Report<'_>) -> Result<(), Error> {
+        for record in batch {
+            self.cover(record.value);
+            let key = memmem::find(record.message, &record.key);
+            key.inspect(|at| self.cover(&record.message[*at..at + record.key.len()]));
+        }
+        self.finder.each(batch, report, |it| {
+            self.record(Place::FreePages, it.revision, (&it.key, it.value), it.message)
+        })
+    }
+
+    /// Searches a record, unless it is a copy of one in the key space.
+    fn record(
+        &self,
+        place: Place,
+        at: RecordKey,
+        (key, value): (&[u8], &[u8]),
+        message: &[u8],
+    ) -> Option<Outcome> {
+        self.may_match(key, value).then_some(())?;
+        let known = self.space.bucket().and_then(|keys| keys.get(&at.encode()).ok()?);
+        let known = known.and_then(|it| KeyValueRef::decode(it).ok()).filter(|it| it.key == key);
+        if known.is_some_and(|known| known.value.starts_with(value)) {
+            return None;
+        }
+        let location = Location { revision: Some(at.revision.main), ..self.at(place, message) };
+        let mut outcome = self.finder.record(key, value, location)?;
+        // A copy whose end is overwritten cannot be opened, but its original was.
+        outcome.searched.unopened.take_if(|_| known.is_some() && place == Place::FreePages);
+        Some(outcome)
+    }
+
+    fn entries(&mut self, report: &mut Report<'_>) -> Result<(), Error> {
+        let log = Log::read(&[Segment {
+            name: SegmentName { sequence: 0, index: 0 },
+            bytes: self.bytes,
+        }]);
+        let behind = log.behind.iter().flat_map(|behind| behind.entries.chunks(BATCH));
+        for batch in log.entries.chunks(BATCH).chain(behind) {
+            self.finder.progress.go_on()?;
+            let read: Vec<_> = batch.par_iter().map(|logged| self.entry(logged)).collect();
+            for (outcomes, parts) in read {
+                parts.into_iter().for_each(|part| self.cover(part));
+                outcomes.into_iter().try_for_each(|outcome| report.add(outcome))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Searches the writes of an entry. Also returns the bytes of their keys and values.
+    fn entry<'e>(&self, logged: &LoggedEntry<'e>) -> (Vec<Outcome>, Vec<&'e [u8]>) {
+        /// etcd's default limit for a transaction, in both branches. Each write costs a pass over the entry.
+        const LOCATED: usize = 256;
+        let (request, data) = (logged.request(), logged.entry.data);
+        let (mut outcomes, mut parts) = (Vec::new(), Vec::new());
+        for (number, write) in request.iter().flat_map(|request| request.writes()).enumerate() {
+            let (key, value): (&[u8], &[u8]) = match write {
+                KeyWrite::Put(put) => (&put.key, &put.value),
+                KeyWrite::Delete(delete) => (&delete.key, &[]),
+            };
+            // With its length in front, a short key is not mistaken for a part of another text.
+            for part in [key, value].into_iter().filter(|it| !it.is_empty() && number < LOCATED) {
+                let mut field = Vec::new();
+                prost::encoding::encode_varint(part.len() as u64, &mut field);
+                field.extend_from_slice(part);
+                let places = memmem::find_iter(data, &field).take(4);
+                parts.extend(places.map(|at| &data[at..at + field.len()]));
+            }
+            if self.may_match(key, value) {
+                let raft_index = Some(logged.entry.index);
+                let location = Location { raft_index, ..self.at(Place::Wal, data) };
+                outcomes.extend(self.finder.record(key, value, location));
+            }
+        }
+        (outcomes, parts)
+    }
+
+    fn remains(mut self, report: &mut Report<'_>) -> Result<(), Error> {
+        let (mut gaps, mut end) = (std::mem::take(&mut self.covered), 0);
+        gaps.par_sort_unstable_by_key(|range| range.start);
+        gaps.push(self.bytes.len()..self.bytes.len());
+        for range in &mut gaps {
+            (*range, end) = (end..range.start, end.max(range.end));
+        }
+        self.finder.each(&gaps, report, |gap| {
+            let bytes = self.bytes.get(gap.clone()).filter(|it| !it.is_empty())?;
+            let searched = search_remains(&self.finder.pattern, self.finder.access(), bytes);
+            let location = self.at(Place::OtherBytes, bytes);
+            Some(Outcome { key: None, object: None, location, searched })
+        })
+    }
+
+    fn may_match(&self, key: &[u8], value: &[u8]) -> bool {
+        self.finder.wants(key) && self.finder.pattern.may_match(key, value)
+    }
+
+    fn offset_of(&self, part: &[u8]) -> Option<usize> {
+        let offset = part.as_ptr().addr().checked_sub(self.bytes.as_ptr().addr());
+        offset.filter(|offset| *offset < self.bytes.len())
+    }
+
+    fn cover(&mut self, part: &[u8]) {
+        self.covered.extend(self.offset_of(part).map(|start| start..start + part.len()));
+    }
+
+    fn at(&self, place: Place, part: &[u8]) -> Location {
+        let offset = self.offset_of(part).map(|offset| offset as u64);
+        Location { place, revision: None, raft_index: None, file: Some(self.name.clone()), offset }
+    }
+}

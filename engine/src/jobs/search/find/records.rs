@@ -1,0 +1,182 @@
+//! Searches the key space: one pass over the stored bytes chooses the few records that are decoded.
+
+use rayon::prelude::*;
+
+use super::{Location, Options, Place, Report, past, report::Outcome};
+use crate::{
+    base::progress::Progress,
+    error::{Cause, Error},
+    input::member::{self, Changes, Unpack},
+    jobs::{Input, kubernetes::kube_read::configuration, not_negative},
+    keyspace::mvcc::{
+        self, KeyIndex, KeySpace, Record, has_prefix, is_readable,
+        log::{Span, changes},
+    },
+    kubernetes::{
+        kube::{ObjectKey, encryption::Configuration},
+        search::{Access, Pattern, search},
+    },
+};
+
+/// Number of values whose matches are in memory together.
+pub(super) const BATCH: usize = 256;
+
+/// A search that is ready for any number of inputs.
+pub(in crate::jobs) struct Finder<'f> {
+    pub(super) options: &'f Options,
+    pub(super) pattern: Pattern,
+    pub(super) progress: &'f dyn Progress,
+    configuration: Option<Configuration>,
+}
+
+/// A record that may match.
+type Candidate<'a> = (Record<'a>, Place);
+
+impl<'f> Finder<'f> {
+    pub fn new(options: &'f Options, progress: &'f dyn Progress) -> Result<Self, Error> {
+        not_negative(options.revision)?;
+        let invalid = |reason| {
+            let message = format!(
+                "the pattern is no regular expression: {reason}; put a backslash before the sign, or search for a fixed string"
+            );
+            Error::new(Cause::Option(message.into()))
+        };
+        let pattern =
+            Pattern::new(&options.pattern, options.fixed, options.ignore_case).map_err(invalid)?;
+        let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
+        Ok(Self { options, pattern, progress, configuration })
+    }
+
+    /// How the input of [`Finder::run`] must be opened.
+    pub fn reading(&self, reading: &member::Options) -> member::Options {
+        let (reading, prefix) =
+            (reading.at_revision(self.options.revision), self.options.prefix.clone());
+        match self.options.past {
+            true => reading.with_changes(Changes::of(move |key| has_prefix(key, &prefix))),
+            false => reading.needing(Unpack::Records),
+        }
+    }
+
+    /// Searches `input`, and returns its revision.
+    pub fn run(&self, input: &Input, report: &mut Report<'_>) -> Result<i64, Error> {
+        let space = input.key_space(self.progress)?;
+        let revision = space.readable(Some(self.options.revision))?;
+        let mut candidates = self.candidates(input, &space, revision)?;
+        candidates.par_sort_by_key(|(record, _)| record.kv.key);
+        if input.values().are_compressed() {
+            self.in_compressed(input, candidates, report)?;
+        } else {
+            self.each(&candidates, report, |one| self.candidate(one, one.0.kv.value))?;
+        }
+        if self.options.past {
+            past::search(self, input, &space, report)?;
+        } else if let keys @ 1.. = input.v2().keys {
+            report.leave("in the v2 store, which only a search of the past reads", keys, None);
+        }
+        Ok(revision)
+    }
+
+    fn candidates<'a>(
+        &self,
+        input: &Input,
+        space: &KeySpace<'a>,
+        revision: i64,
+    ) -> Result<Vec<Candidate<'a>>, Error> {
+        let index = KeyIndex::build(space.bucket(), revision, self.progress)?;
+        let has_values = !input.values().are_compressed();
+        let read = |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
+            let mut found = Vec::new();
+            for record in records {
+                let record = record?;
+                let (key, value) = (record.kv.key, record.kv.value);
+                if !self.wants(key) || (has_values && !self.pattern.may_match(key, value)) {
+                    continue;
+                }
+                if index.get(key)?.is_some_and(|newest| newest.key == record.key) {
+                    found.push((record, Place::Current));
+                } else if self.options.past {
+                    found.push((record, Place::History));
+                }
+            }
+            Ok(found)
+        };
+        let mut all = Vec::new();
+        changes(space, &Span::default(), self.progress, read, |found| {
+            all.extend(found);
+            Ok::<_, Error>(())
+        })?;
+        Ok(all)
+    }
+
+    /// Each batch of values can cost a pass over the file, so a first pass leaves only those with a result.
+    fn in_compressed(
+        &self,
+        input: &Input,
+        all: Vec<Candidate<'_>>,
+        report: &mut Report<'_>,
+    ) -> Result<(), Error> {
+        let values = input.values();
+        let has_result = |one: &Candidate<'_>, value: &[u8]| {
+            self.pattern.may_match(one.0.kv.key, value) && self.candidate(one, value).is_some()
+        };
+        let kept = values.map(&all, |one| one.0.kv.value, self.progress, has_result)?;
+        let kept = all.into_iter().zip(kept).filter(|it| it.1).map(|it| Ok::<_, Error>(it.0));
+        for batch in values.batches(kept, |one| values.len_bytes(one.0.kv.value)) {
+            let read = values.map(
+                &batch?,
+                |one| one.0.kv.value,
+                self.progress,
+                |one, it| (*one, it.to_vec()),
+            )?;
+            self.each(&read, report, |(one, value)| self.candidate(one, value))?;
+        }
+        Ok(())
+    }
+
+    /// Searches `items` on all threads, and reports in their order.
+    pub(super) fn each<I: Sync>(
+        &self,
+        items: &[I],
+        report: &mut Report<'_>,
+        search: impl Fn(&I) -> Option<Outcome> + Sync,
+    ) -> Result<(), Error> {
+        items.chunks(BATCH).try_for_each(|batch| {
+            self.progress.go_on()?;
+            let outcomes: Vec<Outcome> = batch.par_iter().filter_map(&search).collect();
+            outcomes.into_iter().try_for_each(|outcome| report.add(outcome))
+        })
+    }
+
+    fn candidate(&self, (record, place): &Candidate<'_>, value: &[u8]) -> Option<Outcome> {
+        let revision = Some(record.key.revision.main);
+        let location =
+            Location { place: *place, revision, raft_index: None, file: None, offset: None };
+        self.record(record.kv.key, value, location)
+    }
+
+    pub(super) fn wants(&self, key: &[u8]) -> bool {
+        is_readable(key) && has_prefix(key, &self.options.prefix)
+    }
+
+    /// Searches one record. Returns `None` if there is nothing to say about it.
+    pub(super) fn record(&self, key: &[u8], value: &[u8], location: Location) -> Option<Outcome> {
+        let object = ObjectKey::of_record(key, value);
+        if let Some(namespace) = &self.options.namespace {
+            // Below an unusual prefix, a value that cannot be read leaves only its key to go by.
+            let by_key = || key.rsplit(|byte| *byte == b'/').nth(1) == Some(namespace.as_bytes());
+            object.map_or_else(by_key, |it| it.belongs_to(namespace)).then_some(())?;
+        }
+        let searched = search(&self.pattern, self.access(), (key, value), object);
+        (!searched.hits.is_empty() || searched.unopened.is_some()).then(|| Outcome {
+            key: Some(key.into()),
+            object: object.as_ref().map(Into::into),
+            location,
+            searched,
+        })
+    }
+
+    pub(super) fn access(&self) -> Access<'_> {
+        let configuration = self.configuration.as_ref();
+        Access { configuration, shows_secrets: self.options.show_secrets }
+    }
+}

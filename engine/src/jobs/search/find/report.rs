@@ -1,0 +1,79 @@
+//! Passes matches on, and counts them and what was not searched.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
+
+use super::{Location, Match, Options, Place, Unopened};
+use crate::{
+    error::Error,
+    jobs::{KeyName, kube_history::ObjectName, reading::sink::full},
+    kubernetes::search::{Hit, Searched},
+};
+
+/// The name of an encryption key is part of a reason, so a hostile file can have any number of them.
+const MOST_REASONS: usize = 20;
+
+/// The result for one record, or for the bytes between two.
+pub(super) struct Outcome {
+    pub key: Option<KeyName>,
+    pub object: Option<ObjectName>,
+    pub location: Location,
+    pub searched: Searched,
+}
+
+pub(in crate::jobs) struct Report<'r> {
+    push: &'r mut dyn FnMut(Match) -> io::Result<()>,
+    /// The keys with a match, if only the first one counts.
+    listed: Option<BTreeSet<KeyName>>,
+    unopened: BTreeMap<String, (u64, Option<KeyName>)>,
+    /// The keys that were not searched completely.
+    pub unknown: BTreeSet<KeyName>,
+    pub count: u64,
+    pub hidden: u64,
+}
+
+impl<'r> Report<'r> {
+    pub fn new(options: &Options, push: &'r mut dyn FnMut(Match) -> io::Result<()>) -> Self {
+        let listed = options.first_only.then(BTreeSet::new);
+        let (unopened, unknown) = Default::default();
+        Self { push, listed, unopened, unknown, count: 0, hidden: 0 }
+    }
+
+    pub(super) fn add(&mut self, outcome: Outcome) -> Result<(), Error> {
+        let Outcome { key, object, location, searched } = outcome;
+        if let Some(reason) = searched.unopened {
+            self.unknown.extend(key.clone());
+            self.leave(&reason, 1, key.clone());
+        }
+        for Hit { field, text, offset } in searched.hits {
+            if let Some((listed, key)) = self.listed.as_mut().zip(key.as_ref())
+                && !listed.insert(key.clone())
+            {
+                break;
+            }
+            let mut location = location.clone();
+            if location.place == Place::OtherBytes {
+                location.offset = location.offset.map(|start| start + offset as u64);
+            }
+            self.count += 1;
+            self.hidden += u64::from(text.is_none());
+            let (key, object) = (key.clone(), object.clone());
+            (self.push)(Match { key, object, field, text, location }).map_err(full)?;
+        }
+        Ok(())
+    }
+
+    /// Counts `values` that were not searched.
+    pub(super) fn leave(&mut self, reason: &str, values: u64, first: Option<KeyName>) {
+        let has_room = self.unopened.len() < MOST_REASONS || self.unopened.contains_key(reason);
+        let reason = if has_room { reason } else { "other reasons" };
+        self.unopened.entry(reason.to_owned()).or_insert((0, first)).0 += values;
+    }
+
+    pub fn unopened(self) -> Vec<Unopened> {
+        let one = |(reason, (values, first))| Unopened { reason, values, first };
+        self.unopened.into_iter().map(one).collect()
+    }
+}

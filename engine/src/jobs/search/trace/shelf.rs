@@ -1,0 +1,71 @@
+//! The backups of a folder, in the order of their times.
+
+use std::path::{Path, PathBuf};
+
+use super::Options;
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::{Cause, Error},
+    input::member::{self, InputKind},
+    jobs::{
+        backup::shelved::{self, Depth, Item, series},
+        list::Companion,
+    },
+};
+
+/// A folder, or a prefix of an object store, with backups in it or in its subfolders.
+#[derive(Debug)]
+pub struct Shelf {
+    /// The oldest first.
+    pub(super) items: Vec<(Time, Item)>,
+    /// What may hold backups but is not read, and why.
+    pub(super) unread: Vec<(PathBuf, &'static str)>,
+    pub(super) companions: Vec<Companion>,
+    pub(super) options: Options,
+}
+
+impl Shelf {
+    /// Whether `path` is a folder that is not itself one input, as a data dir or a continuous archive is.
+    pub fn is_possible(path: &Path, reading: &member::Options) -> bool {
+        InputKind::is_plain_folder(path, reading)
+    }
+
+    /// Lists the backups below `path`. Returns `None` if there is none at all.
+    ///
+    /// # Errors
+    /// If the folder cannot be listed, the period has no backup, or the options select a part of a log.
+    pub fn at(
+        path: &Path,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
+        let reading = &options.reading;
+        let found = shelved::Shelf::of(path, Depth::All, reading, progress)?;
+        if found.items.is_empty() {
+            return Ok(None);
+        }
+        let refuse = |why: &'static str| Err(Error::new(Cause::Option(why.into())).at(path));
+        if reading.asks_for_log() || reading.moment.is_some() {
+            return refuse(
+                "a revision or a part of a WAL belongs to one backup: give its path, or choose backups by time",
+            );
+        }
+        let series = series(found.items.iter().enumerate(), reading, progress);
+        progress.go_on()?;
+        let mut known = Vec::from_iter(series.into_iter().flatten());
+        // A copy can give all files the same time.
+        known.sort_by_key(|it| (it.time.whole(), it.origin.revision.unwrap_or(i64::MAX), it.place));
+        known.retain(|it| options.since.is_none_or(|since| since.whole() <= it.time));
+        known.retain(|it| options.until.is_none_or(|until| it.time.whole() <= until));
+        if known.is_empty() {
+            return refuse("none of its backups is from that period: choose a longer one");
+        }
+        let items = known.into_iter().map(|it| (it.time, it.item.clone())).collect();
+        let (unread, companions): (Vec<_>, _) =
+            found.companions.into_iter().partition(Companion::may_hold_backup);
+        let archive = |path| (path, "a continuous archive, which is read by its own path");
+        let unread = unread.into_iter().map(|it| (it.path, it.reason));
+        let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
+        Ok(Some(Self { items, unread, companions, options: options.clone() }))
+    }
+}

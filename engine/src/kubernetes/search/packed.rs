@@ -1,0 +1,60 @@
+//! Recognises and opens binary content by its first bytes.
+
+use std::io::Read as _;
+
+use flate2::bufread::GzDecoder;
+
+use crate::kubernetes::kube::certs::Certificate;
+
+/// Content whose bytes do not show its text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Packing {
+    Gzip,
+    /// A certificate, a request for one, or a key.
+    Der,
+    /// A compression that is named, but not undone.
+    Other(&'static str),
+}
+
+impl Packing {
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        Some(match bytes {
+            [0x1f, 0x8b, 8, 0..32, ..] => Self::Gzip,
+            [0x30, 0x82, _, _, 0x30 | 2, ..] => Self::Der,
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Other("zstd"),
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Self::Other("xz"),
+            [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => Self::Other("bzip2"),
+            [b'P', b'K', 3, 4, ..] => Self::Other("zip"),
+            [4, 0x22, 0x4d, 0x18, ..] => Self::Other("lz4"),
+            _ => return None,
+        })
+    }
+}
+
+/// Unpacks up to `most` bytes, and says whether they were sound.
+pub(super) fn gunzip(mut bytes: &[u8], most: usize) -> (Vec<u8>, bool) {
+    let mut plain = Vec::new();
+    // Unlike `MultiGzDecoder`, this accepts other bytes after the last member.
+    while plain.len() < most && Packing::of(bytes) == Some(Packing::Gzip) {
+        let room = (most - plain.len()) as u64;
+        if GzDecoder::new(&mut bytes).take(room).read_to_end(&mut plain).is_err() {
+            return (plain, false);
+        }
+    }
+    (plain, true)
+}
+
+/// The role of a name in a certificate, and the name.
+type Name = (&'static str, String);
+
+/// The names in the certificate with which `bytes` begin, and the bytes that follow it.
+pub(super) fn certificate(bytes: &[u8]) -> Option<(Vec<Name>, &[u8])> {
+    let [_, _, high, low] = *bytes.first_chunk()?;
+    let (der, rest) = bytes.split_at_checked(4 + usize::from(u16::from_be_bytes([high, low])))?;
+    let Certificate { subject, issuer, names, .. } = Certificate::from_der(der)?;
+    let issuer = (issuer != subject).then_some(("certificate issuer", issuer));
+    // Without `DNS:` or `IP:`, so that `^` works.
+    let bare = |name: &String| Some(("certificate name", name.split_once(':')?.1.to_owned()));
+    let own = [("certificate subject", subject)].into_iter().chain(issuer);
+    Some((own.chain(names.iter().filter_map(bare)).collect(), rest))
+}
