@@ -21,6 +21,17 @@ pub enum Exit {
     CouldNot = 2,
 }
 
+impl Exit {
+    /// As in grep: 0 with a match, and 1 without. But only a search of everything shows that there is none.
+    pub fn of_search(has_match: bool, is_whole: bool) -> Self {
+        match (has_match, is_whole) {
+            (true, _) => Self::Sound,
+            (false, true) => Self::Damage,
+            (false, false) => Self::CouldNot,
+        }
+    }
+}
+
 /// The result of a command: its standard output and exit code.
 #[derive(Debug)]
 pub struct Answer {

@@ -1,14 +1,16 @@
 //! Rewrites a command line that cobra, the parser of etcdctl and etcdutl, accepts and clap does not.
 //!
 //! With cobra, the flags of a command may stand before its name, the last of a repeated flag counts, and values have Go's
-//! syntax. Source: `Command.Find` of spf13/cobra, and spf13/pflag.
+//! syntax. Source: `Command.Find` of spf13/cobra, and spf13/pflag. It also turns kubectl's `-o json` into `--write-out`.
 
 use std::{
     ffi::{OsStr, OsString},
     os::unix::ffi::OsStrExt as _,
 };
 
-use clap::{Arg, Command};
+use clap::{Arg, Command, ValueEnum as _};
+
+use super::Format;
 
 const RESTORE: &[&str] = &["restore"];
 const EVERY: &[&str] = &["save", "status", "restore", "hashkv"];
@@ -115,7 +117,10 @@ fn items(words: &[OsString], names: &[&str], command: &Command) -> Option<Vec<It
             }
             continue;
         }
-        let (name, joined) = split(word, command);
+        let (mut name, joined) = split(word, command);
+        if is_format(word, joined.or(words.peek().map(|next| next.as_os_str())), command) {
+            name = Some("write-out");
+        }
         let arg =
             name.and_then(|name| command.get_arguments().find(|arg| arg.get_long() == Some(name)));
         let known = FLAGS.into_iter().find_map(|(known, kind, commands)| {
@@ -140,6 +145,24 @@ fn items(words: &[OsString], names: &[&str], command: &Command) -> Option<Vec<It
         }
     }
     names.next().is_none().then_some(items)
+}
+
+/// Whether `word` is `-o` or `--output` with a format as its `value`, and `command` has no other use for that.
+fn is_format(word: &OsStr, value: Option<&OsStr>, command: &Command) -> bool {
+    let mut args = command.get_arguments();
+    let own = match word.as_bytes() {
+        [b'-', b'o', ..] => args.find(|arg| arg.get_short() == Some('o')),
+        _ if split(word, command).0 == Some("output") => {
+            args.find(|arg| arg.get_long() == Some("output"))
+        }
+        _ => return false,
+    };
+    let Some(value) = value.and_then(OsStr::to_str) else { return false };
+    let refuses = |arg: &Arg| {
+        let values = arg.get_possible_values();
+        !values.is_empty() && !values.iter().any(|one| one.matches(value, false))
+    };
+    Format::from_str(value, false).is_ok() && own.is_none_or(refuses)
 }
 
 fn needs_value(arg: &Arg) -> bool {

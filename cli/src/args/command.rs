@@ -6,6 +6,7 @@ use super::{
     Archive, Bench, Carve, Compact, Connection, Convert, Diff, Doctor, Explain, File, Get, Global,
     HashKv, History, Input, InputAt, Keys, List, Log, Page, Prune, PutBack, Recover, Redact,
     RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    find::{FIND_HELP, Find},
     kube::Kube,
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
@@ -149,8 +150,13 @@ pub enum Command {
         after_help = "Example:\n  etcdsnap get backup.db /registry/namespaces/default --rev 1200"
     )]
     Get(Get),
+    /// Search keys and values for a text, also in Kubernetes objects and in what is packed into them.
+    #[command(after_help = FIND_HELP)]
+    Find(Box<Find>),
     /// Show every put and deletion of a key that is still in the file.
-    #[command(after_help = "Example:\n  etcdsnap history backup.db /registry/deployments/shop/web")]
+    #[command(
+        after_help = "PATH can also be a folder of backups. The command then shows in which one the key appeared, changed and was last seen, and how to get it back. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"
+    )]
     History(History),
     /// List all changes in revision order.
     #[command(

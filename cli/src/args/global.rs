@@ -14,7 +14,7 @@ const HEADING: &str = "Global options";
 /// Flags of every command.
 #[derive(Debug, Args)]
 pub struct Global {
-    /// Output format.
+    /// Output format. -o works too, unless the command has another use for it.
     #[arg(short = 'w', long = "write-out", value_enum, default_value = "simple", global = true, help_heading = HEADING)]
     pub format: Format,
     /// Number of threads, at most 1024. The result is the same for any number. [default: all cores]

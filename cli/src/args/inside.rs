@@ -6,15 +6,38 @@ use clap::{Args, ValueEnum};
 
 use super::{At, File, Input, Period, ReadingWhole, Sides, When};
 
+/// A prefix of keys, with or without the flag that other commands have for it.
+#[derive(Debug, Args)]
+pub struct Prefix {
+    /// Only keys with this prefix.
+    #[arg(default_value = "", hide_default_value = true)]
+    prefix: OsString,
+    /// The same as the argument PREFIX. As in etcdctl, it may also follow that argument.
+    #[arg(long = "prefix", value_name = "PREFIX", num_args = 0..=1, default_missing_value = "")]
+    flag: Option<OsString>,
+}
+
+impl Prefix {
+    /// The prefix; empty for all keys.
+    pub fn bytes(&self) -> anyhow::Result<Vec<u8>> {
+        let flag = self.flag.as_ref().filter(|flag| !flag.is_empty());
+        anyhow::ensure!(
+            flag.is_none() || self.prefix.is_empty(),
+            "there are two prefixes: give only one"
+        );
+        Ok(flag.unwrap_or(&self.prefix).as_encoded_bytes().to_vec())
+    }
+}
+
 /// Arguments of `keys`.
 #[derive(Debug, Args)]
 pub struct Keys {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// Only keys with this prefix.
-    #[arg(default_value = "", hide_default_value = true)]
-    pub prefix: OsString,
+    /// Which keys.
+    #[command(flatten)]
+    pub prefix: Prefix,
     /// How to print them.
     #[command(flatten)]
     pub showing: Showing,
@@ -95,6 +118,12 @@ pub struct History {
     pub input: Input,
     /// The key.
     pub key: OsString,
+    /// Show all keys with the prefix KEY. For one input, this prints what `log` prints.
+    #[arg(long)]
+    pub prefix: bool,
+    /// For a folder of backups: also read the old revisions in each, and not only its final state.
+    #[arg(long)]
+    pub past: bool,
     /// Show the history up to this revision; 0 is the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
@@ -117,9 +146,9 @@ pub struct Log {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: ReadingWhole,
-    /// Only keys with this prefix.
-    #[arg(default_value = "", hide_default_value = true)]
-    pub prefix: OsString,
+    /// Which keys.
+    #[command(flatten)]
+    pub prefix: Prefix,
     /// First revision to list.
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
     pub from: Option<i64>,
@@ -229,7 +258,7 @@ pub struct Wal {
     /// A data dir, a member dir, a WAL dir or a segment file.
     pub path: PathBuf,
     /// WAL directory, if it is outside the member dir.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// First raft index to list.
     #[arg(long, value_name = "INDEX")]
@@ -241,7 +270,7 @@ pub struct Wal {
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     pub types: Vec<String>,
     /// Only entries that touch a key with this prefix.
-    #[arg(long, value_name = "PREFIX")]
+    #[arg(long, visible_alias = "prefix", value_name = "PREFIX")]
     pub key_prefix: Option<OsString>,
     /// Show passwords, password hashes and tokens instead of masking them.
     #[arg(long)]
@@ -256,9 +285,9 @@ pub struct Wal {
 pub struct Carve {
     /// A data dir, a member dir, a db file or a snapshot, damaged or not.
     pub path: PathBuf,
-    /// Only keys with this prefix.
-    #[arg(default_value = "", hide_default_value = true)]
-    pub prefix: OsString,
+    /// Which keys.
+    #[command(flatten)]
+    pub prefix: Prefix,
     /// Stop after this many records.
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,

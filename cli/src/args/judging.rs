@@ -77,7 +77,7 @@ pub struct Evidence {
     pub paths: Vec<PathBuf>,
     /// WAL directory, if it is outside the member dir. For several data dirs, repeat the option once for each, in the
     /// same order.
-    #[arg(long, value_name = "DIR", alias = "source-wal-dir")]
+    #[arg(long, value_name = "DIR", alias = "source-wal-dir", help_heading = super::reading::WAL)]
     pub wal_dir: Vec<PathBuf>,
     /// The --bump-revision of the restore that created these members, or 0. Only needed if their dbs are lost, and their logs do not show it.
     #[arg(long, value_name = "N")]

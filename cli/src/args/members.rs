@@ -28,7 +28,7 @@ pub struct Restore {
     #[command(flatten)]
     pub membership: Membership,
     /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: DATA-DIR/member/wal]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which parts of the input to restore.
     #[command(flatten)]
@@ -54,10 +54,10 @@ pub struct Restore {
     #[arg(long, value_name = "BYTES", hide = true)]
     pub initial_memory_map_size: Option<u64>,
     /// Restore only the db file, without the WAL entries that it does not contain yet.
-    #[arg(long)]
+    #[arg(long, help_heading = super::reading::WAL)]
     pub no_wal: bool,
     /// WAL directory of the source data dir, if it is outside the member dir.
-    #[arg(long, value_name = "DIR", conflicts_with = "no_wal")]
+    #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = super::reading::WAL)]
     pub source_wal_dir: Option<PathBuf>,
     /// Which entries of the source's WAL to apply.
     #[command(flatten)]
@@ -117,7 +117,7 @@ pub struct Salvage {
     #[command(flatten)]
     pub membership: Membership,
     /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: OUTPUT/member/wal]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Also use superseded and compacted records on free pages if no newer record of the key is found. Deleted keys can return.
     #[arg(long)]
@@ -138,10 +138,10 @@ pub struct Salvage {
     #[arg(long)]
     pub dry_run: bool,
     /// Do not apply the WAL, even if it continues the db.
-    #[arg(long)]
+    #[arg(long, help_heading = super::reading::WAL)]
     pub no_wal: bool,
     /// WAL directory of the damaged member, if it is outside the member dir.
-    #[arg(long, value_name = "DIR", conflicts_with = "no_wal")]
+    #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = super::reading::WAL)]
     pub source_wal_dir: Option<PathBuf>,
     /// Which WAL entries to apply.
     #[command(flatten)]

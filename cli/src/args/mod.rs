@@ -8,6 +8,7 @@ mod cobra;
 mod code;
 mod command;
 mod connection;
+mod find;
 mod global;
 mod inside;
 mod judging;
@@ -29,6 +30,7 @@ pub use bench::Bench;
 pub use code::Question;
 pub use command::{Arguments, Command, Snapshot};
 pub use connection::Connection;
+pub use find::Find;
 pub use global::{Format, Global, ProgressKind};
 pub use inside::{
     Carve, Choosing, Diff, Events, Get, HashKv, History, Keys, Log, Page, Showing, Top, Values, Wal,

@@ -51,6 +51,7 @@ const GROUPS: [Group; 9] = [
             ("info", "Describe a file or a data dir"),
             ("keys", "List keys"),
             ("get", "Get keys and values, like `etcdctl get`"),
+            ("find", "Search keys and values for a text, like grep"),
             ("kube", "Show and export Kubernetes objects, also deleted ones"),
             ("serve", "Serve a file to etcdctl and other clients of etcd"),
             ("top", "Show which keys use the space"),

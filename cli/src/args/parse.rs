@@ -15,7 +15,7 @@ use super::{
 
 /// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
 /// The words are not aliases, so each of them can still become a command.
-const MEANT: [(&[&str], &[&str]); 11] = [
+const MEANT: [(&[&str], &[&str]); 12] = [
     (&["backup", "dump", "create"], &["save", "export"]),
     (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
     (&["diagnose", "health"], &["doctor"]),
@@ -25,6 +25,7 @@ const MEANT: [(&[&str], &[&str]); 11] = [
     (&["defrag", "defragment", "shrink"], &["compact"]),
     (&["compress", "decompress", "encrypt", "decrypt", "unpack"], &["convert"]),
     (&["inspect", "describe", "show"], &["info", "get"]),
+    (&["grep", "search"], &["find"]),
     (&["ls"], &["keys", "list"]),
     (&["k8s", "kubectl", "kubernetes"], &["kube"]),
 ];

@@ -7,6 +7,9 @@ use etcdsnap_engine::{member, source::Access};
 
 use super::{At, When};
 
+/// Few people need these flags, and clap prints those with a heading after the others.
+pub(super) const WAL: &str = "WAL options";
+
 /// One input.
 #[derive(Debug, Args)]
 pub struct Input {
@@ -53,10 +56,10 @@ pub struct File {
 #[derive(Clone, Debug, Default, Args)]
 pub struct Reading {
     /// Read only the db file, without the WAL entries that it does not contain yet.
-    #[arg(long)]
+    #[arg(long, help_heading = WAL)]
     pub no_wal: bool,
     /// WAL directory, if it is outside the member dir. With a db file or snapshot: a WAL that continues it.
-    #[arg(long, value_name = "DIR", conflicts_with = "no_wal")]
+    #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which entries of the WAL to apply.
     #[command(flatten)]
@@ -73,10 +76,10 @@ pub struct Until {
     #[command(flatten)]
     pub which: Which,
     /// Apply the WAL only up to this raft index, or deltas up to this revision.
-    #[arg(long, value_name = "INDEX", conflicts_with = "no_wal")]
+    #[arg(long, value_name = "INDEX", conflicts_with = "no_wal", help_heading = WAL)]
     pub to: Option<u64>,
     /// Rebuild the state from the WAL alone, without the db. The WAL must have every entry since the first.
-    #[arg(long, conflicts_with = "no_wal")]
+    #[arg(long, conflicts_with = "no_wal", help_heading = WAL)]
     pub from_wal: bool,
 }
 
@@ -89,7 +92,8 @@ pub struct Which {
         value_enum,
         value_name = "WHICH",
         default_value = "all",
-        conflicts_with = "no_wal"
+        conflicts_with = "no_wal",
+        help_heading = WAL
     )]
     pub commit: Commit,
 }
@@ -108,16 +112,16 @@ pub enum Commit {
 #[derive(Clone, Debug, Default, Args)]
 pub struct ReadingWhole {
     /// Read only the db file, without the WAL entries that it does not contain yet.
-    #[arg(long)]
+    #[arg(long, help_heading = WAL)]
     pub no_wal: bool,
     /// WAL directory, if it is outside the member dir. With a db file or snapshot: a WAL that continues it.
-    #[arg(long, value_name = "DIR", conflicts_with = "no_wal")]
+    #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which WAL entries to apply.
     #[command(flatten)]
     pub which: Which,
     /// Rebuild the state from the WAL alone, without the db. The WAL must have every entry since the first.
-    #[arg(long, conflicts_with = "no_wal")]
+    #[arg(long, conflicts_with = "no_wal", help_heading = WAL)]
     pub from_wal: bool,
 }
 

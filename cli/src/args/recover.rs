@@ -66,7 +66,7 @@ pub struct Recover {
     #[arg(long)]
     pub initial_advertise_peer_urls: Option<String>,
     /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: DATA-DIR/member/wal]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub new_wal_dir: Option<PathBuf>,
     /// Raise the revision by this much; 0 keeps the revision and the history. [default: enough to pass every revision that an input shows]
     #[arg(long, value_name = "N")]

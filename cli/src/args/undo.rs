@@ -38,7 +38,7 @@ pub struct Archive {
     /// A directory, or a prefix in an object store, that holds nothing else.
     pub dest: PathBuf,
     /// WAL directory, if it is outside the member dir.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// How often to store what is new.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]

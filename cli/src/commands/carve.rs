@@ -1,7 +1,5 @@
 //! `carve`: lists records that are in the file but not in its database.
 
-use std::os::unix::ffi::OsStrExt as _;
-
 use anyhow::Result;
 use etcdsnap_engine::jobs::carve::{Carved, Options, carve};
 
@@ -17,7 +15,7 @@ use crate::{
 pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &Reading::default())?;
-    options.prefix = args.prefix.as_bytes().to_vec();
+    options.prefix = args.prefix.bytes()?;
     options.limit = args.limit;
     options.no_values = args.no_values || context.global.format != Format::Json;
     let render = |record: Carved| match context.global.format {

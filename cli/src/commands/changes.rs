@@ -2,6 +2,7 @@
 
 use std::{
     os::unix::ffi::OsStrExt as _,
+    path::Path,
     sync::atomic::{AtomicU64, Ordering},
 };
 
@@ -10,16 +11,16 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, KeyName, history as of_key,
+        Change, KeyName, Record, history as of_key,
         keys::Which,
         log::{self as of_all},
+        trace::{self, Shelf},
     },
-    mvcc::log::Span,
 };
 
-use super::{Context, deletion::Lost};
+use super::{Context, deletion::Lost, traced};
 use crate::{
-    args::{self, Events, Format, Values},
+    args::{self, Events, Format, Period, Reading, Values, When},
     exit::{Answer, Exit},
     input,
     output::{self, LongText, Piece, Table, shown_key},
@@ -28,10 +29,17 @@ use crate::{
 /// Lists the changes of one key.
 pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let (values, format) = (args.values, context.global.format);
+    let (path, moments) = (&args.input.path, (When { rev: args.rev, at: args.at }, args.period));
+    if let Some(shelf) = traced::shelf(context, path, &args.input.reading, moments, args.past)? {
+        return on_shelf(context, args, &shelf);
+    } else if args.prefix {
+        let mut options = log_options(context, path, &args.input.reading, moments)?;
+        options.prefix = args.key.as_bytes().to_vec();
+        return list(context, path, options, values, None);
+    }
     let mut options = of_key::Options::default();
     options.reading = input::options(context, &args.input.reading)?.keeping_open();
     options.key = args.key.as_bytes().to_vec();
-    let path = &args.input.path;
     let (since, at) = input::period(context, args.period, args.at)?;
     options.since = since;
     options.revision = input::revision(context, path, &mut options.reading, (args.rev, at))?;
@@ -61,6 +69,26 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     }))
 }
 
+fn on_shelf(context: &Context, args: &args::History, shelf: &Shelf) -> Result<Answer> {
+    let (key, format) = (args.key.as_bytes().to_vec(), context.global.format);
+    let which = if args.prefix { Which::Prefix(key) } else { Which::Key(key) };
+    let found = trace::keys(shelf, &which, !without_values(format, args.values), &context.ui)?;
+    let details = |put: &Record| {
+        let Record { mod_revision, version, value_bytes, .. } = put;
+        let value = put.value.as_ref().map(|value| shown_key(value, args.values.hex));
+        [format!("revision {mod_revision}, version {version}, {value_bytes} bytes")]
+            .into_iter()
+            .chain(value)
+            .collect()
+    };
+    let text = traced::render(context, format, &found, &traced::Words::of(&details))?;
+    let has_gap = traced::say_backups(context, &found);
+    if found.traces.is_empty() {
+        context.warn("none of the backups that were read has this key");
+    }
+    Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Sound }))
+}
+
 /// Lists all changes.
 pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     if let (Some(from), Some(to)) = (args.from, args.to)
@@ -68,22 +96,42 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     {
         return Err(anyhow!("--from {from} is after --to {to}"));
     }
-    let (values, mut format) = (args.values, context.global.format);
+    let last = When { rev: args.to.unwrap_or(args.when.rev), ..args.when };
+    let mut options =
+        log_options(context, &args.path, &args.reading.reading(), (last, args.period))?;
+    (options.span.from, options.prefix) = (args.from, args.prefix.bytes()?);
+    list(context, &args.path, options, args.values, args.output)
+}
+
+fn log_options(
+    context: &Context,
+    path: &Path,
+    reading: &Reading,
+    (last, period): (When, Period),
+) -> Result<of_all::Options> {
     let mut options = of_all::Options::default();
-    options.reading = input::options(context, &args.reading.reading())?;
-    let (since, at) = input::period(context, args.period, args.when.at)?;
-    options.since = since;
-    let last = (args.to.unwrap_or(args.when.rev), at);
-    let last = input::revision(context, &args.path, &mut options.reading, last)?;
-    options.span = Span { from: args.from, to: (last > 0).then_some(last) };
-    options.prefix = args.prefix.as_bytes().to_vec();
+    options.reading = input::options(context, reading)?;
+    let (since, at) = input::period(context, period, last.at)?;
+    let last = input::revision(context, path, &mut options.reading, (last.rev, at))?;
+    (options.since, options.span.to) = (since, (last > 0).then_some(last));
+    Ok(options)
+}
+
+fn list(
+    context: &Context,
+    path: &Path,
+    mut options: of_all::Options,
+    values: Values,
+    events: Option<Events>,
+) -> Result<Answer> {
+    let mut format = context.global.format;
     options.no_values = without_values(format, values);
     let timeless = AtomicU64::new(0);
-    if args.output == Some(Events::Timesketch) {
+    if events == Some(Events::Timesketch) {
         (format, options.no_values) = (Format::Simple, !values.values);
     }
     let render = |change: Change| {
-        if args.output == Some(Events::Timesketch) {
+        if events == Some(Events::Timesketch) {
             return match change.timesketch() {
                 Some(event) => Piece::json(&event),
                 None => {
@@ -108,9 +156,9 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
             _ => LongText::lines(),
         }
     };
-    let answered = of_all::log(&args.path, &options, &context.ui, render, begin)?;
+    let answered = of_all::log(path, &options, &context.ui, render, begin)?;
     let answer = context.told(answered).answer;
-    if args.from.is_none() && since.is_none() && answer.head.compact_revision > 0 {
+    if options.span.from.is_none() && options.since.is_none() && answer.head.compact_revision > 0 {
         context.warn(&format!(
             "history is compacted to revision {0}: before it only what was live then is left; --from {0} begins there",
             answer.head.compact_revision
@@ -204,9 +252,7 @@ fn headers(values: Values) -> Vec<&'static str> {
 
 fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {
     let put = change.record.as_ref();
-    let of = |number: &dyn Fn(&etcdsnap_engine::jobs::Record) -> String| {
-        put.map(number).unwrap_or_default()
-    };
+    let of = |number: &dyn Fn(&Record) -> String| put.map(number).unwrap_or_default();
     let mut cells = vec![
         at(change),
         output::short_interval(&change.written),

@@ -52,7 +52,7 @@ enum Parts {
 
 /// Lists keys.
 pub fn keys(context: &Context, args: &Keys) -> Result<Answer> {
-    let which = Which::Prefix(args.prefix.as_bytes().to_vec());
+    let which = Which::Prefix(args.prefix.bytes()?);
     run(context, &args.input, &args.showing, args.choosing, which, Parts::Keys)
 }
 

@@ -25,12 +25,16 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     let context = Context::new(arguments.global, ui, unpacking);
     note.iter().for_each(|note| context.warn(note));
     let writes_in_clear = arguments.command.writes_in_clear();
+    // Its exit codes are those of grep.
+    let is_search = matches!(arguments.command, Command::Find(_));
     let mut answer = answer(&context, arguments.command, &arguments.connection)?;
     context.ui.complete();
     if writes_in_clear && context.unpacking.has_plaintext() {
         context.warn("note: the input is encrypted, and the output is not");
     }
-    answer.exit = context.exit(answer.exit);
+    if !is_search {
+        answer.exit = context.exit(answer.exit);
+    }
     Ok(answer)
 }
 
@@ -67,6 +71,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Info(args) => info::run(context, &args),
         Command::Keys(args) => keys::keys(context, &args),
         Command::Get(args) => keys::get(context, &args),
+        Command::Find(args) => super::find::run(context, &args),
         Command::Leases(args) => leases::run(context, &args),
         Command::Auth(args) => auth::run(context, &args),
         Command::Alarms(args) => alarms::run(context, &args),

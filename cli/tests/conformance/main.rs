@@ -29,6 +29,7 @@ mod kubernetes;
 mod manual;
 mod recovery;
 mod restore;
+mod search;
 mod serve;
 mod support;
 mod undo;
@@ -46,6 +47,7 @@ fn main() {
     recovery::trials(&mut suite);
     forensics::trials(&mut suite);
     kubernetes::trials(&mut suite);
+    search::trials(&mut suite);
     serve::trials(&mut suite);
     faults::trials(&mut suite);
     deploy::trials(&mut suite);

@@ -38,6 +38,7 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         "bench",
         "keys",
         "get",
+        "find",
         "leases",
         "auth",
         "alarms",

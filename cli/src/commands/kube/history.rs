@@ -4,11 +4,16 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::kube_history::{Head, Options, Verb, Version, history},
+    jobs::trace::{self, ObjectChange, Shelf},
 };
 
 use super::{Context, fields, objects};
 use crate::{
-    args::{Format, kube::History},
+    args::{
+        Format, When,
+        kube::{History, Input},
+    },
+    commands::traced,
     exit::{Answer, Exit},
     output::{self, LongText, Piece, for_terminal, short_interval},
 };
@@ -20,11 +25,16 @@ const SHOWN: usize = 3;
 /// Prints the versions of objects.
 pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let mut options = Options::default();
-    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     options.arguments.clone_from(&args.asked);
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());
     options.shown = fields::shown(args.shown);
     let format = args.output.unwrap_or(context.global.format);
+    let Input { path, objects: how } = &args.input;
+    let moments = (When { rev: how.rev, at: how.at }, args.period);
+    if let Some(shelf) = traced::shelf(context, path, &how.reading, moments, args.past)? {
+        return on_shelf(context, args, format, &shelf, options);
+    }
+    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     let render = |version: Version| match format {
         Format::Json => Piece::json(&version),
         Format::Simple => Piece::text(simple(&version)),
@@ -70,6 +80,56 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
     let exit = if is_whole { Exit::Sound } else { Exit::Damage };
     Ok(Answer::long(found.versions.sink.finish(&tail, true)?, exit))
+}
+
+fn on_shelf(
+    context: &Context,
+    args: &History,
+    format: Format,
+    shelf: &Shelf,
+    mut options: Options,
+) -> Result<Answer> {
+    let how = &args.input.objects;
+    options.objects.encryption_config.clone_from(&how.encryption_config);
+    options.objects.prefix.clone_from(&how.etcd_prefix);
+    let (found, missing) = trace::objects(shelf, &options, &context.ui)?;
+    let words = traced::Words {
+        encryption_config: how.encryption_config.as_deref(),
+        etcd_prefix: how.etcd_prefix.as_deref(),
+        ..traced::Words::of(&details)
+    };
+    let text = traced::render(context, format, &found, &words)?;
+    let has_gap = traced::say_backups(context, &found);
+    let elsewhere = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
+    for name in &missing {
+        let name = for_terminal(name.as_bytes());
+        context.warn(&format!("warning: none of the backups that were read has {name}{elsewhere}"));
+    }
+    if found.traces.is_empty() && missing.is_empty() {
+        context.warn(&format!("note: no changes found{elsewhere}"));
+    }
+    let versions = found.traces.iter().flat_map(|trace| &trace.versions);
+    let unreadable = versions.filter(|it| it.content.unreadable.is_some()).count();
+    objects::offer_key(context, &args.input, unreadable);
+    fields::say_left_out(context, args.shown);
+    let is_whole = !has_gap && missing.is_empty() && unreadable == 0;
+    Ok(Answer::new(text, if is_whole { Exit::Sound } else { Exit::Damage }))
+}
+
+fn details(change: &ObjectChange) -> Vec<String> {
+    let clients = Vec::from_iter(change.authors.iter().map(fields::client)).join(", ");
+    let by = if clients.is_empty() { "" } else { ", by " };
+    let mut lines = vec![format!("revision {}{by}{clients}", change.revision)];
+    let changed =
+        fields::lines(change.fields.as_deref().unwrap_or_default(), change.more_fields, "");
+    lines.extend(changed.lines().map(str::to_owned));
+    lines.extend(
+        change
+            .unreadable
+            .iter()
+            .map(|why| format!("cannot be read: {}", for_terminal(why.as_bytes()))),
+    );
+    lines
 }
 
 fn verb(version: &Version) -> &'static str {

@@ -105,6 +105,7 @@ fn commands() -> Vec<Vec<&'static str>> {
     let more = [
         "kube get PATH -A",
         "page PATH 3",
+        "find PATH . --past",
         "restore PATH --data-dir out/data --skip-hash-check",
         "save PATH out/s.zst",
     ];

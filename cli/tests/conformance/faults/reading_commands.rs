@@ -61,6 +61,7 @@ pub const GROUPS: &[Group] = &[
         row("info", "info PATH", EACH),
         row("keys", "keys PATH -w json", EACH),
         row("get", "get PATH k/8540947/7/00012", EACH),
+        row("find", "find PATH /7/0001", EACH),
         row("history", "history PATH k/8540947/7/00012", EACH),
         row("log", "log PATH", EACH),
         row("diff", "diff PATH in/peer/member/snap/db", EACH),

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{
     manual::{
         handbook::{GUIDE, commands},
-        reader::Reader,
+        reader::{Reader, needs_api_server},
     },
     support::{
         files::names,
@@ -24,6 +24,7 @@ use crate::{
 const CONTENTS: &str = "cli/docs/README.md";
 /// The page whose tables consist of commands.
 const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
+const RECIPES: &str = "cli/docs/recipes.md";
 
 pub fn trials(suite: &mut Suite) {
     suite.add("book::every_block_is_run_or_named_as_not_run", Needs::default(), |_| {
@@ -37,7 +38,10 @@ pub fn trials(suite: &mut Suite) {
         let all = examples(&page).unwrap_or_default();
         let plain: Vec<_> = all.iter().filter(|one| !one.needs_kubectl()).cloned().collect();
         let needs = Needs::lines(&[Line::V37]).and_bbolt().and_fixtures();
-        let needs = needs.and_tools(&["openssl", "age", "zstd"]);
+        let needs = needs.and_tools(match page.as_str() {
+            RECIPES => &["openssl", "zstd", "duckdb", "helm"],
+            _ => &["openssl", "age", "zstd"],
+        });
         let name = format!("book::commands_of_{}_work", page.replace(['/', '.', '-'], "_"));
         if plain.len() < all.len() {
             let needs = needs.clone().and_kube();
@@ -70,7 +74,7 @@ struct Example {
 
 impl Example {
     fn needs_kubectl(&self) -> bool {
-        self.commands.iter().any(|command| command.contains("kubectl "))
+        self.commands.iter().any(|command| needs_api_server(command))
     }
 }
 

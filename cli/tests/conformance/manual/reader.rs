@@ -11,7 +11,7 @@ use crate::support::{
     fixtures::Fixture,
     markdown::repository,
     ours,
-    peers::{Line, bbolt, kube, programs},
+    peers::{Line, bbolt, kube, programs, tool},
     server::{Member, Spec, free_url, tied},
     serving::Serving,
     workdir::Desk,
@@ -23,6 +23,7 @@ const FILES: &str = r#"
     for name in backup.db backup/night.db broken.db copy/member/snap/db IN; do cp fixture/snapshot.db $name; done
     for n in 1 2 3; do cp "$TESTDATA/kubeadm/1.36.3-cp$n.yaml" cp$n.yaml; done
     tar xf "$TESTDATA/cases/learner-promotion-3515"/*.zst --exclude '*.tmp'; truncate -s 64K n?/member/*/*
+    echo 'SET autoinstall_known_extensions = false;' > .duckdbrc
     cp -r n1 DIR; mv n1 cp1; mv n2 cp2; mv n3 cp3"#;
 const PKI: &str = "etc/kubernetes/pki/etcd";
 /// Words that begin with a slash and stay as they are. All others become paths in the test's directory.
@@ -69,7 +70,20 @@ impl Reader {
             symlink(&kube.kubectl, dir.join("bin/kubectl"))?;
             symlink(&kube.apiserver, dir.join("kube-apiserver"))?;
         }
+        for name in ["duckdb", "helm"] {
+            tool(name)
+                .iter()
+                .try_for_each(|program| symlink(program, dir.join("bin").join(name)))?;
+        }
         Ok(Self { desk, etcd: None, apiserver: None })
+    }
+
+    /// Fills `/backups/nightly` with three earlier states of the cluster.
+    fn fill_shelf(&self) -> Result<String> {
+        self.desk.ok("test -d backups/nightly && exit; mkdir backups/nightly
+            for night in 1:100 2:500 3:0; do day=2026-11-2${night%:*}
+              SOURCE_DATE_EPOCH=$(date -ud $day +%s) etcdsnap save backup.db backups/nightly/$day.db.zst --rev ${night#*:}
+            done")
     }
 
     /// Runs a block of commands, and returns what they print. A server runs until "after Ctrl-C" or the block's end.
@@ -80,6 +94,9 @@ impl Reader {
             if command.starts_with("etcdsnap serve ") || command.starts_with("etcdsnap kube up ") {
                 server = Some(self.serve(&command)?);
                 continue;
+            }
+            if command.contains("/backups/nightly ") {
+                self.fill_shelf()?;
             }
             if command.ends_with("# after Ctrl-C") {
                 server = None;
@@ -110,7 +127,7 @@ impl Reader {
 
     /// Directs `command` to the reader's cluster, if it needs one.
     fn connected(&mut self, command: &str) -> Result<String> {
-        if command.contains("kubectl ") {
+        if needs_api_server(command) {
             let up = "etcdsnap kube up backup.db --apiserver ./kube-apiserver --scratch --encryption-config etc/kubernetes/enc.yaml";
             let server = self.apiserver.take().map_or_else(|| self.serve(up), Ok)?;
             return Ok(format!("{}\n{command}", self.apiserver.insert(server).export));
@@ -149,6 +166,10 @@ impl Reader {
         member.wait_until_healthy()?;
         Ok((member, secure))
     }
+}
+
+pub fn needs_api_server(command: &str) -> bool {
+    command.contains("kubectl ") || command.starts_with("helm ")
 }
 
 /// Makes absolute paths relative, so that no example touches the real machine.

@@ -1,0 +1,243 @@
+//! What `find`, `history` and `kube history` share for a folder of backups.
+
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt as _,
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::Result;
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::trace::{Backup, Onset, Options, Shelf, Trace, Traced},
+    member::Moment,
+    shell,
+};
+use serde::Serialize;
+
+use super::{Context, shelf::say_skipped};
+use crate::{
+    args::{Format, Period, Reading, When},
+    exit::{say, with_hint},
+    input,
+    output::{self, Table, for_terminal, or_dash},
+};
+
+/// Lists the backups at `path`, unless it is one input.
+pub fn shelf(
+    context: &Context,
+    path: &Path,
+    reading: &Reading,
+    (when, period): (When, Period),
+    past: bool,
+) -> Result<Option<Shelf>> {
+    let mut options = Options::default();
+    options.reading = input::options(context, reading)?;
+    if !Shelf::is_possible(path, &options.reading) {
+        return Ok(None);
+    }
+    let (since, end) = input::period(context, period, when.at)?;
+    input::say_understood(context, end);
+    let before = end.before.map(|it| it.time.minus(Duration::from_secs(1)));
+    (options.since, options.until, options.past) =
+        (since, end.at.map(|it| it.time).or(before), past);
+    options.reading.moment = (when.rev != 0).then_some(Moment::Revision(when.rev));
+    Ok(Shelf::at(path, &options, &context.ui)?)
+}
+
+/// Says what was compared, and names each gap, also with `--quiet`. Returns whether there is one.
+pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
+    say_skipped(context, &traced.companions);
+    for backup in &traced.backups {
+        let name = name(backup);
+        if let Some(why) = &backup.gap {
+            let why = for_terminal(why.as_bytes());
+            let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(&why);
+            say(&with_hint(format!("warning: gap: {name} was not read: {why}"), None));
+        } else if backup.goes_back {
+            context.warn(&format!(
+                "warning: {name} has a lower revision than the backup before it: the cluster was restored, or the times of the files are wrong"
+            ));
+        }
+    }
+    let read = traced.backups.iter().filter(|it| it.gap.is_none()).count();
+    let backups = counted(read as u64, "backup", "backups");
+    context.warn(&match traced.final_states_only {
+        true => format!("note: compared the final state of {backups}; what came and went between two is not shown, and --past adds the old revisions in each"),
+        false => format!("note: compared {backups} with their old revisions; what was compacted between two is not shown"),
+    });
+    if let Some(clusters @ 2..) = traced.backups.iter().filter_map(|it| it.cluster).max() {
+        context.warn(&format!("note: the backups come from {clusters} clusters without a common member; each is followed on its own"));
+    }
+    read < traced.backups.len()
+}
+
+/// What differs between the commands.
+pub struct Words<'w, T> {
+    /// What it means that a key is gone.
+    pub gone: &'static str,
+    /// The lines about one version.
+    pub details: &'w dyn Fn(&T) -> Vec<String>,
+    /// Whether the key space of its backup has this version.
+    pub is_restorable: fn(&T) -> bool,
+    /// Whether a key that is gone may still exist, with another value.
+    pub may_exist: bool,
+    pub encryption_config: Option<&'w Path>,
+    pub etcd_prefix: Option<&'w str>,
+}
+
+impl<'w, T> Words<'w, T> {
+    /// For versions that are whole values.
+    pub fn of(details: &'w dyn Fn(&T) -> Vec<String>) -> Self {
+        Self {
+            gone: "gone",
+            details,
+            is_restorable: |_| true,
+            may_exist: false,
+            encryption_config: None,
+            etcd_prefix: None,
+        }
+    }
+}
+
+/// What one backup says about one key.
+struct Row<'r> {
+    event: &'static str,
+    backup: &'r Backup,
+    details: Vec<String>,
+}
+
+/// Formats the answer.
+pub fn render<T: Serialize>(
+    context: &Context,
+    format: Format,
+    traced: &Traced<T>,
+    words: &Words<'_, T>,
+) -> Result<String> {
+    let undos = traced.traces.iter().map(|trace| undo(context, &traced.backups, trace, words));
+    if format == Format::Json {
+        let mut json = serde_json::to_value(traced)?;
+        undos.enumerate().for_each(|(at, undo)| json["traces"][at]["undo"] = undo.into());
+        return output::json(&json);
+    }
+    let is_mixed = traced.backups.iter().any(|it| it.cluster > Some(1));
+    let mut table = Table::new(&["KEY", "TIME", "EVENT", "BACKUP", "DETAILS"]).left();
+    let mut text = String::new();
+    for (trace, undo) in traced.traces.iter().zip(undos) {
+        let key = if is_mixed {
+            format!("{} (cluster {})", key(trace), trace.cluster)
+        } else {
+            key(trace)
+        };
+        text.extend((format == Format::Simple).then(|| format!("{key}\n")));
+        for Row { event, backup, details } in rows(&traced.backups, trace, words) {
+            let (time, name) = (or_dash(backup.time.map(|time| time.whole())), name(backup));
+            if format == Format::Simple {
+                text += &format!("  {time:20}  {event:11}  {name}\n");
+                text.extend(details.iter().map(|line| format!("      {line}\n")));
+                continue;
+            }
+            let cells = vec![key.clone(), time, event.to_owned(), name, details.join("; ")];
+            if format == Format::Table {
+                table.row(cells);
+            } else {
+                let pairs = ["Key", "Time", "Event", "Backup", "Details"].into_iter().zip(cells);
+                text += &(output::fields(&Vec::from_iter(pairs)) + "\n");
+            }
+        }
+        text.extend(undo.map(|undo| match format {
+            Format::Fields => output::fields(&[("Undo", undo)]) + "\n",
+            _ => format!("  undo: {undo}\n"),
+        }));
+    }
+    Ok(if format == Format::Table { table.render() + &text } else { text })
+}
+
+/// The key of `trace`, safe for a terminal.
+pub fn key<T>(trace: &Trace<T>) -> String {
+    if trace.key.0.is_empty() {
+        "(bytes without a key)".to_owned()
+    } else {
+        for_terminal(&trace.key.0)
+    }
+}
+
+fn name(backup: &Backup) -> String {
+    for_terminal(backup.path.as_os_str().as_bytes())
+}
+
+/// The events of a key in order, with the gaps between them.
+fn rows<'r, T>(backups: &'r [Backup], trace: &Trace<T>, words: &Words<'_, T>) -> Vec<Row<'r>> {
+    let newest = backups
+        .iter()
+        .rposition(|it| it.time.is_some() && it.cluster.is_none_or(|own| own == trace.cluster));
+    let mut events = Vec::new();
+    for (at, version) in trace.versions.iter().enumerate() {
+        let event = match version.change {
+            Onset::Appeared => "appeared",
+            Onset::Changed => "changed",
+            _ => "first seen",
+        };
+        events.push((version.first, event, (words.details)(&version.content)));
+        if version.gone.is_some() || at + 1 == trace.versions.len() {
+            let is_there = version.gone.is_none() && Some(version.last) == newest;
+            events.push((
+                version.last,
+                if is_there { "still there" } else { "last seen" },
+                Vec::new(),
+            ));
+        }
+        events.extend(version.gone.map(|gone| (gone, words.gone, Vec::new())));
+    }
+    let gaps = (0..backups.len()).filter(|at| backups[*at].gap.is_some());
+    events.extend(gaps.map(|at| (at, "unknown", Vec::new())));
+    events.sort_by_key(|(at, ..)| *at);
+    events
+        .into_iter()
+        .map(|(at, event, details)| Row { event, backup: &backups[at], details })
+        .collect()
+}
+
+/// The command that takes back the last deletion or change.
+fn undo<T>(
+    context: &Context,
+    backups: &[Backup],
+    trace: &Trace<T>,
+    words: &Words<'_, T>,
+) -> Option<String> {
+    let is_gone = trace.versions.last()?.gone.is_some();
+    let mut earlier = trace.versions.iter().rev().skip(usize::from(!is_gone));
+    let version = earlier.find(|it| (words.is_restorable)(&it.content))?;
+    let path = shell::operand(&backups[version.last].path).into_owned();
+    let flag = |name: &str, value: &OsStr| [OsString::from(name), value.to_owned()];
+    let mut flags = context.global.opening();
+    flags
+        .extend(version.last_revision.iter().flat_map(|it| flag("--rev", it.to_string().as_ref())));
+    let Some(object) = &trace.object else {
+        let key = flag("--prefix", OsStr::from_bytes(&trace.key.0));
+        let line = shell::line([path].into_iter().chain(key).chain(flags));
+        let overwrite = if words.may_exist || !is_gone { " --overwrite" } else { "" };
+        return Some(format!("etcdsnap put-back {line} --exact{overwrite} --endpoints URL"));
+    };
+    let mut line = vec![path, format!("{}/{}", object.resource, object.name).into()];
+    let namespace = Some(&object.namespace).filter(|it| !it.is_empty());
+    line.extend(namespace.iter().flat_map(|it| flag("-n", it.as_ref())));
+    line.extend(
+        words
+            .encryption_config
+            .iter()
+            .flat_map(|it| flag("--encryption-config", &shell::operand(it))),
+    );
+    line.extend(words.etcd_prefix.iter().flat_map(|it| flag("--etcd-prefix", it.as_ref())));
+    // `apply` would keep the fields that a bad change has added.
+    let verb = match (words.may_exist, is_gone) {
+        (true, _) => "apply --server-side --force-conflicts",
+        (false, true) => "create",
+        (false, false) => "replace",
+    };
+    Some(format!(
+        "etcdsnap kube get {} --clean | kubectl {verb} -f -",
+        shell::line(line.into_iter().chain(flags))
+    ))
+}
