@@ -4,25 +4,26 @@ use std::{
     collections::BTreeSet,
     fmt,
     fs::File,
-    io::{self, BufReader, Read, Seek, SeekFrom, Write},
+    io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
-use age::{DecryptError, Decryptor, Encryptor, IdentityFile, scrypt};
+use age::{Encryptor, IdentityFile, scrypt};
 
-use super::{Error, stream::Cursor, unpacking::BadBlock};
+use super::{
+    Error,
+    decrypted::{Decrypted, header},
+    unpacking::BadBlock,
+};
 use crate::{
     base::edited::{self, Wanted},
-    base::progress::Silent,
     input::container::ReadAt,
     keyspace::snapshot::Digest,
 };
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
 const LONGEST_KEYS: u64 = 1 << 20;
-/// age authenticates each block of this many bytes on its own.
-const BLOCK_BYTES: u64 = 64 << 10;
 /// The cost of trying a passphrase, as a power of two. This is the value of the program `age`, and needs 256 MiB.
 const WORK_FACTOR: u8 = 18;
 /// The highest cost that the program `age` accepts. The library's own limit depends on how busy the machine is.
@@ -94,9 +95,8 @@ impl Identities {
         file: Arc<dyn ReadAt>,
         bad_block: BadBlock,
     ) -> Result<Arc<dyn ReadAt>, Error> {
-        let stored_bytes = file.size();
-        let decryptor = Decryptor::new_buffered(BufReader::new(Cursor::new(file, &Silent)));
-        let (keys, wrong) = match (&decryptor, &self.passphrase) {
+        let header = header(&file);
+        let keys = match (&header, &self.passphrase) {
             (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
                 let mut key = scrypt::Identity::new(ask()?.into());
                 key.set_max_work_factor(HIGHEST_WORK_FACTOR);
@@ -105,62 +105,7 @@ impl Identities {
             _ if self.keys.is_empty() => return Err(Error::NoIdentity),
             _ => (self.keys.clone(), Error::WrongIdentity),
         };
-        let keys = keys.iter().map(|key| &**key as &dyn age::Identity);
-        let mut reader =
-            decryptor.and_then(|one| one.decrypt(keys)).map_err(|error| match error {
-                DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong,
-                DecryptError::InvalidHeader | DecryptError::InvalidMac => Error::Header,
-                DecryptError::Io(error) => damage(error, Error::Truncated),
-                other => Error::Key(other.to_string()),
-            })?;
-        let size =
-            match reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated)) {
-                // The content is shorter than the file, and zeros follow it.
-                Err(Error::Truncated) if bad_block == BadBlock::Zeroed => stored_bytes,
-                size => size?,
-            };
-        Ok(Arc::new(Decrypted { reader: Mutex::new(reader), size, bad_block }))
-    }
-}
-
-/// Returns `damage` for an error of the decryption. Errors of the file itself stay as they are.
-fn damage(error: io::Error, damage: Error) -> Error {
-    match error.into() {
-        Error::Io(_) => damage,
-        other => other,
-    }
-}
-
-/// The content of an encrypted file.
-struct Decrypted<R> {
-    reader: Mutex<R>,
-    size: u64,
-    bad_block: BadBlock,
-}
-
-impl<R: Read + Seek + Send> ReadAt for Decrypted<R> {
-    fn size(&self) -> u64 {
-        self.size
-    }
-
-    fn read_into(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
-        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
-        while !buffer.is_empty() {
-            // A seek to the beginning of a block reads the end of the file, unless that block is already loaded.
-            let found = [offset | 1, offset]
-                .into_iter()
-                .try_for_each(|to| reader.seek(SeekFrom::Start(to)).map(drop));
-            let read = found.and_then(|()| reader.read(buffer));
-            let len = match read.map_err(|error| damage(error, Error::Tampered { offset })) {
-                Ok(0) | Err(Error::Tampered { .. }) if self.bad_block == BadBlock::Zeroed => {
-                    io::repeat(0).take(BLOCK_BYTES - offset % BLOCK_BYTES).read(buffer)?
-                }
-                len => len?,
-            };
-            buffer = buffer.get_mut(len..).filter(|_| len > 0).ok_or(Error::Truncated)?;
-            offset += len as u64;
-        }
-        Ok(())
+        Ok(Arc::new(Decrypted::open(file, header, keys, bad_block)?))
     }
 }
 

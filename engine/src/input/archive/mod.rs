@@ -8,6 +8,8 @@
 mod bounds;
 mod compression;
 mod contents;
+#[cfg(feature = "age")]
+mod decrypted;
 #[cfg(feature = "deflate")]
 mod entries;
 mod error;

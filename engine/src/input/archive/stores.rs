@@ -69,8 +69,8 @@ pub trait Upload: Write + Send {
 /// Reads an object with few requests: as long as the reads follow each other, each request is twice as long as the last.
 pub(super) struct ReadAhead {
     object: Arc<dyn ReadAt>,
-    /// The last answer, and its offset.
-    last: Mutex<(u64, Vec<u8>)>,
+    /// The last answer and the one before it, with their offsets. A thread may still be decrypting the end of that.
+    last: Mutex<[(u64, Vec<u8>); 2]>,
 }
 
 impl ReadAhead {
@@ -85,8 +85,11 @@ impl ReadAt for ReadAhead {
     }
 
     fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let [last, before] = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let (start, len, wanted) = (last.0, last.1.size(), buffer.len() as u64);
+        if before.0 <= offset && offset + wanted <= before.0 + before.1.size() {
+            return before.1.read_into(offset - before.0, buffer);
+        }
         if offset < start || offset + wanted > start + len {
             // Threads take neighbouring chunks in any order.
             let is_near = offset.abs_diff(start) <= 2 * len;
@@ -94,6 +97,7 @@ impl ReadAt for ReadAhead {
                 return Ok(self.object.read_into(offset, buffer).map_err(Error::of_store)?);
             }
             let ahead = if is_near { (2 * len).min(MOST_AHEAD) } else { 0 };
+            *before = std::mem::take(last);
             *last = (
                 offset,
                 self.object.read(offset..offset + wanted.max(ahead)).map_err(Error::of_store)?,
