@@ -56,13 +56,23 @@ const fn times(a: u32, mut b: u32) -> u32 {
     product
 }
 
+/// [`power_of_bytes`] for each value of each byte of a length. A scan combines the checksums of millions of short pieces.
+static BYTE_POWERS: [[u32; 256]; 8] = {
+    let (mut powers, mut at) = ([[ONE; 256]; 8], 0);
+    while at < 8 * 255 {
+        let (place, byte) = (at / 255, at % 255);
+        // Skip three entries, because a byte has 2^3 bits.
+        powers[place][byte + 1] =
+            times(powers[place][byte], POWERS[(3 + 8 * place) % POWERS.len()]);
+        at += 1;
+    }
+    powers
+};
+
 /// x to the power of the number of bits in `bytes` bytes.
 fn power_of_bytes(bytes: u64) -> u32 {
-    // Skip three entries, because a byte has 2^3 bits.
-    let powers = POWERS.iter().cycle().skip(3).zip(0..u64::BITS);
-    powers
-        .filter(|(_, bit)| bytes >> bit & 1 == 1)
-        .fold(ONE, |product, (power, _)| times(*power, product))
+    let places = BYTE_POWERS.iter().zip(bytes.to_le_bytes()).filter(|(_, byte)| *byte != 0);
+    places.map(|(powers, byte)| powers[usize::from(byte)]).reduce(times).unwrap_or(ONE)
 }
 
 fn low_half(value: u64) -> u32 {
@@ -80,6 +90,15 @@ impl Crc32c {
     /// The checksum of no data.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// A piece whose checksum is known.
+    pub(crate) fn known(value: u32, len_bytes: u64) -> Self {
+        Self { value, len_bytes }
+    }
+
+    pub(crate) fn len_bytes(&self) -> u64 {
+        self.len_bytes
     }
 
     /// Appends `bytes`.

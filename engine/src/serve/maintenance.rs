@@ -44,7 +44,7 @@ impl Served {
             });
         };
         // API servers ask all the time, so this must not unpack the file. The sizes leave out what clients have written.
-        self.status_of(&self.store()?, [outline.meta.size_bytes(), outline.used_bytes])
+        self.status_of(&self.store()?, [outline.meta.size_bytes(), outline.used_bytes()])
     }
 
     /// `sizes` are those of all pages and of the used ones, in bytes.

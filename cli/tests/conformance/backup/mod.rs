@@ -10,6 +10,7 @@ pub mod in_place;
 pub mod layouts;
 pub mod live;
 pub mod live_flags;
+pub mod one_pass;
 pub mod packings;
 pub mod plaintext;
 pub mod proven;
@@ -30,6 +31,7 @@ pub fn trials(suite: &mut Suite) {
     deltas::trials(suite);
     layouts::trials(suite);
     in_place::trials(suite);
+    one_pass::trials(suite);
     shelf::trials(suite);
     live::trials(suite);
     proven::trials(suite);

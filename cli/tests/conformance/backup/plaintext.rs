@@ -169,7 +169,7 @@ fn too_large(dir: &Path) -> Result<()> {
         "save --endpoints {} --dial-timeout 30s out.age --encrypt $(age-keygen -y key)",
         member.client_url
     );
-    for words in FORMS.map(|form| format!("verify {form}")).into_iter().chain([live]) {
+    for words in FORMS.map(|form| format!("check {form}")).into_iter().chain([live]) {
         desk.expect(
             &format!("{poor} {words} --no-plaintext-temp"),
             2,
@@ -178,6 +178,9 @@ fn too_large(dir: &Path) -> Result<()> {
         desk.expect(&format!("{poor} {words} --quiet"), 0, &["warning", "/tmp in clear"])?;
     }
     desk.ok("etcdsnap --identity key verify tar.age --no-plaintext-temp")?;
+    desk.ok(&format!("{poor} verify shelf/ours.age --no-plaintext-temp"))?;
+    // Bytes after the digest make it need a copy.
+    desk.ok("truncate -s +512 plain.db; etcdsnap convert plain.db shelf/ours.age --encrypt $(age-keygen -y key)")?;
     // Memory that is short says nothing about a backup.
     desk.expect(
         &format!("{poor} prune shelf --keep-last 1 --no-plaintext-temp"),

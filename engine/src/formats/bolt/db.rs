@@ -19,6 +19,7 @@ pub struct Db<'a> {
     metas: Metas,
     limits: Limits,
     deferred_check: Option<&'a Deferred>,
+    original_bytes: Option<u64>,
 }
 
 /// Describes a file that ends before its database does.
@@ -37,7 +38,13 @@ impl<'a> Db<'a> {
     /// If there is no valid meta; see [`meta::choose`].
     pub fn from_bytes(bytes: &'a [u8], limits: Limits) -> Result<Self, Error> {
         let file = Raw::new(bytes);
-        Ok(Self { file, metas: meta::choose(file)?, limits, deferred_check: None })
+        Ok(Self {
+            file,
+            metas: meta::choose(file)?,
+            limits,
+            deferred_check: None,
+            original_bytes: None,
+        })
     }
 
     /// Opens a file that has no valid meta, so that its pages can be examined one by one. `why` is the error of
@@ -63,7 +70,23 @@ impl<'a> Db<'a> {
             txid: TxId(0),
         };
         let metas = Metas { active, slots: [Err(meta0), Err(meta1)] };
-        Some(Self { file: Raw::new(bytes), metas, limits, deferred_check: None })
+        Some(Self {
+            file: Raw::new(bytes),
+            metas,
+            limits,
+            deferred_check: None,
+            original_bytes: None,
+        })
+    }
+
+    /// The same database, marked as standing for a larger one with this size.
+    pub(crate) fn abridged_from(self, original_bytes: Option<u64>) -> Self {
+        Self { original_bytes, ..self }
+    }
+
+    /// The size of the database that this one stands for, if it has shorter values than that.
+    pub(crate) fn original_bytes(&self) -> Option<u64> {
+        self.original_bytes
     }
 
     /// The same database, whose first scan completes `check`.

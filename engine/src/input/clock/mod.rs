@@ -12,6 +12,7 @@ mod entries;
 mod evidence;
 mod log;
 mod nodes;
+mod noted;
 mod object;
 mod read;
 mod records;
@@ -20,6 +21,7 @@ pub(crate) mod writes;
 
 pub use evidence::{Bound, Bounds, Source};
 pub(crate) use log::LogTimes;
+pub(crate) use noted::note;
 pub use read::Clock;
 pub use requests::Start;
 pub(crate) use requests::{Processes, Sender, Signed};

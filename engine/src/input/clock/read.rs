@@ -7,16 +7,17 @@ use super::{
     entries::{Entries, MadeBy},
     evidence::{Settled, Source, not_after, not_before},
     nodes::Nodes,
+    noted::noted,
     records::{Found, Records},
 };
 use crate::{
     base::finding::{Code, Finding, Place},
     base::progress::Progress,
     base::time::Time,
-    input::in_place::Values,
     input::member::{Archived, Opened, WalFacts},
     keyspace::mvcc::{
         Error, KeySpace, Record,
+        abridged::Locator,
         log::{Span, changes},
     },
     keyspace::schema::Store,
@@ -58,7 +59,7 @@ impl Clock {
             // The log is complete, so one of these processes proposed every revision.
             records.evidence.not_before(0, first, Source::Server);
         }
-        each_found(&space, opened.values(), floor, progress, |found| records.take(found))?;
+        each_found(&space, opened, floor, progress, |found| records.take(found))?;
         let Records { mut evidence, nodes, revisions, newest: last, .. } = records;
         let made = entries.made(&revisions);
         entries.add_to(&mut evidence, &made, last);
@@ -145,12 +146,19 @@ impl Clock {
 /// Passes what the records say to `take`, in the order of revisions.
 fn each_found<'a>(
     space: &KeySpace<'a>,
-    values: Values<'_>,
+    opened: &Opened,
     floor: i64,
     progress: &dyn Progress,
     mut take: impl FnMut(&Found<'a>),
 ) -> Result<(), Error> {
-    if values.are_compressed() {
+    let values = opened.values();
+    // An outline has no log, so no record is newer than `floor`.
+    let has_notes = opened.outline().is_some_and(|outline| outline.wanted.note.is_some());
+    let read = |one: Record<'a>| match has_notes.then(|| Locator::decode(one.kv.value)).flatten() {
+        Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
+        None => Found::of(&one, one.kv.value, floor),
+    };
+    if values.are_compressed() && !has_notes {
         let items = space.bucket().into_iter().flat_map(|bucket| bucket.items());
         for batch in values.batches(items.map(|item| Record::decode(&item?)), |_| 0) {
             let read = |record: &Record<'a>, value: &[u8]| Found::of(record, value, floor);
@@ -164,8 +172,7 @@ fn each_found<'a>(
         &Span::default(),
         progress,
         |records| {
-            let found =
-                records.map(|record| record.map(|one| Found::of(&one, one.kv.value, floor)));
+            let found = records.map(|record| record.map(read));
             found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
         },
         |found| {

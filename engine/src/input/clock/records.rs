@@ -46,10 +46,19 @@ impl<'a> Found<'a> {
     /// Extracts the data of `record`, which has this `value`. Returns `None` if it has no times and is not newer than `floor`.
     pub(super) fn of(record: &Record<'a>, value: &[u8], floor: i64) -> Option<Self> {
         let (main, kv, deletes) = (record.key.revision.main, &record.kv, record.key.tombstone);
-        let (stamps, node) = times(kv.key, value);
         let put = || (!deletes).then(|| digest(&[], kv.lease, value));
         let before = (!deletes && kv.version == 1).then_some(0);
         let wrote = (main > floor).then(|| Wrote { key: kv.key, put: put(), before });
+        Self::with(record, times(kv.key, value), wrote)
+    }
+
+    /// Like [`Found::of`], if the times are known.
+    pub(super) fn with(
+        record: &Record<'a>,
+        (stamps, node): Times<'a>,
+        wrote: Option<Wrote<'a>>,
+    ) -> Option<Self> {
+        let (main, kv) = (record.key.revision.main, &record.kv);
         if stamps == Stamps::default() && kv.lease == 0 && wrote.is_none() {
             return None;
         }
@@ -80,7 +89,9 @@ impl<'a> Found<'a> {
 }
 
 /// The times in an object, and the renewal if it is a node's Lease.
-fn times<'a>(key: &'a [u8], value: &[u8]) -> (Stamps, Option<(&'a [u8], Time)>) {
+pub(super) type Times<'a> = (Stamps, Option<(&'a [u8], Time)>);
+
+pub(super) fn times<'a>(key: &'a [u8], value: &[u8]) -> Times<'a> {
     let mut stamps = Stamps::of(value);
     let node = lease(key, value);
     // Up to Kubernetes 1.17, most objects have no `managedFields`.

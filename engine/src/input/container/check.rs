@@ -121,7 +121,8 @@ impl Container {
         Finding::damage(Code::ChunkDamaged, Place::Offset(chunk.stored.start), message)
     }
 
-    fn check_other_frames(&self) -> io::Result<Vec<Finding>> {
+    /// Checks all frames that are not chunks.
+    pub(crate) fn check_other_frames(&self) -> io::Result<Vec<Finding>> {
         let damaged = |offset, name: &str| {
             Finding::damage(Code::FrameDamaged, Place::Offset(offset), format!("{name} is damaged"))
         };

@@ -206,6 +206,14 @@ impl Container {
         Ok(pages.all(|(number, page)| has_sum(sums, number as u64, page)))
     }
 
+    /// Whether the pages in `bytes`, which begin at `offset` in the snapshot, match their checksums.
+    pub(crate) fn has_sums_at(&self, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+        Ok(self.page_sums()?.zip(self.page_size()).is_some_and(|(sums, page_size)| {
+            let mut pages = (offset / page_size..).zip(bytes.chunks(page_size as usize));
+            pages.all(|(number, page)| has_sum(sums, number, page))
+        }))
+    }
+
     fn page_sums(&self) -> io::Result<Option<&[u8]>> {
         if let Some(known) = self.page_sums.get() {
             return Ok(known.as_deref());

@@ -89,42 +89,6 @@ impl Window<'_> {
 }
 
 impl Container {
-    /// Frees the chunks that were used last.
-    pub(crate) fn forget_chunks(&self) {
-        self.recent.make_room(RECENT_BYTES);
-    }
-
-    /// Decompresses each chunk once. `at_once` gets the chunks in parallel, and `in_order` one after the other, each with its
-    /// offset in the snapshot. Returns false if a chunk is damaged.
-    pub(crate) fn read_through(
-        &self,
-        at_once: impl Fn(u64, &[u8]) + Sync,
-        mut in_order: impl FnMut(u64, &[u8]) -> io::Result<()> + Send,
-    ) -> io::Result<bool> {
-        const WAVE: usize = 8;
-        let (mut ready, mut next): (Vec<(u64, Vec<u8>)>, Vec<_>) = Default::default();
-        // The empty wave at the end passes the last one on.
-        for (wave, chunks) in self.frames.chunks.chunks(WAVE).chain([&[][..]]).enumerate() {
-            next.resize(chunks.len(), (0, Vec::new()));
-            let read = chunks.par_iter().zip(&mut next).enumerate().map(|(at, (chunk, slot))| {
-                let Plain { bytes, lost } =
-                    self.decompress(wave * WAVE + at, chunk, std::mem::take(&mut slot.1))?;
-                at_once(chunk.plain.start, &bytes);
-                *slot = (chunk.plain.start, bytes);
-                io::Result::Ok(lost.is_none())
-            });
-            let (taken, is_sound) = rayon::join(
-                || ready.iter().try_for_each(|(offset, bytes)| in_order(*offset, bytes)),
-                || read.with_max_len(1).try_reduce(|| true, |one, other| Ok(one && other)),
-            );
-            if !taken.and(is_sound)? {
-                return Ok(false);
-            }
-            std::mem::swap(&mut ready, &mut next);
-        }
-        Ok(true)
-    }
-
     fn window(&self, number: usize) -> io::Result<Option<Window<'_>>> {
         let Some(chunk) = self.frames.chunks.get(number) else { return Ok(None) };
         let plain = match self.recent.get(number) {

@@ -33,3 +33,12 @@ pub fn frame_bytes(_: &[u8]) -> Option<usize> {
 pub fn decoder(_: impl io::BufRead) -> io::Result<io::Empty> {
     unsupported()
 }
+
+#[derive(Default)]
+pub struct Decompressor {}
+
+impl Decompressor {
+    pub fn fills(&mut self, _: &[u8], _: &mut [u8]) -> bool {
+        false
+    }
+}

@@ -31,3 +31,14 @@ pub fn decoder(frames: impl BufRead) -> io::Result<impl Read> {
     decoder.window_log_max(if cfg!(target_pointer_width = "64") { 31 } else { 30 })?;
     Ok(decoder)
 }
+
+/// Decompresses many frames with the same memory.
+#[derive(Default)]
+pub struct Decompressor(zstd::bulk::Decompressor<'static>);
+
+impl Decompressor {
+    /// Whether `frame` is sound, and has filled `plain` exactly.
+    pub fn fills(&mut self, frame: &[u8], plain: &mut [u8]) -> bool {
+        self.0.decompress_to_buffer(frame, plain).is_ok_and(|len| len == plain.len())
+    }
+}

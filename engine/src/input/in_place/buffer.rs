@@ -1,6 +1,7 @@
 //! Bytes that stay in memory unless they become too many.
 
 use std::{
+    fs::File,
     io::{self, BufWriter, Cursor, Seek, SeekFrom, Write},
     path::Path,
 };
@@ -21,11 +22,18 @@ impl Buffer {
         Self::Memory(Cursor::default(), plaintext.clone(), memory_bytes)
     }
 
-    /// Returns what was written. `label` names it in errors.
-    pub fn into_source(self, label: &Path, access: Access) -> Result<Source, Error> {
+    /// Returns what was written, and the file if there is one. `label` names it in errors.
+    pub fn into_source(
+        self,
+        label: &Path,
+        access: Access,
+    ) -> Result<(Source, Option<File>), Error> {
         match self {
-            Self::Memory(bytes, ..) => Ok(Source::from_bytes(bytes.into_inner())),
-            Self::File(file) => file.into_inner().map_err(io::Error::from)?.source(label, access),
+            Self::Memory(bytes, ..) => Ok((Source::from_bytes(bytes.into_inner()), None)),
+            Self::File(file) => {
+                let spool = file.into_inner().map_err(io::Error::from)?;
+                Ok((spool.source(label, access)?, Some(spool.into_file())))
+            }
         }
     }
 }
@@ -76,7 +84,7 @@ mod tests {
             wanted.write_all(&vec![byte; len]).unwrap();
         }
         assert!(matches!(buffer, Buffer::File(_)));
-        let source = buffer.into_source(Path::new(""), Access::Read).unwrap();
+        let (source, _) = buffer.into_source(Path::new(""), Access::Read).unwrap();
         assert_eq!(source.bytes(), wanted.into_inner());
     }
 }

@@ -1,10 +1,10 @@
 //! Reads a compressed snapshot without unpacking it.
 //!
 //! The pages of a tree are scattered over the file, so following the tree would decompress a whole chunk for each page.
-//! This module reads the tree level by level instead, each in the order of the file. The result is the *outline*: a
-//! database with the same buckets and records, in which each value of the key space is replaced by a `Locator`, its place in the
-//! snapshot. The modules above read it like any other database, and pass the records whose values they need to
-//! [`Values`].
+//! This module decompresses each chunk once instead (`scan`), and keeps a `summary` of each page. It then follows and checks
+//! the `tree` in the summaries. The result is the *outline*: a database with the same buckets and records, in which each value of
+//! the key space is replaced by its place in the snapshot (`mvcc::abridged`). The modules above read it like any other
+//! database, and pass the records whose values they need to [`Values`].
 //!
 //! This module describes no damage. A file that gives any reason for doubt has no outline, and the caller unpacks it.
 //!
@@ -13,9 +13,15 @@
 mod buffer;
 mod build;
 mod fill;
+mod scan;
+mod stop;
+mod summaries;
+mod summary;
 mod tree;
 mod values;
+mod wanted;
 
 pub(crate) use build::Outline;
 pub(crate) use fill::Blanks;
 pub(crate) use values::Values;
+pub(crate) use wanted::{Confirm, Note, Wanted};

@@ -1,218 +1,240 @@
-//! Reads the trees of a compressed snapshot, one level at a time.
+//! Follows and checks the trees in the summaries, and writes their records to the outline.
+//!
+//! This is stricter than `bolt::check`: a branch must name each child by its first key, as bbolt does. The writer refuses
+//! keys that are out of order, and so the keys of the branches are in order too.
 
-use std::{borrow::Cow, io, ops::Range};
-
+use super::{
+    Wanted,
+    buffer::Buffer,
+    stop::Stop,
+    summaries::Summaries,
+    summary::{Records, Summariser, Summary},
+};
 use crate::{
-    base::{limits::Limits, progress::Progress, raw::Raw},
+    base::{finding::Place, limits::Limits, progress::Progress},
     formats::bolt::{
-        self, Db, Leaf, PageId,
+        Item, Leaf, PageId,
+        bucket::{Root, root_of},
         freelist::Freelist,
         layout,
-        meta::{self, Meta},
-        page::{Node, Page},
+        map::Totals,
+        meta::Meta,
+        page::{Branch, Node, Page},
         page_set::PageSet,
-        write::WriteError,
+        write::{BucketOptions, BucketWriter, Fill, Writer},
     },
-    input::archive,
-    input::container::{Container, Window},
+    keyspace::schema::bucket,
+    keyspace::status_hash::Sum,
 };
 
-/// No longer page is read into memory. With etcd's default limit for requests, a page has less than 8 MiB.
-const LONGEST_PAGE_BYTES: u64 = 16 << 20;
-
-/// Why there is no outline.
-pub(super) enum Stop {
-    /// The snapshot is damaged, or etcd would not have written it.
-    Doubt,
-    /// A file cannot be read or written, or the caller stopped the work.
-    Failed(archive::Error),
+/// What the trees of a snapshot show, and those of its outline do not.
+#[derive(Debug, Default)]
+pub(crate) struct Shape {
+    pub totals: Totals,
+    /// The status hash.
+    pub sum: Sum,
+    /// The elements that define the buckets, in order.
+    pub buckets: Vec<Place>,
 }
 
-impl Stop {
-    pub fn unless(holds: bool) -> Result<(), Self> {
-        holds.then_some(()).ok_or(Self::Doubt)
-    }
-
-    /// Turns a doubt into `None`.
-    pub fn optional<T>(result: Result<T, Self>) -> Result<Option<T>, archive::Error> {
-        match result {
-            Ok(found) => Ok(Some(found)),
-            Err(Self::Doubt) => Ok(None),
-            Err(Self::Failed(error)) => Err(error),
-        }
-    }
-}
-
-impl<E: Into<archive::Error>> From<E> for Stop {
-    fn from(error: E) -> Self {
-        Self::Failed(error.into())
-    }
-}
-
-impl From<bolt::Error> for Stop {
-    fn from(_: bolt::Error) -> Self {
-        Self::Doubt
-    }
-}
-
-impl From<WriteError> for Stop {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Io { source, .. } => source.into(),
-            _ => Self::Doubt,
-        }
-    }
-}
-
-/// Bytes in memory, and their offset in the snapshot.
-#[derive(Clone, Copy)]
-pub(super) struct Placed<'b> {
-    pub bytes: &'b [u8],
-    pub offset: u64,
-}
-
-impl Placed<'_> {
-    /// The place of a `part` of these bytes in the snapshot.
-    pub fn range_of(&self, part: &[u8]) -> Range<u64> {
-        let start = self.offset + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64;
-        start..start + part.len() as u64
-    }
-}
-
-/// The pages of a compressed snapshot.
-pub(super) struct Pages<'c> {
-    container: &'c Container,
-    pub meta: Meta,
+pub(super) struct Trees<'s> {
+    summaries: &'s Summaries,
+    meta: Meta,
+    wanted: Wanted,
     /// The pages that something refers to. Each is read only once, so a hostile tree ends.
     used: PageSet,
-    progress: &'c dyn Progress,
+    shape: Shape,
+    progress: &'s dyn Progress,
 }
 
-/// The checksum of the key by which a branch refers to a page. bbolt uses the first key of that page.
-type KeySum = u32;
-
-/// What a page of a tree holds.
-enum Content<T> {
-    Children(Box<[(PageId, KeySum)]>),
-    Leaf(T),
+/// A leaf of any tree.
+enum Content<'s> {
+    /// With the page that holds it.
+    Leaf(Leaf<'s>, Page<'s>),
+    Records(Records<'s>),
 }
 
-impl<'c> Pages<'c> {
-    pub fn open(
-        container: &'c Container,
-        page_size: u32,
-        progress: &'c dyn Progress,
-    ) -> Result<Self, Stop> {
-        Stop::unless(layout::WRITTEN_PAGE_SIZES.contains(&page_size))?;
-        let head = 0..2 * u64::from(page_size);
-        let metas = container.pieces(&[head], |head| {
-            let db = Db::from_bytes(head, Limits::default()).ok()?;
-            db.meta_header(PageId(0)).and(db.meta_header(PageId(1))).ok()?;
-            meta::choose(Raw::new(head)).ok()
-        })?;
-        let metas = metas.and_then(|mut metas| metas.pop()).ok_or(Stop::Doubt)?;
-        let meta = metas.active;
-        Stop::unless(metas.slots.iter().all(Result::is_ok))?;
-        Stop::unless(meta.size_bytes() <= container.plain_bytes())?;
-        progress.begin("read", meta.size_bytes());
-        let pages = Self { container, meta, used: PageSet::new(meta.high_water_mark.0), progress };
-        [PageId(0), PageId(1)]
-            .into_iter()
-            .chain(meta.freelist)
-            .try_for_each(|id| pages.claim(id))?;
-        Ok(pages)
+/// A walk through one tree.
+struct Walk<'s> {
+    /// The pages that are still to come, the next one last. Each has its depth, and the key by which its parent names it.
+    pending: Vec<(PageId, usize, Option<&'s [u8]>)>,
+    leaf_depth: Option<usize>,
+}
+
+impl Walk<'_> {
+    fn from(root: PageId) -> Self {
+        Self { pending: vec![(root, 0, None)], leaf_depth: None }
+    }
+}
+
+impl<'s> Trees<'s> {
+    pub fn new(
+        summaries: &'s Summaries,
+        meta: Meta,
+        wanted: Wanted,
+        progress: &'s dyn Progress,
+    ) -> Self {
+        let used = PageSet::new(meta.high_water_mark.0);
+        Self { summaries, meta, wanted, used, shape: Shape::default(), progress }
     }
 
-    /// Checks the freelist after all trees were read. Returns the size of the pages that are not free, in bytes.
-    pub fn finish(self) -> Result<u64, Stop> {
-        self.each(self.meta.freelist.as_slice(), |_, page, _| {
-            Stop::unless(
-                Freelist::of(&page)?.ids.into_iter().eq(self.used.gaps().flatten().map(PageId)),
-            )
-        })?;
-        Ok(self.used.len() * u64::from(self.meta.page_size))
+    /// Writes all buckets.
+    pub fn write(mut self, writer: &mut Writer<Buffer>) -> Result<Shape, Stop> {
+        let mut walk = Walk::from(self.meta.root);
+        while let Some(content) = self.next(&mut walk)? {
+            let Content::Leaf(leaf, page) = content else { return Err(Stop::Doubt) };
+            leaf.items().try_for_each(|item| self.bucket(&item?, page, writer))?;
+        }
+        self.other_pages().map(|()| self.shape)
     }
 
-    /// Calls `read` with each leaf of the tree at `root`, and returns the results in the order of the keys.
-    pub fn leaves<T: Send>(
-        &self,
-        root: PageId,
-        read: impl Fn(Leaf<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
-    ) -> Result<Vec<T>, Stop> {
-        self.claim(root)?;
-        let (mut level, mut sums) = (vec![root], Vec::new());
-        for _ in 0..Limits::default().max_depth {
-            let is_named = |at: usize, key: Option<&[u8]>| {
-                sums.get(at).is_none_or(|sum| key.map(crc32fast::hash) == Some(*sum))
-            };
-            let contents = self.each(&level, |at, page, placed| match page.node()? {
-                Node::Leaf(leaf) => {
-                    Stop::unless(is_named(at, leaf.items().next().transpose()?.map(|it| it.key)))?;
-                    read(leaf, placed).map(Content::Leaf)
+    /// Writes the bucket that `item` on `page` defines.
+    fn bucket(
+        &mut self,
+        item: &Item<'s>,
+        page: Page<'s>,
+        writer: &mut Writer<Buffer>,
+    ) -> Result<(), Stop> {
+        Stop::unless(item.flags == layout::LEAF_FLAG_BUCKET)?;
+        let ((root, sequence), is_key) = (root_of(item)?, item.key == bucket::KEY.as_bytes());
+        let out = &mut writer.bucket(item.key, BucketOptions { fill: Fill::FULL, sequence })?;
+        self.shape.buckets.push(Place::Element { page: item.page.0, index: item.index });
+        self.shape.sum.crc.update(item.key);
+        let mut walk = match root {
+            Root::Inline(leaf) => return self.put(Content::Leaf(leaf, page), is_key, out),
+            Root::Page(root) => Walk::from(root),
+        };
+        while let Some(content) = self.next(&mut walk)? {
+            self.put(content, is_key, out)?;
+        }
+        Ok(())
+    }
+
+    fn put(
+        &mut self,
+        content: Content<'_>,
+        is_key: bool,
+        out: &mut BucketWriter<'_, Buffer>,
+    ) -> Result<(), Stop> {
+        match content {
+            Content::Records(mut records) => {
+                Stop::unless(is_key)?;
+                self.shape.sum.join(&records.sum);
+                (0..records.sum.entries).try_for_each(|_| {
+                    let (key, record) = records.take()?;
+                    Ok(key.with_bytes(|key| out.put(key, record))?)
+                })
+            }
+            // The pass does not look into an inline bucket.
+            Content::Leaf(leaf, page) if is_key && leaf.count() > 0 => {
+                let (offset, mut bytes) = (page.id.0 * u64::from(self.meta.page_size), Vec::new());
+                let rank = Summariser::new(self.wanted).records(leaf, &page, offset, &mut bytes);
+                match rank.map(|_| Summary::decode(page.id, &bytes)).transpose()? {
+                    Some(Summary::Records(records)) => {
+                        self.put(Content::Records(records), true, out)
+                    }
+                    _ => Err(Stop::Doubt),
                 }
-                Node::Branch(branch) => {
-                    Stop::unless(
-                        branch.unpacked().is_none() && is_named(at, Some(branch.child(0)?.key)),
-                    )?;
-                    let children = branch.children().map(|child| {
-                        let child = child?;
-                        self.claim(child.page).map(|()| (child.page, crc32fast::hash(child.key)))
-                    });
-                    children.collect::<Result<_, _>>().map(Content::Children)
-                }
-            })?;
-            let mut below = (Vec::new(), Vec::new());
-            let leaves = contents.into_iter().filter_map(|content| match content {
-                Content::Leaf(leaf) => Some(leaf),
-                Content::Children(children) => {
-                    below.extend(children);
-                    None
-                }
-            });
-            let leaves: Vec<T> = leaves.collect();
-            (level, sums) = below;
-            if !leaves.is_empty() {
-                // bbolt keeps all leaves at the same depth.
-                return Stop::unless(level.is_empty()).map(|()| leaves);
+            }
+            Content::Leaf(leaf, _) => {
+                Stop::unless(leaf.unpacked().is_none())?;
+                self.shape.sum.add_leaf(&leaf)?;
+                leaf.items().try_for_each(|item| {
+                    let item = item?;
+                    Stop::unless(item.flags == 0)?;
+                    Ok(out.put(item.key, item.value)?)
+                })
             }
         }
-        Err(Stop::Doubt)
     }
 
-    fn claim(&self, id: PageId) -> Result<(), Stop> {
-        Stop::unless(id < self.meta.high_water_mark && self.used.insert(id))
+    /// The next leaf in the order of the keys.
+    fn next(&mut self, walk: &mut Walk<'s>) -> Result<Option<Content<'s>>, Stop> {
+        while let Some((id, depth, name)) = walk.pending.pop() {
+            let content = match self.enter(id)? {
+                Summary::Records(records) => Content::Records(records),
+                Summary::Page(page) => match page.node()? {
+                    Node::Leaf(leaf) => Content::Leaf(leaf, page),
+                    Node::Branch(branch) => {
+                        self.branch(branch, (depth, name), walk)?;
+                        continue;
+                    }
+                },
+            };
+            Stop::unless(*walk.leaf_depth.get_or_insert(depth) == depth)?;
+            return self.leaf(&content, name).map(|()| Some(content));
+        }
+        Ok(None)
     }
 
-    fn offset(&self, id: PageId) -> u64 {
-        id.0 * u64::from(self.meta.page_size)
-    }
-
-    /// Calls `read` with each of these claimed pages and its position among them.
-    fn each<T: Send>(
-        &self,
-        ids: &[PageId],
-        read: impl Fn(usize, Page<'_>, Placed<'_>) -> Result<T, Stop> + Sync,
-    ) -> Result<Vec<T>, Stop> {
-        let read = |at: usize, window: &Window<'_>| {
-            let id = ids[at];
-            let bytes = self.bytes(id, window)?;
-            read(at, Page::alone(id, &bytes)?, Placed { bytes: &bytes, offset: self.offset(id) })
-        };
-        let results = self.container.visit(ids.iter().map(|id| self.offset(*id)), |at, window| {
-            Stop::optional(read(at, window)).map_err(io::Error::from)
-        });
-        results?.ok_or(Stop::Doubt)
-    }
-
-    /// Reads a page with its overflow pages.
-    fn bytes<'w>(&self, id: PageId, window: &'w Window<'_>) -> Result<Cow<'w, [u8]>, Stop> {
+    fn branch(
+        &mut self,
+        branch: Branch<'s>,
+        (depth, name): (usize, Option<&[u8]>),
+        walk: &mut Walk<'s>,
+    ) -> Result<(), Stop> {
         self.progress.go_on()?;
-        let (start, page_size) = (self.offset(id), u64::from(self.meta.page_size));
-        let first = window.get(&(start..start + page_size))?.ok_or(Stop::Doubt)?;
-        let pages = Page::alone(id, &first)?.physical();
-        Stop::unless(pages * page_size <= LONGEST_PAGE_BYTES)?;
-        (1..pages).try_for_each(|overflow| self.claim(PageId(id.0 + overflow)))?;
-        self.progress.advance(pages * page_size);
-        window.get(&(start..start + pages * page_size))?.ok_or(Stop::Doubt)
+        let first = branch.child(0)?.key;
+        Stop::unless(name.is_none_or(|name| name == first))?;
+        Stop::unless(depth < Limits::default().max_depth && branch.unpacked().is_none())?;
+        self.shape.totals.pages.branch += 1;
+        for index in (0..branch.count()).rev() {
+            let child = branch.child(index)?;
+            self.shape.totals.structure_bytes += (layout::ELEMENT + child.key.len()) as u64;
+            self.summaries.prefetch(child.page);
+            walk.pending.push((child.page, depth + 1, Some(child.key)));
+        }
+        Ok(())
+    }
+
+    fn leaf(&mut self, content: &Content<'_>, name: Option<&[u8]>) -> Result<(), Stop> {
+        let (is_named, count, bytes) = match *content {
+            Content::Records(mut records) => {
+                let ((first, _), Sum { crc, entries }) = (records.take()?, records.sum);
+                self.summaries.release_before(first.revision.main);
+                (first.with_bytes(|first| name == Some(first)), entries, crc.len_bytes())
+            }
+            Content::Leaf(leaf, _) => {
+                Stop::unless(leaf.unpacked().is_none())?;
+                let first = leaf.items().next().transpose()?.map(|item| item.key);
+                let sizes =
+                    leaf.items().map(|it| it.map(|it| (it.key.len() + it.value.len()) as u64));
+                (name == first, leaf.count() as u64, sizes.sum::<Result<u64, _>>()?)
+            }
+        };
+        self.shape.totals.pages.leaf += 1;
+        self.shape.totals.content_bytes += count * layout::ELEMENT as u64 + bytes;
+        Stop::unless(is_named || name.is_none())
+    }
+
+    /// Returns a page of a tree that nothing else has referred to.
+    fn enter(&mut self, id: PageId) -> Result<Summary<'s>, Stop> {
+        let summary = self.summaries.get(id)?;
+        let overflow = match &summary {
+            Summary::Page(page) => page.header.overflow.into(),
+            Summary::Records(records) => records.overflow,
+        };
+        self.shape.totals.pages.overflow += overflow;
+        self.shape.totals.structure_bytes += layout::PAGE_HEADER as u64;
+        self.claim(id, 1 + overflow).map(|()| summary)
+    }
+
+    fn claim(&self, first: PageId, pages: u64) -> Result<(), Stop> {
+        Stop::unless((first.0..first.0 + pages).all(|id| self.used.insert(PageId(id))))
+    }
+
+    /// Checks the metas and the freelist after all trees: every page is either used or free, and only once.
+    fn other_pages(&mut self) -> Result<(), Stop> {
+        self.claim(PageId(0), 2)?;
+        self.shape.totals.pages.meta = 2;
+        if let Some(id) = self.meta.freelist {
+            let Summary::Page(page) = self.summaries.get(id)? else { return Err(Stop::Doubt) };
+            self.claim(id, page.physical())?;
+            self.shape.totals.pages.freelist = page.physical();
+            let free = self.used.gaps().flatten().map(PageId);
+            Stop::unless(Freelist::of(&page)?.ids.into_iter().eq(free))?;
+        }
+        self.shape.totals.pages.free = self.meta.high_water_mark.0 - self.used.len();
+        Ok(())
     }
 }

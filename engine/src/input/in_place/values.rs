@@ -1,43 +1,19 @@
 //! Gets the values of records, whether or not they come from an outline.
 
-use std::{borrow::Cow, io, iter::successors, ops::Range};
-
-use prost::encoding::{decode_varint, encode_varint};
+use std::{borrow::Cow, io, iter::successors};
 
 use super::Outline;
 use crate::{
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     input::{archive, container::Container},
-    keyspace::mvcc::Error,
+    keyspace::mvcc::{Error, abridged::Locator},
 };
 
 /// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
 const BATCH_BYTES: usize = 96 << 20;
 /// About how many bytes a caller needs for a record besides its value.
 const RECORD_BYTES: usize = 400;
-
-/// What a record of an outline has in place of its value: the bytes of the snapshot that hold it. An empty value has none.
-#[derive(Default)]
-pub(super) struct Locator(pub Range<u64>);
-
-impl Locator {
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        encode_varint(self.0.start, &mut bytes);
-        encode_varint(self.len_bytes() as u64, &mut bytes);
-        bytes
-    }
-
-    pub fn decode(mut field: &[u8]) -> Option<Self> {
-        let start = decode_varint(&mut field).ok()?;
-        Some(Self(start..start.checked_add(decode_varint(&mut field).ok()?)?))
-    }
-
-    pub fn len_bytes(&self) -> usize {
-        (self.0.end - self.0.start) as usize
-    }
-}
 
 /// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
 /// may be mixed with the others.
@@ -60,7 +36,7 @@ impl<'o> Values<'o> {
 
     /// The locator in `field`, or `None` if `field` is the value. This goes by the address, so no
     /// value that a client writes can pass for a locator.
-    fn locator(self, field: &[u8]) -> Option<Locator> {
+    fn locator(self, field: &[u8]) -> Option<Locator<'_>> {
         self.outlined.filter(|(_, database)| database.as_ptr_range().contains(&field.as_ptr()))?;
         Locator::decode(field)
     }
@@ -106,12 +82,12 @@ impl<'o> Values<'o> {
         };
         // Values that are in memory go with the first chunk.
         let offsets =
-            items.iter().map(|item| self.locator(field(item)).unwrap_or_default().0.start);
+            items.iter().map(|item| self.locator(field(item)).unwrap_or_default().place.start);
         let results = container.visit(offsets, |at, window| {
             progress.go_on().map_err(io::Error::other)?;
             let item = &items[at];
             Ok(match self.locator(field(item)) {
-                Some(Locator(place)) => window.get(&place)?.map(|value| each(item, &value)),
+                Some(Locator { place, .. }) => window.get(&place)?.map(|value| each(item, &value)),
                 None => Some(each(item, field(item))),
             })
         });

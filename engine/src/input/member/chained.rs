@@ -218,7 +218,10 @@ fn apply(
     if options.from_wal || options.wal_dir.is_some() || options.commit != Commit::default() {
         return Err(Error::NoMember { path: chain.full.path.clone() });
     }
-    let alone = Options { to: None, unpack: Unpack::Pages(None), ..options.clone() };
+    // Deltas change pages.
+    let wanted = options.unpack.wanted().filter(|_| chain.deltas.is_empty());
+    let unpack = wanted.map_or(Unpack::Pages(None), |wanted| Unpack::Outline(wanted, None));
+    let alone = Options { to: None, unpack, ..options.clone() };
     let mut full = open_file(Located::file(&chain.full.path), &alone, progress)?;
     full.located.path = path.to_path_buf();
     let name = |file: &Stored| file.path.file_name().unwrap_or_default().display().to_string();

@@ -22,7 +22,7 @@ use crate::{
     formats::{bolt, wal::Log},
     input::archive::{self, Archive, PackedMember, Unpacked, Unpacking},
     input::datadir::{Located, MemberFiles, is_blank, is_tar},
-    input::in_place::Outline,
+    input::in_place::{Outline, Wanted},
     input::replay::{
         self, Base, Boot, BootError, Commit, DbMembers, RaftFiles, ReadSnapfile, Until, empty_db,
     },
@@ -82,8 +82,19 @@ pub(crate) enum Unpack {
     Pages(Option<PathBuf>),
     /// Only its records. The job must read every value of the key space through [`Opened::values`].
     Records,
-    /// Only the records of a compressed snapshot, and the pages of any other archive, in this directory.
-    RecordsOrPages(Option<PathBuf>),
+    /// This outline of a sound compressed snapshot, and the pages of any other archive, in this directory.
+    Outline(Wanted, Option<PathBuf>),
+}
+
+impl Unpack {
+    /// The outline that is enough, if any.
+    pub(super) fn wanted(&self) -> Option<Wanted> {
+        match self {
+            Self::Pages(_) => None,
+            Self::Records => Some(Wanted { values: true, ..Wanted::default() }),
+            Self::Outline(wanted, _) => Some(*wanted),
+        }
+    }
 }
 
 impl Default for Options {
@@ -132,6 +143,11 @@ impl Options {
     pub(crate) fn needing(&self, unpack: Unpack) -> Self {
         let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
         Self { unpack, ..self.clone() }
+    }
+
+    /// The same for a job that needs only this outline of a compressed snapshot.
+    pub(crate) fn outlined(&self, wanted: Wanted) -> Self {
+        self.needing(Unpack::Outline(wanted, None))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
@@ -256,7 +272,7 @@ fn open_archive(
 ) -> Result<Option<Opened>, archive::Error> {
     let Options { unpacking, access, unpack, .. } = options;
     let directory = match unpack {
-        Unpack::Pages(directory) | Unpack::RecordsOrPages(directory) => directory.as_deref(),
+        Unpack::Pages(directory) | Unpack::Outline(_, directory) => directory.as_deref(),
         Unpack::Records => None,
     };
     let unpacking = &unpacking.keeping(&located.db, directory, progress)?;
@@ -267,11 +283,11 @@ fn open_archive(
         outline,
         ..Opened::alone(located.clone(), source).out_of(unpacked)
     };
-    if !matches!(unpack, Unpack::Pages(_)) {
-        archive = archive.downloaded(unpacking, progress)?;
-        // A job that only reads avoids temporary files up to some 400,000 records of Kubernetes.
-        let memory_bytes = if matches!(unpack, Unpack::Records) { 48 << 20 } else { 4 << 20 };
-        if let Some((source, outline)) = Outline::read(&archive, *access, memory_bytes, progress)? {
+    if let Some(wanted) = unpack.wanted() {
+        if wanted.values {
+            archive = archive.downloaded(unpacking, progress)?;
+        }
+        if let Some((source, outline)) = Outline::read(&archive, *access, wanted, progress)? {
             let unpacked = Unpacked::in_place(archive, &outline.container);
             return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
         }

@@ -287,11 +287,21 @@ impl Opened {
         self.outline().map(unpack).transpose().map_err(|error| Error::of_archive(path, error))
     }
 
+    /// Replaces an outline with the pages of its snapshot.
+    pub(crate) fn require_pages(&mut self, progress: &dyn Progress) -> Result<(), Error> {
+        let Some(unpacked) = self.unpack(progress).transpose() else { return Ok(()) };
+        // What was verified must be what was unpacked.
+        self.check_state()?;
+        (self.source, self.outline) = (unpacked?.source, None);
+        Ok(())
+    }
+
     /// The database and its digest. For a member, the database with the log applied.
     pub fn image(&self) -> Image<'_> {
-        match self.located.member {
-            Some(_) => Image::of_member(self.source.bytes()),
-            None => Image::split(self.source.bytes()),
+        match (&self.located.member, self.outline()) {
+            (Some(_), _) => Image::of_member(self.source.bytes()),
+            (None, Some(outline)) => Image::abridged(self.source.bytes(), outline.original()),
+            (None, None) => Image::split(self.source.bytes()),
         }
     }
 

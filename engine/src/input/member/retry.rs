@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use super::{Error, Opened, Options, Unpack, open};
+use super::{Error, Opened, Options, open};
 use crate::{base::progress::Progress, input::archive, keyspace::snapshot::Depth};
 
 /// How many times to read the files if they keep changing.
@@ -56,7 +56,9 @@ pub(crate) fn open_shared(
     let kept = || kept.lock().unwrap_or_else(PoisonError::into_inner);
     let has_log = options.wal_dir.is_some() || !archive::is_file(path);
     let key = (path.to_owned(), options.no_wal && has_log, options.wal_dir.clone());
-    let suits = |it: &Opened| it.outline().is_none() || matches!(options.unpack, Unpack::Records);
+    let wanted = options.unpack.wanted();
+    let suits =
+        |it: &Opened| it.outline().is_none_or(|has| wanted.is_some_and(|it| has.wanted.covers(it)));
     let is_current = |it: &Opened| {
         // A folder of deltas or pieces grows without a change to any file.
         let is_folder = it.located.member.is_none() && it.located.path != it.located.db;
@@ -68,11 +70,14 @@ pub(crate) fn open_shared(
         .iter()
         .find(|(own, depth, _)| *own == key && [Depth::All, options.depth].contains(depth))
         .map(|(.., opened)| Arc::clone(opened));
+    // A new outline must still serve the earlier questions.
+    let earlier = known.as_ref().and_then(|opened| Some(opened.outline()?.wanted));
+    let wider = wanted.zip(earlier).map(|(wanted, earlier)| options.outlined(wanted.and(earlier)));
     if let Some(opened) = known.filter(|opened| suits(opened) && is_current(opened)) {
         return Ok(opened);
     }
     kept().retain(|(own, ..)| *own != key);
-    let opened = Arc::new(open(path, options, progress)?);
+    let opened = Arc::new(open(path, wider.as_ref().unwrap_or(options), progress)?);
     kept().push((key, options.depth, Arc::clone(&opened)));
     Ok(opened)
 }

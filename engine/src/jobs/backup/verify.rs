@@ -11,6 +11,7 @@ use crate::{
     error::Error,
     formats::{bolt::Passes, wal::LogEnd},
     input::container::Checked,
+    input::in_place::{Confirm, Wanted},
     input::member::{self, Opened},
     jobs::{
         Answered, Input, ask,
@@ -80,7 +81,8 @@ pub fn verify(
         let verification = super::moments::verify(path, &options.reading, progress)?;
         return Ok(Answered::unread(path, Verified::of(path, verification)));
     }
-    let mut verified = ask(path, &options.reading, progress, |input| {
+    let wanted = Wanted { confirm: Confirm::PageSums, ..Wanted::default() };
+    let mut verified = ask(path, &options.reading.outlined(wanted), progress, |input| {
         input.require_meant()?;
         // Only unpacking has shown what the file is.
         if input.archived.is_some() {

@@ -8,7 +8,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     formats::bolt::Passes,
-    input::member,
+    input::{in_place::Wanted, member},
     jobs::{Answered, ask, not_negative},
     keyspace::mvcc::{KeySpace, hash_kv},
     keyspace::schema::Store,
@@ -47,7 +47,8 @@ pub fn hashkv(
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
     not_negative(options.revision)?;
-    ask(path, &options.reading.at_revision(options.revision), progress, |input| {
+    let reading = options.reading.outlined(Wanted { sums: true, ..Wanted::default() });
+    ask(path, &reading.at_revision(options.revision), progress, |input| {
         let hash = input.scan(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
         })??;

@@ -11,7 +11,7 @@ use crate::{
         Db, Passes,
         map::{PageCounts, PageMap},
     },
-    input::member,
+    input::{in_place::Wanted, member},
     jobs::{Answered, Input, KeyName, ask, not_negative},
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
     keyspace::schema::Store,
@@ -240,7 +240,8 @@ pub fn top(
         compaction: options.compaction,
         most: options.limit,
     };
-    ask(path, &options.reading.at_revision(options.revision), progress, |input| {
+    let reading = options.reading.outlined(Wanted::default());
+    ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
         Ok(Top { bytes, pages, ..top })
@@ -271,6 +272,7 @@ pub(crate) fn measure<T>(
             (job(&db), PageMap::read(&db, progress)?.totals())
         }
     };
+    let totals = input.outline().map_or(totals, |outline| outline.shape.totals);
     let ((summary, tally), size) = (result?, input.db()?.page_size());
     Ok((summary, Account::new(&tally, &totals, size), Pages::of(totals.pages, size)))
 }

@@ -32,8 +32,7 @@ pub struct Options {
     pub restored_with_bump: Option<u64>,
     /// The quota of the servers; `None` for etcd's default.
     pub quota_bytes: Option<u64>,
-    /// Whether a recovery writes only data dirs. It then reads a compressed snapshot in place if that is the only input, and checks
-    /// its digest while it writes.
+    /// Whether a recovery writes only data dirs. It then need not unpack a compressed snapshot that is the state.
     pub only_data_dirs: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each. Only a diagnosis uses it.
     pub release: Option<Server>,
@@ -116,7 +115,7 @@ pub fn doctor_with(
     let options = Options { wal_dirs: placed(&options.wal_dirs), ..options.clone() };
     let (paths, readings) = readings(&placed(paths), &options, progress)?;
     let mut examiner =
-        Examiner::new(&paths, &readings, progress, words).for_release(options.release);
+        Examiner::new(&paths, &readings, progress, words).for_release(options.release).in_place();
     let mut answer =
         examiner.recovered((options.restored_with_bump, options.quota_bytes))?.1.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {

@@ -13,6 +13,7 @@ use crate::{
     base::progress::Progress,
     base::staging::Owner,
     error::{Cause, Error},
+    input::in_place::{Confirm, Wanted},
     input::member::{self, Committed, Unpack},
     input::v2store::Summary,
     jobs::{
@@ -159,7 +160,10 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
     let first_db =
         plan.first_db().filter(|_| !plan.selects() && !plan.contents.compact && !options.dry_run);
     let directory = first_db.map(|db| existing_above(&db).to_path_buf());
-    let unpack = if plan.is_copy() { Unpack::Pages } else { Unpack::RecordsOrPages }(directory);
+    let confirm = if options.skip_hash_check { Confirm::Tree } else { Confirm::Digest };
+    let wanted = Wanted { values: !options.dry_run, confirm, ..Wanted::default() };
+    let unpack =
+        if plan.is_copy() { Unpack::Pages(directory) } else { Unpack::Outline(wanted, directory) };
     let reading = options.reading.at_revision(plan.contents.revision.unwrap_or_default());
     Input::work_on(path, &reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;

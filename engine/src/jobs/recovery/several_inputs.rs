@@ -1,13 +1,17 @@
 //! Examines several inputs, and compares them only while their files hold still.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
-    input::datadir,
+    input::in_place::{Confirm, Note, Wanted},
     input::member::{LogClaim, Opened, Options, until_still},
-    jobs::{Input, Words, backup::shelved::name_newest},
+    input::{clock, datadir},
+    jobs::{Input, Words, backup::shelved::name_newest, reading::input::refused},
     keyspace::schema::servers::Server,
     recovery::diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
 };
@@ -29,6 +33,8 @@ pub(crate) struct Examiner<'e> {
     diagnoses: bool,
     /// The release that is to start, if the caller knows it.
     release: Option<Server>,
+    /// Whether compressed snapshots stay packed as long as possible.
+    is_in_place: bool,
 }
 
 impl<'e> Examiner<'e> {
@@ -39,12 +45,26 @@ impl<'e> Examiner<'e> {
         words: &'e dyn Words,
     ) -> Self {
         let refused = paths.iter().map(|_| None).collect();
-        Self { paths, readings, progress, words, refused, diagnoses: true, release: None }
+        Self {
+            paths,
+            readings,
+            progress,
+            words,
+            refused,
+            diagnoses: true,
+            release: None,
+            is_in_place: false,
+        }
     }
 
     /// Judges the data dirs for this release of etcd.
     pub fn for_release(self, release: Option<Server>) -> Self {
         Self { release, ..self }
+    }
+
+    /// Reads only the outlines of compressed snapshots. [`Examiner::recovered`] unpacks them if it must.
+    pub fn in_place(self) -> Self {
+        Self { is_in_place: true, ..self }
     }
 
     /// Spares the passes that find the times of the revisions, and the releases that start.
@@ -55,7 +75,7 @@ impl<'e> Examiner<'e> {
     /// Examines the inputs and builds their best state, until their files hold still.
     pub fn recovered(&mut self, known: Known) -> Result<(Vec<Examined>, Recovered), Error> {
         until_still(|is_last| {
-            let attempt = self.examine().map(|examined| (self.compare(&examined, known), examined));
+            let attempt = self.examine().map(|mut all| (self.compare_packed(&mut all, known), all));
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
             let is_still = self.held_still(is_last, inputs.map(|one| one.opened.as_ref()));
             is_still.then(|| attempt.and_then(|(recovered, examined)| Ok((examined, recovered?))))
@@ -83,12 +103,15 @@ impl<'e> Examiner<'e> {
     /// # Errors
     /// If no input can be read, or the work was interrupted.
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
-        let mut examined = Vec::new();
-        for (place, (path, reading)) in self.paths.iter().zip(self.readings).enumerate() {
+        let mut examined = BTreeMap::new();
+        // Making an outline takes twice its memory for a moment. That is best over before the logs take theirs.
+        let mut inputs = Vec::from_iter(self.paths.iter().zip(self.readings).enumerate());
+        inputs.sort_by_cached_key(|(_, (path, _))| path.is_dir());
+        for (place, (path, reading)) in inputs {
             if self.refused(place).is_none() {
                 match self.examine_still(path, reading) {
                     Ok(one) => {
-                        examined.push(one);
+                        examined.insert(place, one);
                         continue;
                     }
                     Err(error) if self.progress.interrupted() => return Err(error),
@@ -102,10 +125,10 @@ impl<'e> Examiner<'e> {
             {
                 unread.facts.inside = nearby.meant().map(Path::to_path_buf);
             }
-            examined.push(unread);
+            examined.insert(place, unread);
         }
         if self.refused.iter().any(Option::is_none) {
-            return Ok(examined);
+            return Ok(examined.into_values().collect());
         }
         let last = self.refused.pop().flatten();
         self.report_refused();
@@ -137,6 +160,33 @@ impl<'e> Examiner<'e> {
         Ok(self.compare(examined, (None, None))?.answer)
     }
 
+    /// Outlines can show that a state has all that the inputs have. Building on a backup, settling a difference and describing a
+    /// loss need the values themselves.
+    fn compare_packed(&self, examined: &mut [Examined], known: Known) -> Result<Recovered, Error> {
+        let is_sound = |one: &Examined| one.facts.state.is_some();
+        let has_member = examined.iter().any(|one| is_sound(one) && !one.facts.is_file);
+        if examined.iter().any(is_packed) && (has_member || examined.iter().all(is_sound)) {
+            match self.compare(examined, known) {
+                Ok(recovered) if is_undisputed(&recovered, examined) => return Ok(recovered),
+                // An error that is not due to an outline comes again.
+                _ => self.progress.go_on()?,
+            }
+        }
+        let mut opened = examined.iter_mut().filter_map(|one| one.opened.as_mut());
+        opened.try_for_each(|opened| require_pages(opened, self.progress))?;
+        self.compare(examined, known)
+    }
+
+    /// What to read of a compressed snapshot. The only input of a recovery is its state, whose values will be written.
+    fn wanted(&self) -> Wanted {
+        Wanted {
+            values: !self.diagnoses && self.paths.len() == 1,
+            sums: true,
+            note: self.diagnoses.then_some(clock::note as Note),
+            confirm: Confirm::Digest,
+        }
+    }
+
     fn compare(
         &self,
         examined: &[Examined],
@@ -166,10 +216,7 @@ impl<'e> Examiner<'e> {
             let Err(error) = opened.check() else { continue };
             still = false;
             if is_last {
-                self.refuse(
-                    place,
-                    crate::jobs::reading::input::refused(&opened.located().db, error),
-                );
+                self.refuse(place, refused(&opened.located().db, error));
             }
         }
         still
@@ -187,7 +234,8 @@ impl<'e> Examiner<'e> {
         let alone = reading.for_file();
         let is_alone = self.paths.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
         let reading = if is_alone { &alone } else { reading };
-        let input = Input::open(path, reading, self.progress)
+        let outlined = self.is_in_place.then(|| reading.outlined(self.wanted()));
+        let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)
             .map_err(|error| name_newest(error, reading, self.progress))?;
         if input.files().is_none()
             && let Err(error) = input.file_db()
@@ -204,6 +252,27 @@ impl<'e> Examiner<'e> {
         }
         Ok(examined)
     }
+}
+
+fn is_packed(input: &Examined) -> bool {
+    input.opened.as_ref().is_some_and(|opened| opened.outline().is_some())
+}
+
+/// Whether the state is whole, and no outline was built upon or differs from another input.
+fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
+    let Some(recovery) = &recovered.answer.recovery else { return false };
+    let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
+    let mut outvoted = recovery.ledger.iter().filter(|line| line.is_outvoted);
+    recovery.is_whole()
+        && match is_packed_at(recovered.base) {
+            true => recovered.built.is_none() && outvoted.next().is_none(),
+            false => !outvoted.any(|line| is_packed_at(line.place)),
+        }
+}
+
+/// Unpacks `opened` if it is an outline.
+pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Result<(), Error> {
+    opened.require_pages(progress).map_err(|error| refused(&opened.located().db, error))
 }
 
 fn no_path() -> Error {

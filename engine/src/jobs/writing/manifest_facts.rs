@@ -13,10 +13,10 @@ use crate::{
     error::Error,
     formats::bolt::Db,
     input::clock::Clock,
-    input::container::{Entry, Facts},
-    input::member,
+    input::container::{Container, Entry, Facts},
+    input::{in_place::Confirm, member},
     jobs::{Input, reading::input::of_archive, writing::scratch_for},
-    keyspace::mvcc::{KeySpace, is_readable, sum_live},
+    keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot::{self, Digest},
 };
@@ -73,10 +73,11 @@ pub(crate) fn describe<'a>(
 
 /// What the index says about a live key, if it lists the key.
 fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
-    is_readable(key).then(|| {
-        let start = (record.as_ptr().addr() - db.bytes().as_ptr().addr()) as u64;
-        Entry { key, record: start..start + record.len() as u64 }
-    })
+    let record = match ValueForm::of(db) {
+        ValueForm::Bytes => db.offset_of(record).map(|start| start..start + record.len() as u64),
+        ValueForm::Locator => abridged::place(record),
+    };
+    record.filter(|_| is_readable(key)).map(|record| Entry { key, record })
 }
 
 fn facts(
@@ -102,7 +103,7 @@ fn facts(
         hash,
         total_key: live_keys,
         entries,
-        total_size: db.size_bytes(),
+        total_size: db.original_bytes().unwrap_or(db.size_bytes()),
         page_size: db.meta().page_size,
     })
 }
@@ -124,25 +125,26 @@ pub(crate) fn compare(
     let hash = |entry: &Entry<'_>| random.hash_one((entry.key, &entry.record));
     let space = KeySpace::open(&Store::new(db))?;
     progress.begin("status", 2 * db.bytes_in_file());
-    let (live_keys, live) =
-        sum_live(space.bucket(), scratch_for(input).as_ref(), progress, |key, record| {
-            entry(&db, key, record).as_ref().map_or(0, hash)
-        })?;
-    let status = snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?;
-    let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
-    let (mut listed, mut previous, mut is_sorted) = (0, Vec::new(), true);
     let Some(container) = unpacked.archive.container().map_err(of_archive(path))? else {
         return Ok(vec![Finding::unreadable("the file changed while it was verified")]);
     };
-    let is_whole = container.keys(b"", |entry| {
-        is_sorted = *previous < *entry.key;
-        entry.key.clone_into(&mut previous);
-        listed += u128::from(hash(entry));
-        is_sorted
-    });
-    let has_sums = container.has_sums_of(input.bytes()).map_err(of_archive(path))?;
+    let of_record = |key: &[u8], record: &[u8]| entry(&db, key, record).as_ref().map_or(0, hash);
+    let (listed, live) = rayon::join(
+        || sum_listed(&container, hash),
+        || sum_live(space.bucket(), scratch_for(input).as_ref(), progress, of_record),
+    );
+    let (live_keys, live) = live?;
+    let status = match input.outline() {
+        Some(outline) => (outline.shape.sum.crc.value(), outline.shape.sum.entries),
+        None => snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?,
+    };
+    let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
+    let (has_sums, sha256) = match input.outline() {
+        Some(it) => (it.wanted.confirm >= Confirm::PageSums, it.original().file_digest),
+        None => (container.has_sums_of(input.bytes()).map_err(of_archive(path))?, sha256),
+    };
     unpacked.archive.check().map_err(of_archive(path))?;
-    let has_index = is_whole.map_err(of_archive(path))? && is_sorted && listed == live;
+    let has_index = listed.map_err(of_archive(path))? == Some(live);
     let sha256 = sha256.unwrap_or_else(|| Digest::of(input.bytes())).to_string();
     let checks = [
         (has_index, "the key index does not list the live keys of the snapshot"),
@@ -152,4 +154,19 @@ pub(crate) fn compare(
     ];
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
     Ok(failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text)).collect())
+}
+
+/// Adds up the `hash` of each entry of the key index. Returns `None` if that is damaged or out of order.
+fn sum_listed(
+    container: &Container,
+    hash: impl Fn(&Entry<'_>) -> u64,
+) -> std::io::Result<Option<u128>> {
+    let (mut sum, mut previous, mut is_sorted) = (0, Vec::new(), true);
+    let is_whole = container.keys(b"", |entry| {
+        is_sorted = *previous < *entry.key;
+        entry.key.clone_into(&mut previous);
+        sum += u128::from(hash(entry));
+        is_sorted
+    })?;
+    Ok((is_whole && is_sorted).then_some(sum))
 }

@@ -29,7 +29,6 @@ pub use removed::Removed;
 pub use restoring::{restore_error, restore_plan};
 pub(super) use scratch::{existing_above, scratch_for};
 pub use scratch::{scratch, unnamed};
-pub(super) use source::damaged;
 pub use source::{findings, sources, verified};
 pub use target::{
     directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,

@@ -41,7 +41,7 @@ pub fn verified(
 }
 
 /// The error of a job that refuses a damaged input.
-pub(crate) fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
+fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
     Error::new(snapshot::Error::Damaged { findings })
         .at(&input.located().path)
         .while_doing("nothing was written")

@@ -1,6 +1,6 @@
 //! Computes etcd's HashKV, in parallel.
 
-use super::{Error, KeyIndex, KeySpace, Record, index::Marked};
+use super::{Error, KeyIndex, KeySpace, Record, ValueForm, abridged, index::Marked};
 use crate::{
     base::{crc32c::Crc32c, progress::Progress},
     formats::bolt::{Db, Item},
@@ -60,8 +60,13 @@ impl Selection {
         let mut run = Run { file: db.bytes(), crc: Crc32c::new(), pending: 0..0 };
         for item in part.items() {
             let (item, live) = item?;
-            if self.counts(Record::key_of(&item)?, live.is_some()) {
-                run.add(db.offset_of(item.key), &item);
+            if !self.counts(Record::key_of(&item)?, live.is_some()) {
+                continue;
+            }
+            match ValueForm::of(db) {
+                ValueForm::Bytes => run.add(db.offset_of(item.key), &item),
+                ValueForm::Locator => abridged::add_to(&mut run.crc, item.key, item.value)
+                    .ok_or_else(abridged::without_sums)?,
             }
         }
         Ok(run.finish())

@@ -3,6 +3,7 @@
 //! Every record is a change of one key, and records are stored in revision order. [`KeyIndex`] finds the newest record
 //! of each key at a revision. [`hash_kv`] computes etcd's HashKV. The module `rules` verifies the whole history.
 
+pub(crate) mod abridged;
 mod by_key;
 mod cut;
 mod deprecated;
@@ -19,6 +20,7 @@ pub mod stats;
 mod versions;
 mod view;
 
+pub(crate) use abridged::ValueForm;
 pub use cut::{Cut, CutSummary, Decision, LeaseOrphans, Orphan, Part, Prefixes};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Fate;
@@ -97,6 +99,11 @@ impl<'a> KeySpace<'a> {
             return Err(Error::Compacted { revision, compact_revision, current_revision });
         }
         self.readable(Some(revision))
+    }
+
+    /// What its records have in their field `value`.
+    pub(crate) fn form(&self) -> ValueForm {
+        self.bucket.as_ref().map_or(ValueForm::Bytes, |bucket| ValueForm::of(bucket.db()))
     }
 
     /// Bucket `key`, or `None` if the file does not have it.

@@ -6,6 +6,7 @@
 //! copies the existing pages.
 
 mod follow;
+mod relay;
 
 use std::{
     borrow::Cow,
@@ -28,7 +29,7 @@ use crate::{
             WriteError, Writer,
         },
     },
-    keyspace::mvcc::{self, Cut, Decision},
+    keyspace::mvcc::{self, Cut, Decision, abridged},
     keyspace::schema::{Store, bucket, meta},
     keyspace::status_hash::Sum,
 };
@@ -125,16 +126,6 @@ pub struct Rewrite<'a> {
     appended: Records,
     /// Whether a server opens the new file next.
     is_for_server: bool,
-    abridged: Option<Abridged>,
-}
-
-/// Describes a source whose records of bucket `key` stand for longer ones.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Abridged {
-    /// Returns the bytes to write for a record.
-    pub expand: fn(&[u8]) -> Vec<u8>,
-    /// The size of the database that has the long records.
-    pub size_bytes: u64,
 }
 
 impl<'a> Rewrite<'a> {
@@ -146,7 +137,6 @@ impl<'a> Rewrite<'a> {
             replaced: BTreeMap::new(),
             appended: Records::new(),
             is_for_server: false,
-            abridged: None,
         }
     }
 
@@ -156,14 +146,9 @@ impl<'a> Rewrite<'a> {
         Self { is_for_server: true, ..self }
     }
 
-    /// Expands the records of an abridged source.
-    pub(crate) fn expanding(self, abridged: Option<Abridged>) -> Self {
-        Self { abridged, ..self }
-    }
-
-    /// Whether the source is abridged.
+    /// Whether the source is abridged. The new file then has zeros in place of its values.
     pub(crate) fn expands(&self) -> bool {
-        self.abridged.is_some()
+        self.db.original_bytes().is_some()
     }
 
     /// Keeps what `cut` selects from `db`, and adjusts leases and compaction marks.
@@ -233,7 +218,7 @@ impl<'a> Rewrite<'a> {
     /// An upper limit for the size of the new database in bytes: the size of the old one plus what may be added.
     pub fn bound(&self) -> u64 {
         const ADDED: u64 = 1 << 20;
-        self.abridged.map_or(self.db.size_bytes(), |it| it.size_bytes).saturating_add(ADDED)
+        self.db.original_bytes().unwrap_or(self.db.size_bytes()).saturating_add(ADDED)
     }
 
     /// The two meta pages of the new database. Computing them requires a pass over the old one.
@@ -307,9 +292,12 @@ impl<'a> Rewrite<'a> {
         file: &File,
         progress: &dyn Progress,
     ) -> Result<Rewritten, Error> {
-        let (unsealed, Written { removed, .. }) = self.write(file, progress)?;
-        let (_, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
-        Ok(Rewritten { size_bytes, records_removed: removed })
+        let written = relay::relayed(file, |out| {
+            let (unsealed, Written { removed, .. }) = self.write(out, progress)?;
+            let (_, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
+            Ok(Rewritten { size_bytes, records_removed: removed })
+        });
+        written.map_err(Error::Sync)?
     }
 
     /// The transaction id of the new file. It is that of the source, limited to valid values.
@@ -419,6 +407,7 @@ impl Written {
         rewrite: &Rewrite<'_>,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
+        let mut expanded = Vec::new();
         for leaf in old.leaves() {
             let leaf = leaf?;
             progress.go_on()?;
@@ -427,10 +416,11 @@ impl Written {
                 let item = item?;
                 let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
                 match decision.unwrap_or(Decision::Keep(item.value.into())) {
-                    Decision::Keep(mut value) => {
-                        if let Some(Abridged { expand, .. }) = rewrite.abridged {
-                            value = expand(&value).into();
-                        }
+                    Decision::Keep(record) if rewrite.expands() => {
+                        abridged::expand(&record, &mut expanded);
+                        new.put(item.key, &expanded)?;
+                    }
+                    Decision::Keep(value) => {
                         self.add(item.key, &value);
                         new.put(item.key, &value)?;
                     }

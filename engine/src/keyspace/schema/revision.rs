@@ -71,11 +71,14 @@ impl Revision {
 impl RecordKey {
     /// Encodes this key as 17 or 18 bytes.
     pub fn encode(self) -> Vec<u8> {
-        let mut bytes = self.revision.encode().to_vec();
-        if self.tombstone {
-            bytes.push(TOMBSTONE);
-        }
-        bytes
+        self.with_bytes(<[u8]>::to_vec)
+    }
+
+    /// Lends the same bytes without allocating them.
+    pub(crate) fn with_bytes<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
+        let mut bytes = [TOMBSTONE; REVISION_LEN + 1];
+        bytes[..REVISION_LEN].copy_from_slice(&self.revision.encode());
+        read(&bytes[..REVISION_LEN + usize::from(self.tombstone)])
     }
 
     /// Decodes a key of bucket `key`.

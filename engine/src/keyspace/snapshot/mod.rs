@@ -9,6 +9,7 @@ mod compact;
 mod deprecated;
 mod error;
 mod marks;
+mod original;
 mod save;
 mod status;
 mod trailer;
@@ -20,6 +21,7 @@ pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::verify_with_scratch;
 pub use error::Error;
+pub(crate) use original::Original;
 pub use save::{Saved, write};
 pub use save::{carried_digest, length, save_file};
 pub(crate) use save::{copy, copy_to_file, parts, write_file};

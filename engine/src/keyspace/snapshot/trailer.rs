@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
+use super::Original;
 use crate::{
     base::{limits::Limits, raw::Raw},
     formats::bolt::{
@@ -95,6 +96,8 @@ pub struct Image<'a> {
     digest_part: Option<usize>,
     /// The part of the database that is already hashed.
     pub(super) hashed: Option<&'a Hashed>,
+    /// Set if the database is abridged.
+    pub(super) original: Option<Original<'a>>,
 }
 
 impl<'a> Image<'a> {
@@ -121,7 +124,19 @@ impl<'a> Image<'a> {
 
     /// Treats all of `database` as a database without a digest.
     pub fn without_trailer(database: &'a [u8]) -> Self {
-        Self { database, trailer: Trailer::Absent, behind: 0, digest_part: None, hashed: None }
+        Self {
+            database,
+            trailer: Trailer::Absent,
+            behind: 0,
+            digest_part: None,
+            hashed: None,
+            original: None,
+        }
+    }
+
+    /// A `database` that stands for the snapshot `original`.
+    pub(crate) fn abridged(database: &'a [u8], original: Original<'a>) -> Self {
+        Self { original: Some(original), ..Self::without_trailer(database) }
     }
 
     /// Spares a verification the part of the file that is already `hashed`.
@@ -160,6 +175,7 @@ impl<'a> Image<'a> {
             behind: behind.len() as u64,
             digest_part: None,
             hashed: None,
+            original: None,
         })
     }
 
@@ -193,7 +209,8 @@ impl<'a> Image<'a> {
     /// # Errors
     /// If there is no valid meta page.
     pub fn db(&self, limits: Limits) -> Result<Db<'a>, bolt::Error> {
-        Db::from_bytes(self.database, limits)
+        let original_bytes = self.original.map(|original| original.meta.size_bytes());
+        Ok(Db::from_bytes(self.database, limits)?.abridged_from(original_bytes))
     }
 }
 

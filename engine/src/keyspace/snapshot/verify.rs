@@ -19,6 +19,7 @@ use crate::{
     formats::bolt::{
         self, Db, ReadError,
         check::{self, Regular},
+        meta::Meta,
         page_set::PageSet,
     },
     keyspace::mvcc::{self, KeySpace, Scan, rules},
@@ -113,6 +114,7 @@ pub(crate) fn verify_in(
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
     let db = image.db(limits)?;
+    let meta = image.original.map_or(*db.meta(), |original| original.meta);
     let (others, sequential) = Others::with_sequential(passes);
     // The scan may wait for the digest. That is safe because `join` begins its first task at once.
     let (digests, structure) = rayon::join(
@@ -120,9 +122,14 @@ pub(crate) fn verify_in(
             Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
             Trailer::Absent | Trailer::Odd { .. } => Ok(None),
         },
-        || structure(&db, &others, scratch, progress),
+        || structure(&db, &meta, &others, scratch, progress),
     );
-    let ((digest, file_digest), structure) = (digests?.unzip(), structure?);
+    let ((mut digest, mut file_digest), mut structure) = (digests?.unzip(), structure?);
+    if let Some(original) = image.original {
+        original.relocate(&db, &mut structure.findings)?;
+        (digest, file_digest) = original.digest.zip(original.file_digest).unzip();
+        structure.used = None;
+    }
     let mut verification = Verification::default();
     let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
     verification.findings = structure.findings;
@@ -173,7 +180,8 @@ fn trailer(
     digest: Option<Digest>,
     structure_sound: bool,
 ) -> (String, Vec<Finding>) {
-    let place = Place::Offset(image.database().len() as u64);
+    let place = Place::Offset(db.original_bytes().unwrap_or(image.database().len() as u64));
+    let stored = image.original.and_then(|it| it.digest).map_or(image.trailer(), Trailer::Present);
     let behind = (image.behind() > 0).then(|| {
         let message = format!(
             "{} the digest; a copy from a block device or a tape, or with `dd conv=sync`, adds such bytes. `etcdutl snapshot restore` expects the digest at the end of the file and refuses this file",
@@ -181,7 +189,7 @@ fn trailer(
         );
         Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
     });
-    match (image.trailer(), digest) {
+    match (stored, digest) {
         (Trailer::Present(stored), Some(computed)) if stored == computed => {
             let mut findings: Vec<Finding> = behind.into_iter().collect();
             let surplus = (image.database().len() as u64).saturating_sub(db.size_bytes());
@@ -275,16 +283,16 @@ pub fn verify_records(
     Ok(verification.findings)
 }
 
-/// All checks except the digest.
+/// All checks except the digest. `meta` describes the pages.
 fn structure(
     db: &Db<'_>,
+    meta: &Meta,
     others: &Others,
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    let freelist =
-        if db.meta().freelist.is_some() { "stored freelist" } else { "no stored freelist" };
-    let pages = counted(db.meta().high_water_mark.0, "page", "pages");
+    let freelist = if meta.freelist.is_some() { "stored freelist" } else { "no stored freelist" };
+    let pages = counted(meta.high_water_mark.0, "page", "pages");
     let detail = format!("{pages} of {} bytes, {freelist}", db.page_size());
     let mut verification = Verification::default();
     let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {

@@ -4,7 +4,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, KeySpace, Record, View},
+    keyspace::mvcc::{Error, KeySpace, Record, ValueForm, View},
     keyspace::schema::Revision,
 };
 
@@ -81,7 +81,9 @@ fn have_same_records(a: &KeySpace<'_>, b: &KeySpace<'_>, to: i64) -> Result<bool
         let pair = [left.next().transpose()?, right.next().transpose()?];
         match pair.map(|item| item.filter(|item| item.key < end.as_slice())) {
             [None, None] => return Ok(true),
-            [Some(one), Some(other)] if (one.key, one.value) == (other.key, other.value) => {}
+            [Some(one), Some(other)]
+                if one.key == other.key && a.form().is_same(one.value, (b.form(), other.value)) => {
+            }
             _ => return Ok(false),
         }
     }
@@ -97,9 +99,14 @@ struct Keys {
 
 impl Keys {
     /// Compares the records of `key`.
-    fn compare(&mut self, key: &[u8], one: Option<Record<'_>>, other: Option<Record<'_>>) {
+    fn compare(
+        &mut self,
+        key: &[u8],
+        (form, one): (ValueForm, Option<Record<'_>>),
+        (other_form, other): (ValueForm, Option<Record<'_>>),
+    ) {
         let (one, other) = (one.map(|record| record.kv), other.map(|record| record.kv));
-        if one == other {
+        if one.map(|kv| form.comparable(kv)) == other.map(|kv| other_form.comparable(kv)) {
             return;
         }
         self.count += 1;
@@ -141,7 +148,8 @@ fn first_difference(
         };
         match (next(&mut left)?, next(&mut right)?) {
             (None, None) => return Ok(None),
-            (Some(one), Some(other)) if one == other => {}
+            (Some((_, key, one)), Some((_, other_key, other)))
+                if key == other_key && a.form().is_same(&one, (b.form(), &other)) => {}
             (one, other) => {
                 let mains = [one, other].into_iter().flatten().map(|(main, ..)| main);
                 return Ok(mains.min());
@@ -177,7 +185,7 @@ fn unchanged_keys(
     for item in now.prefix(b"") {
         let (key, record) = item?;
         if record.kv.mod_revision <= older.current_revision() {
-            found.compare(key, Some(record), then.get(key)?);
+            found.compare(key, (newer.form(), Some(record)), (older.form(), then.get(key)?));
         }
     }
     Ok(found)
@@ -190,6 +198,7 @@ fn differing_keys(
     revision: i64,
     progress: &dyn Progress,
 ) -> Result<Keys, Error> {
+    let forms = (a.form(), b.form());
     let a = View::at(a, Some(revision), progress)?;
     let b = View::at(b, Some(revision), progress)?;
     let mut found = Keys::default();
@@ -202,7 +211,7 @@ fn differing_keys(
         };
         left.next_if(|next| **next == key);
         right.next_if(|next| **next == key);
-        found.compare(key, a.get(key)?, b.get(key)?);
+        found.compare(key, (forms.0, a.get(key)?), (forms.1, b.get(key)?));
     }
     Ok(found)
 }

@@ -11,12 +11,10 @@ use prost::Message as _;
 use siphasher::sip::SipHasher13;
 
 use crate::{
-    base::crc32c::crc32c,
     base::finding::{Code, Finding, Place, counted, first_of},
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
-    input::in_place::Values,
     keyspace::mvcc::{self, KeyIndex, KeySpace},
     keyspace::schema::{Store, bucket},
 };
@@ -107,29 +105,21 @@ pub(super) fn differing<'a>(
 
 /// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members that have applied the same
 /// entries have the same hash, however far each has come with a compaction.
-pub(crate) fn fingerprint(
-    store: &Store<'_>,
-    values: Values<'_>,
-    progress: &dyn Progress,
-) -> Result<u64, mvcc::Error> {
+pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<u64, mvcc::Error> {
     let space = KeySpace::open(store)?;
     let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-    // One pass over a compressed file gives all checksums.
-    let mut fields = Vec::new();
-    if values.are_compressed() {
-        index.for_each_live(|record| fields.push(record.kv.value))?;
-    }
-    let mut checksums =
-        values.map(&fields, |field| field, progress, |_, value| crc32c(value))?.into_iter();
-    let mut keys = 0_u64;
+    let mut keys = Some(0_u64);
     index.for_each_live(|record| {
         let (kv, mut hasher) = (record.kv, SipHasher13::new());
         let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
-        let checksum = checksums.next().unwrap_or_else(|| crc32c(kv.value));
-        (kv.key, numbers, values.len_bytes(kv.value), checksum).hash(&mut hasher);
-        // The keys come in any order.
-        keys = keys.wrapping_add(hasher.finish());
+        let value = space.form().value(kv.value);
+        keys = keys.zip(value.crc32c()).map(|(keys, checksum)| {
+            (kv.key, numbers, value.len_bytes(), checksum).hash(&mut hasher);
+            // The keys come in any order.
+            keys.wrapping_add(hasher.finish())
+        });
     })?;
+    let keys = keys.ok_or_else(mvcc::abridged::without_sums)?;
     let mut hasher = SipHasher13::new();
     (space.current_revision(), keys).hash(&mut hasher);
     for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {

@@ -46,13 +46,13 @@ struct Write {
 }
 
 impl Write {
-    fn explains(&self, record: &Record<'_>) -> bool {
+    fn explains(&self, db: &Stored<'_>, record: &Record<'_>) -> bool {
         let Record { key, kv } = record;
         let is_its = |write: KeyWrite<'_>| match write {
             KeyWrite::Put(put) => {
                 !key.tombstone
                     && put.key == kv.key
-                    && (put.ignore_value || put.value == kv.value)
+                    && (put.ignore_value || db.space.form().value(kv.value).is(&put.value))
                     && (put.ignore_lease || put.lease == kv.lease)
             }
             KeyWrite::Delete(delete) => key.tombstone && deletes(delete, kv.key),
@@ -115,7 +115,7 @@ fn walk(db: &Stored<'_>, (end, is_fixed): (i64, bool), writes: &[Write]) -> Resu
         for (revision, (equal, is_whole)) in ways.into_iter().filter(|(revision, _)| *revision > 1)
         {
             let way = match records.get(end.abs_diff(revision) as usize).copied().flatten() {
-                Some(record) if write.explains(&record) => {
+                Some(record) if write.explains(db, &record) => {
                     (equal + usize::from(!record.key.tombstone), is_whole)
                 }
                 None if revision <= db.compacted => (equal, false),
@@ -159,7 +159,7 @@ pub fn locate(db: &Stored<'_>, entries: &[EntryRef<'_>]) -> Result<Option<(u64, 
                 .saturating_add(u64::from(!db.removed.is_empty()) * PLENTY as u64)
                 .checked_sub(write.index);
             if most.is_some_and(|most| db.revision.abs_diff(revision) <= most)
-                && write.explains(&record)
+                && write.explains(db, &record)
             {
                 starts.insert((at, revision));
             }

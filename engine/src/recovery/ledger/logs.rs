@@ -202,7 +202,7 @@ impl Proof<'_, '_> {
     /// Counts the writes in `entries`, and names what they would change in the state.
     fn with_writes(&self, line: LedgerLine, entries: &[EntryRef<'_>]) -> Result<LedgerLine, Error> {
         let view = View::at(&self.state.space, None, self.progress)?;
-        let live = view.keys(b"");
+        let (live, form) = (view.keys(b""), self.state.space.form());
         let (mut keys, mut others, mut deleted, mut writes) =
             (BTreeSet::new(), BTreeSet::new(), Vec::new(), 0);
         for request in entries.iter().filter_map(request).filter(is_write) {
@@ -212,7 +212,9 @@ impl Proof<'_, '_> {
             for write in request.writes() {
                 match write {
                     KeyWrite::Put(put)
-                        if view.get(&put.key)?.is_some_and(|it| it.kv.value == put.value) =>
+                        if view
+                            .get(&put.key)?
+                            .is_some_and(|it| form.value(it.kv.value).is(&put.value)) =>
                     {
                         keys.remove(&put.key);
                     }

@@ -77,6 +77,7 @@ impl<'a> Compared<'a> {
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
         let main = |item: &Item<'_>| Record::key_of(item).map(|key| key.revision.main);
+        let (form, new_form) = (old.space.form(), new.space.form());
         let (mut left, mut right) = (old.items(), new.items());
         let (mut one, mut other) = (left.next().transpose()?, right.next().transpose()?);
         let (mut is_same, mut last) = (new.compacted <= to, 1);
@@ -94,7 +95,7 @@ impl<'a> Compared<'a> {
                     break;
                 }
                 _ if revision > to => {}
-                (Some(one), Some(other)) if one.value == other.value => {
+                (Some(one), Some(other)) if form.is_same(one.value, (new_form, other.value)) => {
                     (self.records, self.newest) = (self.records + 1, revision);
                 }
                 (Some(one), Some(other)) => {
@@ -141,7 +142,9 @@ impl<'a> Compared<'a> {
             if earlier.is_some_and(leads_here) {
                 (self.creations, self.newest) =
                     (self.creations + 1, self.newest.max(kv.create_revision));
-            } else if earlier != Some(kv) {
+            } else if earlier.map(|it| old.space.form().comparable(it))
+                != Some(new.space.form().comparable(kv))
+            {
                 self.dispute(record, earlier);
             }
             Ok(())

@@ -72,7 +72,9 @@ impl<'a> Remains<'a> {
                 } else if let Some(own) = state.item(item.key)? {
                     let own = Record::decode(&own)?.kv;
                     found.foreign.extend((own.key != kv.key).then_some(main));
-                    if (own.key, own.value, own.lease) == (kv.key, kv.value, kv.lease) {
+                    if (own.key, own.lease) == (kv.key, kv.lease)
+                        && state.space.form().value(own.value).is(kv.value)
+                    {
                         found.shared = found.shared.max(main);
                     } else if found.disputed.len() < NAMED && !key.tombstone {
                         found.disputed.insert(item.key, (item.value, own));

@@ -12,7 +12,7 @@ use crate::{
         write::BucketOptions,
     },
     keyspace::mvcc::{Cut, KeySpace, LeaseOrphans, Part},
-    keyspace::rewrite::{Abridged, Records, Rewrite},
+    keyspace::rewrite::{Records, Rewrite},
     keyspace::schema::{Revision, Store, auth, bucket, json, meta},
 };
 
@@ -49,7 +49,6 @@ pub(super) struct Edited<'a> {
 /// otherwise.
 pub(super) fn edit<'a>(
     db: &Db<'a>,
-    abridged: Option<Abridged>,
     plan: &Plan,
     progress: &dyn Progress,
 ) -> Result<Edited<'a>, Error> {
@@ -108,7 +107,7 @@ pub(super) fn edit<'a>(
             if let Some(key) = raised {
                 rewrite.append(key.to_vec(), Vec::new());
             }
-            NewDb::Rewritten(Box::new(rewrite.for_server().expanding(abridged)))
+            NewDb::Rewritten(Box::new(rewrite.for_server()))
         }
         None => {
             let mut patch = Patch::new(db)?;

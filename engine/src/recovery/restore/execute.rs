@@ -243,6 +243,7 @@ impl Site<'_> {
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = OpenOptions::new()
+            .read(true)
             .write(true)
             .create_new(true)
             .mode(mode)

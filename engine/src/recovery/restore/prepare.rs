@@ -16,7 +16,7 @@ use crate::{
     formats::snapfile::SnapfileName,
     formats::wal::SEGMENT_BYTES,
     keyspace::mvcc::CutSummary,
-    keyspace::rewrite::{Abridged, Rewritten},
+    keyspace::rewrite::Rewritten,
 };
 
 /// A restore that is ready to be executed.
@@ -79,17 +79,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// If the revision does not exist, keys are attached to missing leases and the options do not say what to do with
     /// them, or the input cannot be edited.
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        Self::expanding(plan, db, None, progress)
-    }
-
-    /// Like [`Prepared::new`]. If `db` is abridged, the plan must not be a copy, and the caller must complete the draft.
-    pub(crate) fn expanding(
-        plan: &'p Plan,
-        db: &Db<'a>,
-        abridged: Option<Abridged>,
-        progress: &dyn Progress,
-    ) -> Result<Self, Error> {
-        let edited = db::edit(db, abridged, plan, progress)?;
+        let edited = db::edit(db, plan, progress)?;
         let snapfile = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,

@@ -72,7 +72,7 @@ pub fn check_sequential(db: &Db<'_>) -> Vec<Finding> {
 /// `etcdutl snapshot status` has run that check since 3.5. So a header that it refuses is damage, and another one that no
 /// commit writes is a warning. A page without a valid meta is normal after a crash during a commit: the other meta is
 /// used, and this is a warning.
-fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
+pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
     let active = db.meta();
     let of_slot = |(slot, meta): (usize, &Result<Meta, MetaError>)| {
         let page = PageId(slot as u64);

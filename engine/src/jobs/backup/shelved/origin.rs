@@ -6,7 +6,7 @@ use super::Item;
 use crate::{
     base::{ids::MemberId, progress::Progress},
     error::Error,
-    input::member,
+    input::{in_place::Wanted, member},
     jobs::Input,
     keyspace::mvcc::KeySpace,
     keyspace::schema::{Store, members::members},
@@ -28,7 +28,8 @@ impl Origin {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let input = Input::open(&item.file.path, &item.reading(reading), progress)?;
+        let reading = item.reading(reading).outlined(Wanted::default());
+        let input = Input::open(&item.file.path, &reading, progress)?;
         let store = Store::new(input.file_db()?);
         let origin = Self {
             revision: Some(KeySpace::open(&store)?.current_revision()),

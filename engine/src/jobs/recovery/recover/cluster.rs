@@ -180,8 +180,7 @@ impl Found {
             cancel_downgrade,
         );
         let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
-        let hashed =
-            state.db().and_then(|db| Ok(fingerprint(&Store::new(db), state.values(), progress)?));
+        let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
         let state = hashed.map_err(|error| state.root_cause(error))?;
         let mut hasher = SipHasher13::new();
         (self.cluster.map(|id| id.0), members, state, bump, part).hash(&mut hasher);

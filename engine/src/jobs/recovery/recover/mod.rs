@@ -28,7 +28,7 @@ use super::restore_nodes::{self, RestoredNodes};
 use super::{
     doctor::{Answer, Options, Recovery, Step, readings},
     restore::{self, Restored},
-    several_inputs::Examiner,
+    several_inputs::{Examiner, require_pages},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
@@ -91,14 +91,12 @@ pub fn find(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Found, Error> {
-    let (paths, mut readings) = readings(paths, options, progress)?;
-    // Several inputs are compared value by value, and a log changes pages.
-    if let [only] = &mut *readings
-        && options.only_data_dirs
-    {
-        *only = only.needing(member::Unpack::RecordsOrPages(None));
-    }
+    let (paths, readings) = readings(paths, options, progress)?;
     let mut examiner = Examiner::new(&paths, &readings, progress, words).only_for_state();
+    // A snapshot needs the pages of its state, but not those of the other inputs.
+    if options.only_data_dirs || paths.len() > 1 {
+        examiner = examiner.in_place();
+    }
     let (mut examined, recovered) =
         examiner.recovered((options.restored_with_bump, options.quota_bytes))?;
     if let Some(error) = examiner.into_unread() {
@@ -116,10 +114,13 @@ pub fn find(
         return Err(Error::new(cause).at(running.path.as_ref()).hint(Hint::StopServer));
     }
     let base = examined.get_mut(recovered.base).filter(|_| recovered.built.is_none());
-    let (opened, verification) = match base {
+    let (mut opened, verification) = match base {
         Some(base) => (base.opened.take(), base.verification.take()),
         None => (recovered.built, None),
     };
+    if let Some(opened) = opened.as_mut().filter(|_| !options.only_data_dirs) {
+        require_pages(opened, progress)?;
+    }
     let others = options.wal_dirs.iter().chain(&options.reading.unpacking.identities.files);
     Ok(Found {
         state: opened.filter(|_| recovered.answer.recovery.is_some()).map(Input::from),

@@ -4,7 +4,7 @@ use std::{fs::File, path::Path};
 
 use super::Options;
 use crate::{
-    base::finding::{Code, Finding, Place},
+    base::finding::Finding,
     base::limits::Limits,
     base::progress::Progress,
     base::source::Source,
@@ -15,10 +15,10 @@ use crate::{
     jobs::{
         Input, Planned,
         reading::input::of_archive,
-        writing::{damaged, restore_error, scratch, verified, write_while_verifying},
+        writing::{restore_error, scratch, verified, write_while_verifying},
     },
     keyspace::rewrite,
-    keyspace::snapshot::{Digest, Image, Trailer, Verification, has_right_digest},
+    keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
     recovery::restore::{Draft, Outcome, Plan, Prepared},
 };
 
@@ -45,8 +45,8 @@ impl<'r> Restoring<'r> {
         let copies = plan.is_copy() && !options.dry_run && self.unpacked().is_none();
         let (prepared, draft, verification) =
             if copies { self.draft_at_once()? } else { self.draft_after_structure()? };
-        if let Some(outline) = input.outline() {
-            self.fill(outline, draft.as_ref().and_then(Draft::first_db))?;
+        if let Some((outline, db)) = input.outline().zip(draft.as_ref().and_then(Draft::first_db)) {
+            self.fill(outline, db)?;
         }
         let Some(draft) = draft else {
             let outcome = prepared.outcome(progress).map_err(restore_error)?;
@@ -109,8 +109,7 @@ impl<'r> Restoring<'r> {
     }
 
     fn prepare(&self) -> Result<Prepared<'r, 'r>, Error> {
-        let abridged = self.input.outline().map(Outline::abridged);
-        match Prepared::expanding(self.plan, &self.input.db()?, abridged, self.progress) {
+        match Prepared::new(self.plan, &self.input.db()?, self.progress) {
             Ok(prepared) => Ok(prepared.adopting(self.unpacked())),
             Err(error) => Err(restore_error(error).while_doing("nothing was written")),
         }
@@ -121,31 +120,24 @@ impl<'r> Restoring<'r> {
         self.input.unpacked()?.linkable.as_ref()
     }
 
-    /// Reads a compressed snapshot once more, for its digest and for the values of the new `db`.
-    fn fill(&self, outline: &Outline, db: Option<(&File, &Path)>) -> Result<(), Error> {
-        let blanks = db.map(|(file, path)| self.blanks(file, path)).transpose()?;
-        let computed = outline
-            .read_through(blanks.as_ref(), self.progress)
-            .map_err(of_archive(&self.input.located().path))?;
-        if let Some(stored) = self.outlined_digest().filter(|stored| *stored != computed) {
-            let message =
-                format!("sha256 differs: the trailer says {stored}, the data gives {computed}");
-            let place = Place::Offset(outline.meta.size_bytes());
-            return Err(damaged(self.input, vec![Finding::damage(Code::Digest, place, message)]));
-        }
-        let Some((blanks, (_, path))) = blanks.zip(db) else { return Ok(()) };
+    /// Reads a compressed snapshot once more, for the values of the new db.
+    fn fill(&self, outline: &Outline, (file, path): (&File, &Path)) -> Result<(), Error> {
+        let blanks = self.blanks(file, path)?;
+        outline.fill(&blanks, self.progress).map_err(of_archive(&self.input.located().path))?;
         Ok(blanks.sync().map_err(IoError::at("write", path))?)
     }
 
     /// Reads the new db back, checks its pages, and finds the room for each value.
     fn blanks<'f>(&self, file: &'f File, path: &Path) -> Result<Blanks<'f>, Error> {
         let (old, source) = (self.input.db()?, Source::open(path, self.options.reading.access)?);
-        let blanks = match Db::from_bytes(source.bytes(), Limits::default()) {
-            Ok(new) if used_pages(&new, self.progress)?.is_some() => {
-                Blanks::find(&old, &new, file).ok().flatten()
-            }
-            _ => None,
+        let (used, blanks) = match Db::from_bytes(source.bytes(), Limits::default()) {
+            Ok(new) => rayon::join(
+                || used_pages(&new, self.progress),
+                || Blanks::find(&old, &new, file).ok().flatten(),
+            ),
+            Err(_) => (Ok(None), None),
         };
+        let blanks = used?.and(blanks);
         source.check()?;
         let differs = || {
             std::io::Error::other(
@@ -153,11 +145,6 @@ impl<'r> Restoring<'r> {
             )
         };
         Ok(blanks.ok_or_else(differs).map_err(IoError::at("write", path))?)
-    }
-
-    /// The digest to check, if the input is an outline.
-    fn outlined_digest(&self) -> Option<Digest> {
-        self.input.outline()?.digest.filter(|_| !self.options.skip_hash_check)
     }
 
     /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.
@@ -168,8 +155,8 @@ impl<'r> Restoring<'r> {
 
     /// Describes in one sentence what was verified.
     pub fn covered(&self) -> String {
-        let trailer =
-            self.outlined_digest().map_or_else(|| self.image().trailer(), Trailer::Present);
+        let confirmed = self.input.outline().and_then(|outline| outline.original().digest);
+        let trailer = confirmed.map_or_else(|| self.image().trailer(), Trailer::Present);
         match (trailer, self.options.skip_hash_check) {
             (Trailer::Present(digest), _) => {
                 format!("sha256 {digest} and structure: every byte is as it was saved")

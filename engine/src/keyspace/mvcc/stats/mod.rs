@@ -23,11 +23,7 @@ pub use readable::{Readable, readable};
 pub use timeline::{LEAST_STRETCHES, Part, Stretch, Timeline};
 
 use super::{Error, KeyIndex, KeySpace, Scan};
-use crate::{
-    base::progress::Progress,
-    formats::bolt::{Item, layout},
-    keyspace::schema::Store,
-};
+use crate::{base::progress::Progress, formats::bolt::layout, keyspace::schema::Store};
 use predict::Layout;
 use tally::{Lengths, Tallying};
 
@@ -57,11 +53,6 @@ pub struct Amount {
 }
 
 impl Amount {
-    /// The amount for one record.
-    fn of(item: &Item<'_>) -> Self {
-        Self::of_lengths(item.key.len(), item.value.len())
-    }
-
     fn of_lengths(key: usize, value: usize) -> Self {
         Self { records: 1, bytes: (layout::ELEMENT + key + value) as u64 }
     }

@@ -5,7 +5,7 @@ use crate::{
         self, Bucket, Db, Item,
         write::{Estimate, Estimated, Fill, PageSize, Style},
     },
-    keyspace::mvcc::Error,
+    keyspace::mvcc::{Error, ValueForm},
     keyspace::schema::{Store, bucket, meta, revision::REVISION_LEN},
 };
 
@@ -18,8 +18,9 @@ pub(super) struct Length(pub(super) u32);
 
 impl Length {
     /// The key of `item` must be a revision.
-    pub(super) fn of(item: &Item<'_>) -> Self {
-        let value = u32::try_from(item.value.len()).unwrap_or(u32::MAX).min(u32::MAX >> 1);
+    pub(super) fn of(item: &Item<'_>, form: ValueForm) -> Self {
+        let value =
+            u32::try_from(form.record_bytes(item.value)).unwrap_or(u32::MAX).min(u32::MAX >> 1);
         Self(value << 1 | u32::from(item.key.len() > REVISION_LEN))
     }
 
@@ -118,7 +119,8 @@ impl Prediction {
         });
         let rewritten = all.size(store, false)?;
         let compacted = kept.map_or(Ok(rewritten), |kept| kept.size(store, true))?;
-        Ok(Self { bytes: store.db().size_bytes(), rewritten, compaction, removed, compacted })
+        let bytes = store.db().original_bytes().unwrap_or(store.db().size_bytes());
+        Ok(Self { bytes, rewritten, compaction, removed, compacted })
     }
 }
 

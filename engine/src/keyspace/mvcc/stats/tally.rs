@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     formats::bolt::{Db, Item},
-    keyspace::mvcc::{Error, KeyIndex, Record, index::Watch},
+    keyspace::mvcc::{Error, KeyIndex, Record, ValueForm, index::Watch},
 };
 
 /// Facts about a key's newest record and all records before it. All fields have at most 32 bits, to avoid padding.
@@ -90,13 +90,21 @@ pub(super) struct Tallying<'a> {
     later_by: Vec<Amount>,
     lengths: Lengths,
     newest_revision: i64,
+    form: ValueForm,
 }
 
 impl<'a> Tallying<'a> {
     pub(super) fn new(grouping: &Grouping, db: &Db<'_>, newest_revision: i64) -> Self {
         let prefixes = Prefixes::new(grouping, MAX_PREFIXES);
         let lengths = Lengths { own: Vec::new(), all: Layout::new(db), last_deletions: Vec::new() };
-        Self { prefixes, later: Amount::default(), later_by: Vec::new(), lengths, newest_revision }
+        Self {
+            prefixes,
+            later: Amount::default(),
+            later_by: Vec::new(),
+            lengths,
+            newest_revision,
+            form: ValueForm::of(db),
+        }
     }
 
     fn count_later(&mut self, number: u32, amount: Amount) {
@@ -146,14 +154,14 @@ impl<'a> Watch<'a> for Tallying<'a> {
     const SUCCESSIONS: bool = true;
 
     fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> Seen {
-        let (number, length) = (self.lengths.own.len() as u64, Length::of(item));
+        let (number, length) = (self.lengths.own.len() as u64, Length::of(item, self.form));
         self.lengths.own.push(length);
         if always_stays(record.key, self.newest_revision) {
             self.lengths.last_deletions.push((number, length));
         }
         Seen {
             length,
-            value: short(record.kv.value.len()),
+            value: short(self.form.value(record.kv.value).len_bytes()),
             version: short(record.kv.version.max(0)),
             prefix: self.prefixes.number(record.kv.key).unwrap_or(NO_PREFIX),
             number: U48::new(number),
@@ -174,9 +182,10 @@ impl<'a> Watch<'a> for Tallying<'a> {
 
     fn beyond(&mut self, item: &Item<'a>) -> Result<(), Error> {
         let record = Record::decode(item)?;
-        let amount = Amount::of(item);
+        let length = Length::of(item, self.form);
+        let amount = length.amount();
         self.later.add(amount);
-        self.lengths.own.push(Length::of(item));
+        self.lengths.own.push(length);
         if let Some(number) = self.prefixes.number(record.kv.key) {
             self.count_later(number, amount);
         }

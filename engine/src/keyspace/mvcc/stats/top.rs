@@ -74,7 +74,7 @@ impl<'a> KeyUse<'a> {
     fn of(record: &Record<'a>, seen: &Seen) -> Self {
         Self {
             key: record.kv.key,
-            value_bytes: record.kv.value.len() as u64,
+            value_bytes: seen.value.into(),
             version: record.kv.version,
             create_revision: record.kv.create_revision,
             mod_revision: record.kv.mod_revision,

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Place},
-    input::in_place::Outline,
     input::member::Opened,
     input::replay::restored::{Origin, Unsure},
     keyspace::mvcc::{self, Cut, View},
@@ -182,9 +181,8 @@ fn doubts(origin: Origin) -> Option<Finding> {
 fn live_bytes(opened: &Opened, inputs: &Inputs<'_>) -> Result<Option<u64>, mvcc::Error> {
     let (Ok(db), Some(space)) = (opened.database(), space(opened)?) else { return Ok(None) };
     let cut = Cut::live(&Store::new(db), &space, &mvcc::Part::whole(), inputs.progress)?;
-    let abridged = opened.outline().map(Outline::abridged);
     let measured = Rewrite::with_cut(db, cut)
-        .and_then(|rewrite| rewrite.for_server().expanding(abridged).measure(inputs.progress));
+        .and_then(|rewrite| rewrite.for_server().measure(inputs.progress));
     inputs.progress.go_on()?;
     Ok(measured.ok().map(|measured| measured.size_bytes))
 }

@@ -1,0 +1,265 @@
+//! Records that have a [`Locator`] in place of their value. Their database stands for a larger one, its *original*.
+//!
+//! Lengths and checksums answer most questions about a value. This module cannot read the value itself.
+
+use std::ops::Range;
+
+use crc_fast::CrcAlgorithm;
+use prost::encoding::{decode_varint, encode_varint, encoded_len_varint, fixed64};
+
+use crate::{
+    base::crc32c::{Crc32c, crc32c},
+    formats::{bolt::Db, pb::wire::KeyValueRef},
+};
+
+/// A put of an empty value has no locator. It ends with its offset in this field instead, which decoders skip.
+const OFFSET_FIELD: u32 = 15;
+
+/// Describes a value that is not empty.
+#[derive(Clone, Default)]
+pub(crate) struct Locator<'a> {
+    /// Its bytes in the original.
+    pub place: Range<u64>,
+    pub sums: Option<Sums>,
+    /// What a job has noted about it. Only a locator with sums has a note.
+    pub note: &'a [u8],
+}
+
+/// The checksums of a value. etcd's hashes need the first. With the second, 96 bits tell two values apart.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Sums(u32, u64);
+
+impl Sums {
+    pub fn of(value: &[u8]) -> Self {
+        Self(crc32c(value), crc_fast::checksum(CrcAlgorithm::Crc64Nvme, value))
+    }
+}
+
+impl<'a> Locator<'a> {
+    /// Appends its length and its bytes.
+    fn encode(&self, out: &mut Vec<u8>) {
+        let (start, len) = (self.place.start, self.len_bytes() as u64);
+        let more = self.sums.map_or(0, |_| size_of::<u32>() + size_of::<u64>() + self.note.len());
+        encode_varint((encoded_len_varint(start) + encoded_len_varint(len) + more) as u64, out);
+        encode_varint(start, out);
+        encode_varint(len, out);
+        if let Some(Sums(short, long)) = self.sums {
+            out.extend_from_slice(&short.to_le_bytes());
+            out.extend_from_slice(&long.to_le_bytes());
+            out.extend_from_slice(self.note);
+        }
+    }
+
+    /// Returns `None` for an empty `field`.
+    pub fn decode(mut field: &'a [u8]) -> Option<Self> {
+        field.first()?;
+        let start = decode_varint(&mut field).ok()?;
+        let place = start..start.checked_add(decode_varint(&mut field).ok()?)?;
+        let Some((short, rest)) = field.split_first_chunk() else {
+            return Some(Self { place, ..Self::default() });
+        };
+        let (long, note) = rest.split_first_chunk()?;
+        let sums = Some(Sums(u32::from_le_bytes(*short), u64::from_le_bytes(*long)));
+        Some(Self { place, sums, note })
+    }
+
+    pub fn len_bytes(&self) -> usize {
+        (self.place.end - self.place.start) as usize
+    }
+}
+
+/// The bytes of `record` before the length of its `value`, and those after that value.
+fn around<'r>(record: &'r [u8], value: &[u8]) -> Option<(&'r [u8], &'r [u8])> {
+    let start = value.as_ptr().addr().checked_sub(record.as_ptr().addr())?;
+    let (head, rest) = record.split_at_checked(start)?;
+    // A length with needless bytes ends with 0. It could not be restored.
+    head.last().filter(|last| **last != 0)?;
+    let len = start.checked_sub(encoded_len_varint(value.len() as u64))?;
+    Some((head.get(..len)?, rest.get(value.len()..)?))
+}
+
+/// Appends the abridged form of `record`, which decodes to `kv` and is at `offset` in the original. With a `note`, the locator
+/// gets sums. Returns `None` if [`expand`] would not give the same bytes around the value.
+pub(crate) fn abridge(
+    (record, kv): (&[u8], &KeyValueRef<'_>),
+    offset: u64,
+    note: Option<&[u8]>,
+    out: &mut Vec<u8>,
+) -> Option<()> {
+    if kv.value.is_empty() {
+        out.extend_from_slice(record);
+        if kv.version != 0 {
+            fixed64::encode(OFFSET_FIELD, &offset, out);
+        }
+        return (kv.encode() == record).then_some(());
+    }
+    let (head, tail) = around(record, kv.value)?;
+    let end = offset + (record.len() - tail.len()) as u64;
+    let (place, sums) = (end - kv.value.len() as u64..end, note.map(|_| Sums::of(kv.value)));
+    out.extend_from_slice(head);
+    Locator { place, sums, note: note.unwrap_or_default() }.encode(out);
+    out.extend_from_slice(tail);
+    Some(())
+}
+
+/// An abridged record in parts.
+enum Parts<'r> {
+    Around(&'r [u8], Locator<'r>, &'r [u8]),
+    /// The original record, which has no value.
+    Bare(Vec<u8>),
+}
+
+impl<'r> Parts<'r> {
+    fn of(record: &'r [u8]) -> Self {
+        let Ok(kv) = KeyValueRef::decode(record) else { return Self::Bare(record.to_vec()) };
+        match Locator::decode(kv.value).zip(around(record, kv.value)) {
+            Some((locator, (head, tail))) => Self::Around(head, locator, tail),
+            None => Self::Bare(kv.encode()),
+        }
+    }
+
+    fn len_bytes(&self) -> usize {
+        match self {
+            Self::Around(head, locator, tail) => {
+                let len = locator.len_bytes();
+                head.len() + encoded_len_varint(len as u64) + len + tail.len()
+            }
+            Self::Bare(record) => record.len(),
+        }
+    }
+}
+
+/// Replaces `out` with the original of an abridged `record`, with zeros in place of the value.
+pub(crate) fn expand(record: &[u8], out: &mut Vec<u8>) {
+    out.clear();
+    match Parts::of(record) {
+        Parts::Around(head, locator, tail) => {
+            out.extend_from_slice(head);
+            encode_varint(locator.len_bytes() as u64, out);
+            out.resize(out.len() + locator.len_bytes(), 0);
+            out.extend_from_slice(tail);
+        }
+        Parts::Bare(record) => out.extend(record),
+    }
+}
+
+/// The bytes of the original that hold the abridged `record` of a put.
+pub(crate) fn place(record: &[u8]) -> Option<Range<u64>> {
+    let parts = Parts::of(record);
+    let len = parts.len_bytes() as u64;
+    let start = match parts {
+        Parts::Around(_, locator, tail) => {
+            (locator.place.end + tail.len() as u64).checked_sub(len)?
+        }
+        Parts::Bare(bare) => u64::from_le_bytes(*record.get(bare.len()..)?.last_chunk()?),
+    };
+    Some(start..start + len)
+}
+
+/// Adds `key` and the original of an abridged `record` to `crc`. Returns `None` if its locator has no sums.
+pub(super) fn add_to(crc: &mut Crc32c, key: &[u8], record: &[u8]) -> Option<()> {
+    match Parts::of(record) {
+        Parts::Around(head, locator, tail) => {
+            let (len, mut before) = (locator.len_bytes() as u64, Vec::with_capacity(256));
+            before.extend_from_slice(key);
+            before.extend_from_slice(head);
+            encode_varint(len, &mut before);
+            crc.update(&before);
+            crc.join(&Crc32c::known(locator.sums?.0, len));
+            crc.update(tail);
+        }
+        Parts::Bare(record) => crc.update(&[key, &record].concat()),
+    }
+    Some(())
+}
+
+/// What the field `value` holds in the records of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueForm {
+    Bytes,
+    Locator,
+}
+
+impl ValueForm {
+    pub fn of(db: &Db<'_>) -> Self {
+        if db.original_bytes().is_some() { Self::Locator } else { Self::Bytes }
+    }
+
+    #[inline]
+    pub fn value(self, field: &[u8]) -> Value<'_> {
+        let locator = (self == Self::Locator).then(|| Locator::decode(field)).flatten();
+        locator.map_or(Value::Bytes(field), Value::Located)
+    }
+
+    /// The length that an encoded `record` has in the original.
+    #[inline]
+    pub fn record_bytes(self, record: &[u8]) -> usize {
+        match self {
+            Self::Bytes => record.len(),
+            Self::Locator => Parts::of(record).len_bytes(),
+        }
+    }
+
+    /// `kv` as it can be compared with a record of any form.
+    pub fn comparable(self, kv: KeyValueRef<'_>) -> (KeyValueRef<'_>, Value<'_>) {
+        (KeyValueRef { value: &[], ..kv }, self.value(kv.value))
+    }
+
+    /// Whether an encoded `record` of this form equals the `other` one.
+    #[inline]
+    pub fn is_same(self, record: &[u8], (form, other): (Self, &[u8])) -> bool {
+        if (self, form) == (Self::Bytes, Self::Bytes) {
+            return record == other;
+        }
+        matches!(
+            (KeyValueRef::decode(record), KeyValueRef::decode(other)),
+            (Ok(one), Ok(other)) if self.comparable(one) == form.comparable(other)
+        )
+    }
+}
+
+/// A value, or what is known about it. One that has only a place equals none.
+pub(crate) enum Value<'a> {
+    Bytes(&'a [u8]),
+    Located(Locator<'a>),
+}
+
+impl Value<'_> {
+    #[inline]
+    pub fn len_bytes(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Located(locator) => locator.len_bytes(),
+        }
+    }
+
+    pub fn crc32c(&self) -> Option<u32> {
+        match self {
+            Self::Bytes(bytes) => Some(crc32c(bytes)),
+            Self::Located(locator) => Some(locator.sums?.0),
+        }
+    }
+
+    pub fn is(&self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Bytes(own) => *own == bytes,
+            Self::Located(it) => it.len_bytes() == bytes.len() && it.sums == Some(Sums::of(bytes)),
+        }
+    }
+}
+
+impl PartialEq for Value<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (any, Self::Bytes(bytes)) | (Self::Bytes(bytes), any) => any.is(bytes),
+            (Self::Located(one), Self::Located(other)) => {
+                one.sums.is_some() && (one.len_bytes(), one.sums) == (other.len_bytes(), other.sums)
+            }
+        }
+    }
+}
+
+/// The error if a job needs the checksum of a value, and has not asked for it.
+pub(crate) fn without_sums() -> super::Error {
+    super::Error::Value { reason: "the file was read without the checksums of its values".into() }
+}
