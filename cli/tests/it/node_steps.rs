@@ -38,11 +38,9 @@ fn the_new_data_goes_to_the_old_path() {
     assert!(dir.join("etcd-restored.yaml").exists() && !told.contains(" cp "), "{told}");
 }
 
-#[test]
-fn the_settings_of_a_node_name_its_log_and_its_release() {
-    let dir = case("back-from-3-7");
-    let (dir, root) = (dir.path(), dir.path().display());
-    let right = said(dir, "restore data --dry-run", 0)["entriesReplayed"].clone();
+/// Moves the WAL of `data` to `log`, and writes the manifest `etcd.json` that names both.
+fn pod_with_wal_dir(dir: &Path) {
+    let root = dir.display();
     fs::rename(dir.join("data/member/wal"), dir.join("log")).unwrap();
     let pod = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "etcd"}, "spec": {
         "containers": [{
@@ -54,6 +52,45 @@ fn the_settings_of_a_node_name_its_log_and_its_release() {
         "volumes": [{"name": "data", "hostPath": {"path": format!("{root}/data")}}, {"name": "log", "hostPath": {"path": format!("{root}/log")}}],
     }});
     write(dir, "etcd.json", &format!("{pod:#}"));
+}
+
+#[test]
+fn a_wal_dir_that_cannot_be_listed_is_not_taken_for_absent() {
+    let dir = case("back-from-3-7");
+    let dir = dir.path();
+    shown(dir, "save data --no-wal older.db", 0);
+    pod_with_wal_dir(dir);
+    // Unlike missing permissions, a loop stops root too.
+    fs::rename(dir.join("log"), dir.join("elsewhere")).unwrap();
+    symlink("log", dir.join("log")).unwrap();
+    for command in ["recover data", "recover data older.db", "restore data", "doctor data"] {
+        let told = shown(dir, &format!("{command} --manifest etcd.json"), 2);
+        assert!(told.contains("/log") && told.contains("symbolic links"), "{told}");
+        assert!(!dir.join("data-restored").exists());
+    }
+}
+
+#[test]
+fn an_image_that_names_no_release_is_not_taken_to_start() {
+    let dir = case("back-from-3-7");
+    let dir = dir.path();
+    pod_with_wal_dir(dir);
+    let lines =
+        ["restore", "recover"].map(|it| format!("{it} data --manifest etcd.json --dry-run"));
+    assert!(!shown(dir, &lines[0], 0).contains("cannot tell whether"));
+    replace(dir, "etcd.json", "3.6.4-0", "latest");
+    for line in lines {
+        assert!(shown(dir, &line, 0).contains("cannot tell whether"));
+        assert!(said(dir, &line, 0)["nodes"][0]["warnings"].to_string().contains("etcd:latest"));
+    }
+}
+
+#[test]
+fn the_settings_of_a_node_name_its_log_and_its_release() {
+    let dir = case("back-from-3-7");
+    let dir = dir.path();
+    let right = said(dir, "restore data --dry-run", 0)["entriesReplayed"].clone();
+    pod_with_wal_dir(dir);
     for command in ["restore", "recover"] {
         let line = format!("{command} data --manifest etcd.json --dry-run");
         let told = shown(dir, &line, 0);

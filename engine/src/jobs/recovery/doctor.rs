@@ -62,9 +62,7 @@ impl Options {
 #[cfg(feature = "kube")]
 pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     use crate::{
-        base::edited::Wanted,
-        jobs::reading::text::small_text,
-        kubernetes::manifest::{Kind, image},
+        base::edited::Wanted, jobs::reading::text::small_text, kubernetes::manifest::Kind,
     };
 
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
@@ -72,11 +70,17 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     if Kind::of(&text).is_some() {
         return Err(refused("the settings of a service name no release of etcd".to_owned()));
     }
-    let image = image(&text).map_err(|error| refused(error.to_string()))?;
+    release_in(&text).map_err(refused)
+}
+
+/// The release of etcd that a static pod runs, or why that is unknown.
+#[cfg(feature = "kube")]
+pub(super) fn release_in(pod: &str) -> Result<Server, String> {
+    let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
     let named = image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
-    named.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
-        refused(format!("the image {image:?} names no release of etcd from 3.4 to 3.7"))
-    })
+    named
+        .and_then(|(_, tag)| Server::of_version(tag))
+        .ok_or_else(|| format!("the image {image:?} names no release of etcd from 3.4 to 3.7"))
 }
 
 /// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the

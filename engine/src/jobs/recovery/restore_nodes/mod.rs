@@ -38,6 +38,7 @@ use crate::{
         reading::json,
         writing::{apart, file_target, report_remains, sources},
     },
+    keyspace::schema::servers::Server,
     kubernetes::manifest::{Change, Copied},
     recovery::restore::{InitialCluster, Target},
     recovery::voters::Settings,
@@ -162,6 +163,9 @@ pub struct Node {
     /// The user that etcd runs as, if the manifest or the old data dir shows it.
     #[serde(skip)]
     owner: Option<Owner>,
+    /// The release of etcd, if the image of a static pod names it.
+    #[serde(skip)]
+    release: Option<Server>,
 }
 
 impl Node {
@@ -303,21 +307,28 @@ pub fn restore(
     restore_with(&sources, &options, progress, |options| restore::restore(path, options, progress))
 }
 
-/// The WAL dir that one of the `manifests` sets beside the data dir `path`, if it has a log.
+/// The WAL dir that one of the `manifests` sets beside the data dir `path`, if it may have a log.
 pub(super) fn log_of(path: &Path, manifests: &[PathBuf]) -> Option<PathBuf> {
     let path = path.canonicalize().ok()?;
     let is_own = |node: &Node| {
         node.old_data_dir.canonicalize().is_ok_and(|dir| dir == path || dir.join("member") == path)
     };
-    let is_segment =
-        |file: std::fs::DirEntry| file.path().extension().is_some_and(|it| it == "wal");
     // A pipe can be read only once.
     manifests.iter().filter(|file| file.is_file()).find_map(|file| {
         let options = Options { manifests: vec![file.clone()], ..Options::default() };
         let nodes = unchecked(&options, &Site::new(&options, &[])).ok()?.nodes;
         let wal_dir = nodes.into_iter().find(is_own)?.old_wal_dir?;
-        wal_dir.read_dir().ok()?.flatten().any(is_segment).then_some(wal_dir)
+        may_have_log(&wal_dir).then_some(wal_dir)
     })
+}
+
+/// A directory that cannot be listed may have one. Opening the member then fails with the cause.
+fn may_have_log(wal_dir: &Path) -> bool {
+    let is_other = |file: std::fs::DirEntry| file.path().extension().is_none_or(|it| it != "wal");
+    match wal_dir.read_dir() {
+        Ok(mut files) => !files.all(|file| file.is_ok_and(is_other)),
+        Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+    }
 }
 
 /// Like [`restore`], with a function that restores the input at `sources`.
@@ -332,9 +343,7 @@ pub(crate) fn restore_with(
     restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
     restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
     restoring.plan.target = target(&nodes.nodes, options)?;
-    let files = nodes.nodes.iter().map(|node| &node.manifest).filter(|file| file.is_file());
-    restoring.plan.contents.server =
-        files.filter_map(|file| super::doctor::release_of(file).ok()).min();
+    restoring.plan.contents.server = nodes.nodes.iter().filter_map(|node| node.release).min();
     let owner = nodes.nodes.first().and_then(|first| first.owner);
     if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
         restoring.plan.owner = owner;

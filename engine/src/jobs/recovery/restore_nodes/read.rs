@@ -12,7 +12,8 @@ use crate::{
     base::shell,
     base::staging::{IoError, is_mount_point, parent},
     error::Error,
-    jobs::reading::text::small_text,
+    jobs::{reading::text::small_text, recovery::doctor::release_in},
+    keyspace::schema::servers::Server,
     kubernetes::manifest::{self, Change, Copied, Directory, Edited, Kind, Manifest, Service},
     recovery::restore::{InitialCluster, PeerUrl},
     recovery::voters::{Address, Settings},
@@ -72,6 +73,8 @@ pub(super) struct Read {
     pub(super) name: String,
     pub(super) urls: Vec<PeerUrl>,
     overruled: Vec<Change>,
+    /// The release in the image, or why that is unknown. A service has no image.
+    release: Result<Option<Server>, String>,
     /// The members in `--initial-cluster`.
     pub(super) others: Vec<Address>,
 }
@@ -80,7 +83,9 @@ impl Read {
     pub(super) fn new(path: &Path, given: &Given, site: &Site<'_>) -> Result<Self, Error> {
         let of = |error: manifest::Error| refused(error.to_string()).at(path);
         let text = small_text(path, Wanted::Manifest)?;
-        let manifest = match Kind::of(&text) {
+        let kind = Kind::of(&text);
+        let release = kind.is_none().then(|| release_in(&text)).transpose();
+        let manifest = match kind {
             Some(kind) => {
                 let (service, unit) =
                     service::read(kind, path, text, site).map_err(|error| error.at(path))?;
@@ -124,7 +129,7 @@ impl Read {
             all.names().map(|name| address(name, all.peer_urls(name).unwrap_or_default()))
         });
         let others = others.collect();
-        Ok(Self { path: path.to_path_buf(), manifest, name, urls, overruled, others })
+        Ok(Self { path: path.to_path_buf(), manifest, name, urls, overruled, release, others })
     }
 
     pub(super) fn node(
@@ -133,7 +138,7 @@ impl Read {
         initial_cluster: &str,
         cluster: &InitialCluster,
     ) -> Result<Node, Error> {
-        let Self { path, manifest, name, urls, overruled, mut others } = self;
+        let Self { path, manifest, name, urls, overruled, release, mut others } = self;
         let written = manifest.setting("--name").ok().flatten();
         others.retain(|other| other.name != name && Some(&other.name) != written.as_ref());
         let is_from_joining = matches!(manifest, Starter::Pod(_));
@@ -169,7 +174,14 @@ impl Read {
             needs_copy: false,
             copies: Vec::new(),
             owner: None,
+            release: None,
         };
+        match release {
+            Ok(release) => node.release = release,
+            Err(why) => node.warnings.push(format!(
+                "cannot tell whether this node's etcd starts on the restored data: {why}. Compare what `etcd --version` prints with the release of the data"
+            )),
+        }
         // With `existing`, a node without its data dir joins the others instead of starting an empty cluster.
         let members = (cluster.names().count() > 1).then_some(initial_cluster);
         let moved = match &manifest {
