@@ -356,6 +356,18 @@ fn a_log_without_its_beginning_reveals_a_changed_value_too() {
     assert!(codes.iter().any(|code| code == "write-not-in-db"), "{codes:?}");
 }
 
+/// `info` takes the count from the replay, and `keys` from the result.
+#[test]
+fn the_keys_are_counted_while_the_log_is_applied() {
+    let dir = case("db-gone");
+    let data = data_dir(dir.path());
+    let last = json(&["info", text(&data), "-w", "json"])["walLastIndex"].as_u64().unwrap();
+    for to in [last / 2, last].map(|to| to.to_string()) {
+        let ask = |command| json(&[command, text(&data), "--to", &to, "-w", "json"]);
+        assert_eq!(ask("info")["totalKey"], ask("keys")["kvs"].as_array().unwrap().len());
+    }
+}
+
 /// The bytes of a key or value in JSON.
 fn decoded(base64: &Value) -> Vec<u8> {
     use base64::Engine as _;

@@ -55,3 +55,14 @@ impl Progress for Silent {
         false
     }
 }
+
+/// For work beside the stage that is shown: reports nothing, but stops with it.
+pub(crate) struct Beside<'p>(pub &'p dyn Progress);
+
+impl Progress for Beside<'_> {
+    fn begin(&self, _stage: &'static str, _total_bytes: u64) {}
+    fn advance(&self, _bytes: u64) {}
+    fn interrupted(&self) -> bool {
+        self.0.interrupted()
+    }
+}

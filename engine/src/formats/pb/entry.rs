@@ -37,9 +37,11 @@ impl Decoded {
     }
 
     fn normal(data: &[u8]) -> Self {
-        match InternalRaftRequest::decode(data) {
-            Ok(InternalRaftRequest { v2: Some(request), .. }) => Decoded::V2(Box::new(request)),
-            Ok(request) => Decoded::Request(Box::new(request)),
+        // A request is large, so it is decoded where it stays.
+        let mut request = Box::<InternalRaftRequest>::default();
+        match request.merge(data).map(|()| request.v2.take()) {
+            Ok(Some(request)) => Decoded::V2(Box::new(request)),
+            Ok(None) => Decoded::Request(request),
             Err(_) => V2Request::decode(data)
                 .map_or(Decoded::Unknown, |request| Decoded::V2(Box::new(request))),
         }

@@ -15,8 +15,12 @@ use super::{
 use crate::{
     base::raw::Raw,
     formats::pb::{
-        entry::Decoded, etcdserverpb::Metadata, raftpb::HardState, requestpb::InternalRaftRequest,
-        walpb::Snapshot, wire::EntryRef,
+        entry::Decoded,
+        etcdserverpb::Metadata,
+        raftpb::{EntryType, HardState},
+        requestpb::InternalRaftRequest,
+        walpb::Snapshot,
+        wire::{EntryRef, spans},
     },
 };
 
@@ -62,6 +66,14 @@ impl LoggedEntry<'_> {
             Decoded::Request(request) => Some(*request),
             _ => None,
         }
+    }
+
+    /// Whether the entry can change the members, the versions or the v2 store. Few do, and this is much faster than decoding.
+    pub(crate) fn may_concern_cluster(&self) -> bool {
+        // A v2 request, or its method if it is not wrapped; the version, a member's name, a downgrade and its test.
+        const FIELDS: [u32; 5] = [2, 1300, 1301, 1302, 9900];
+        self.entry.r#type.unwrap_or_default() != EntryType::Normal as i32
+            || spans(self.entry.data).any(|span| span.map_or(true, |it| FIELDS.contains(&it.field)))
     }
 }
 
@@ -149,7 +161,7 @@ impl<'a> Log<'a> {
             first_state: None,
             votes: Vec::new(),
             snapshots: Vec::new(),
-            entries: Vec::new(),
+            entries: Vec::with_capacity(reads.iter().map(|read| read.entries.len()).sum()),
             stretches: Vec::new(),
             end: LogEnd::Clean(nowhere),
             oversized: None,
@@ -222,7 +234,7 @@ impl<'a> Log<'a> {
             .or_else(|| read.oversized.map(|(offset, bytes)| Oversized { at: at(offset), bytes }));
         self.votes.append(&mut read.votes);
         self.snapshots.append(&mut read.snapshots);
-        self.entries.append(&mut read.entries);
+        self.entries.extend(std::mem::take(&mut read.entries));
         let (end, joined) = match (read.end, read.error.take()) {
             (End::Damaged { offset }, Some(error)) => {
                 (LogEnd::Damaged(at(offset), Damage::Record(error)), Joined::Partly)
@@ -365,7 +377,8 @@ impl<'a> Log<'a> {
         entries.truncate(entries.partition_point(|logged| logged.entry.index <= index));
         let backwards = entries.iter().rev().zip((0..=index).rev());
         let count = backwards.take_while(|(logged, index)| logged.entry.index == *index).count();
-        entries.split_off(entries.len().saturating_sub(count))
+        entries.drain(..entries.len().saturating_sub(count));
+        entries
     }
 
     /// Index of the last entry, or `None` if there are no entries.

@@ -53,7 +53,7 @@ impl Entries {
         known.extend(members::removed(store)?.records);
         let leases: Vec<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
         let log = opened.report().zip(opened.raft_files());
-        let log = log.map(|(report, raft)| (report.applied_to(), raft.log()));
+        let log = log.map(|(report, raft)| (report.applied_to(), raft.as_log()));
         let Some((applied_to, log)) = log else {
             let processes = Processes::new(None, std::iter::empty(), known, &leases);
             return Ok(Self { applied: Vec::new(), processes });
@@ -68,7 +68,7 @@ impl Entries {
         };
         let mut applied: Vec<Entry> = log.effective().par_iter().map(read).collect();
         let signed = applied.iter().map(|entry| entry.signed);
-        let processes = Processes::new(Some(&log), signed, known, &leases);
+        let processes = Processes::new(Some(log), signed, known, &leases);
         applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));
         Ok(Self { applied, processes })
     }

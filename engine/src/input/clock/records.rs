@@ -3,8 +3,9 @@
 //! If an object changes, the API server reads its last revision and then adds the current time. So the new revision was written
 //! not before that time, and the previous revision of the object not after it.
 
-use std::{collections::HashMap, hash::Hasher as _, time::Duration};
+use std::time::Duration;
 
+use hashbrown::HashMap;
 use siphasher::sip::SipHasher13;
 
 use super::{
@@ -34,7 +35,8 @@ pub(super) struct Found<'a> {
     create_revision: i64,
     version: i64,
     lease: i64,
-    key: &'a [u8],
+    /// A hash of the key, whose bytes have left the processor's cache when the records are taken in order.
+    key: u64,
     stamps: Stamps,
     /// The name of the node and its own time, if this is a node's Lease.
     node: Option<(&'a [u8], Time)>,
@@ -46,7 +48,7 @@ impl<'a> Found<'a> {
     /// Extracts the data of `record`, which has this `value`. Returns `None` if it has no times and is not newer than `floor`.
     pub(super) fn of(record: &Record<'a>, value: &[u8], floor: i64) -> Option<Self> {
         let (main, kv, deletes) = (record.key.revision.main, &record.kv, record.key.tombstone);
-        let put = || (!deletes).then(|| digest(&[], kv.lease, value));
+        let put = || (!deletes).then(|| digest(kv.key, kv.lease, value));
         let before = (!deletes && kv.version == 1).then_some(0);
         let wrote = (main > floor).then(|| Wrote { key: kv.key, put: put(), before });
         Self::with(record, times(kv.key, value), wrote)
@@ -63,7 +65,8 @@ impl<'a> Found<'a> {
             return None;
         }
         let (create_revision, version, lease) = (kv.create_revision, kv.version, kv.lease);
-        Some(Self { main, create_revision, version, lease, key: kv.key, stamps, node, wrote })
+        let key = SipHasher13::new().hash(kv.key);
+        Some(Self { main, create_revision, version, lease, key, stamps, node, wrote })
     }
 
     /// Extracts the times of a put in the log entry `index`. `created` is the first known entry that wrote the same object.
@@ -73,7 +76,7 @@ impl<'a> Found<'a> {
         created: i64,
     ) -> Self {
         let (stamps, node) = times(&put.key, &put.value);
-        let (key, lease) = (put.key.as_slice(), put.lease);
+        let (key, lease) = (SipHasher13::new().hash(&put.key), put.lease);
         // Nothing is known about the writes before the log, so this counts as the first version.
         Self {
             main: index,
@@ -117,7 +120,7 @@ pub(super) struct Records<'p, 'a> {
     /// The last of these revisions.
     pub newest: i64,
     /// The last of these revisions for each key.
-    last_of: HashMap<&'a [u8], i64>,
+    last_of: HashMap<u64, i64>,
     processes: &'p Processes,
     remembered: Vec<Remembered>,
 }
@@ -137,7 +140,7 @@ impl<'p, 'a> Records<'p, 'a> {
 
     pub(super) fn take(&mut self, found: &Found<'a>) {
         if let Some(wrote) = found.wrote {
-            self.wrote(found.main, wrote);
+            self.wrote(found.main, found.key, wrote);
         }
         self.add_times(found);
     }
@@ -155,8 +158,8 @@ impl<'p, 'a> Records<'p, 'a> {
         }
     }
 
-    fn wrote(&mut self, main: i64, mut wrote: Wrote<'a>) {
-        let last = self.last_of.insert(wrote.key, main);
+    fn wrote(&mut self, main: i64, key: u64, mut wrote: Wrote<'a>) {
+        let last = self.last_of.insert(key, main);
         wrote.before = wrote.before.or(last);
         match self.revisions.last_mut() {
             Some(revision) if main == self.newest => revision.last = wrote,
@@ -172,9 +175,7 @@ impl<'p, 'a> Records<'p, 'a> {
 
     fn changed(&mut self, found: &Found<'_>, changed: Time) {
         self.evidence.not_before(found.main, changed, Source::Object);
-        let mut hasher = SipHasher13::new();
-        hasher.write(found.key);
-        let key = hasher.finish();
+        let key = found.key;
         let place = usize::try_from(key % REMEMBERED as u64).unwrap_or_default();
         let Some(remembered) = self.remembered.get_mut(place) else { return };
         let create_revision = found.create_revision;

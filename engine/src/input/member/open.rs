@@ -363,21 +363,20 @@ pub(super) fn with_log(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let files = options.raft_files(&member).map_err(Error::Wal)?;
+    let (files, pages) = rayon::join(
+        || options.raft_files(&member),
+        || check_pages(&member, file.as_ref(), progress),
+    );
+    let files = files.map_err(Error::Wal)?;
+    let pages = unless_moved(file.as_ref(), pages)?;
     let (facts, built) = {
-        let log = files.log();
+        let log = files.as_log();
         let snapfiles = files.snapfiles();
-        let facts = facts(&member, file.is_some(), &files, &log, &snapfiles);
+        let facts = facts(&member, file.is_some(), &files, log, &snapfiles);
 
-        let builder = StateBuilder {
-            member: &member,
-            log: &log,
-            facts: &facts,
-            snapfiles,
-            options,
-            db_is_foreign,
-        };
-        let built = builder.build(file, progress)?;
+        let builder =
+            StateBuilder { member: &member, log, facts: &facts, snapfiles, options, db_is_foreign };
+        let built = builder.build(file, pages, progress)?;
         (facts, built)
     };
     let Built { source, unused, db_check, state, taken } = built;
@@ -386,6 +385,22 @@ pub(super) fn with_log(
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
     Ok(Opened { unused, raft: Some(raft), ..Opened::alone(located, source) })
+}
+
+fn db_of(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
+    Image::without_trailer(Image::of_member(file.bytes()).database()).db(Limits::default())
+}
+
+/// Checks the pages of a db that can be opened. Without a log, nothing is applied, and later steps check the file.
+fn check_pages(
+    member: &MemberFiles,
+    file: Option<&Source>,
+    progress: &dyn Progress,
+) -> Result<Option<Vec<Finding>>, Error> {
+    match file.map(db_of) {
+        Some(Ok(db)) if !member.segments.is_empty() => Ok(Some(bolt::check::check(&db, progress)?)),
+        _ => Ok(None),
+    }
 }
 
 /// Returns `result`, unless it is an error and `source` changed: then the error may only be a consequence of that.
@@ -484,8 +499,13 @@ struct StateBuilder<'l, 'a> {
 }
 
 impl<'a> StateBuilder<'_, 'a> {
-    fn build(&self, file: Option<Source>, progress: &dyn Progress) -> Result<Built, Error> {
-        let db_check = unless_moved(file.as_ref(), self.check_db(file.as_ref(), progress))?;
+    fn build(
+        &self,
+        file: Option<Source>,
+        pages: Option<Vec<Finding>>,
+        progress: &dyn Progress,
+    ) -> Result<Built, Error> {
+        let db_check = unless_moved(file.as_ref(), self.check_db(file.as_ref(), pages, progress))?;
         let usable = (db_check.state == DbState::Sound).then_some(db_check.meta.as_ref()).flatten();
         let usable = usable.zip(file.as_ref()).map(|(meta, file)| with_conf(meta, file));
         let boot = self.boot(usable.as_ref(), db_check.meta.as_ref());
@@ -626,27 +646,27 @@ impl<'a> StateBuilder<'_, 'a> {
         }
     }
 
-    /// Checks the state of the database file and reads its settings.
-    fn check_db(&self, file: Option<&Source>, progress: &dyn Progress) -> Result<DbCheck, Error> {
+    /// Checks the state of the database file and reads its settings. `pages` come from [`check_pages`].
+    fn check_db(
+        &self,
+        file: Option<&Source>,
+        pages: Option<Vec<Finding>>,
+        progress: &dyn Progress,
+    ) -> Result<DbCheck, Error> {
         let Some(file) = file else { return Ok(DbCheck::of(DbState::Missing)) };
         if is_blank(file.bytes()) {
             return Ok(DbCheck::of(DbState::Blank));
         }
-        let image = Image::without_trailer(Image::of_member(file.bytes()).database());
-        let db = match image.db(Limits::default()) {
+        let db = match db_of(file) {
             Ok(db) => db,
             Err(error) => {
                 return Ok(DbCheck { error: Some(error), ..DbCheck::of(DbState::Unreadable) });
             }
         };
         let meta = MetaRecords::read(&Store::new(db)).ok().map(|(meta, _)| meta);
-        if self.member.segments.is_empty() {
-            // Without a log, nothing is applied, and later steps check the file.
-            return Ok(DbCheck { meta, ..DbCheck::of(DbState::Sound) });
-        }
+        let Some(pages) = pages else { return Ok(DbCheck { meta, ..DbCheck::of(DbState::Sound) }) };
         // Entries are only applied to a sound page tree. If the log could replace the db, the records are checked too.
         let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
-        let pages = bolt::check::check(&db, progress)?;
         let mut findings = pages.clone();
         if self.facts.is_complete() && !pages.iter().any(is_damage) {
             let found = verify_records(&db, self.options.depth, progress)?;

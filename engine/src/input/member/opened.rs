@@ -70,7 +70,7 @@ pub(super) struct Raft {
     pub facts: WalFacts,
     pub db_check: DbCheck,
     pub state: State,
-    /// Results that require reading the whole log again.
+    /// Results that require a pass over the entries.
     pub full_read: OnceLock<FullRead>,
 }
 
@@ -426,7 +426,7 @@ impl Opened {
     }
 
     /// Which of the tested etcd releases start on the member's files as they are. Empty if the db cannot be read or the
-    /// log is damaged. The first call reads the whole log again.
+    /// log is damaged.
     pub fn starts(&self) -> Vec<(Server, Result<(), Obstacle>)> {
         let Some(raft) = &self.raft else { return Vec::new() };
         let Some(meta) = &raft.db_check.meta else { return Vec::new() };

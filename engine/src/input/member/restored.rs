@@ -23,7 +23,7 @@ pub(super) fn if_restored(
     else {
         return Ok(opened);
     };
-    let start = match restored::origin(&[db], &raft.log(), None, progress) {
+    let start = match restored::origin(&[db], raft.as_log(), None, progress) {
         Ok(Ok(origin)) if origin.bump.is_some() && origin.is_usual => origin.start,
         Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
         _ => return Ok(opened),
@@ -43,7 +43,7 @@ impl Opened {
     ) -> Result<Option<Self>, Error> {
         let files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let raft = options.raft_files(&files).map_err(Error::Wal)?;
-        let Ok(patched) = restored::image(&self.database()?, &raft.log(), start) else {
+        let Ok(patched) = restored::image(&self.database()?, raft.as_log(), start) else {
             return Ok(None);
         };
         let located = Located { member: None, ..self.located.clone() };

@@ -73,7 +73,7 @@ impl Opened {
     }
 
     fn written(&self) -> Written {
-        let log = self.raft_files().map(|raft| raft.log().effective()).unwrap_or_default();
+        let log = self.raft_files().map(|raft| raft.as_log().effective()).unwrap_or_default();
         let entries: Vec<(u64, u64)> = log.iter().map(position).collect();
         let meta = self.database().and_then(|db| Ok(MetaRecords::read(&Store::new(db))?.0)).ok();
         let contained = meta.and_then(|meta| meta.consistent_index).unwrap_or_default();

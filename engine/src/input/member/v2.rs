@@ -12,14 +12,14 @@ use crate::{
 };
 
 impl Opened {
-    /// The v2 store at the last entry of the shown state, or `None` if the log was not read. Reads the whole log again.
+    /// The v2 store at the last entry of the shown state, or `None` if the log was not read.
     pub fn v2_store(&self) -> Option<Result<V2Store, Error>> {
         let raft = self.raft.as_ref()?;
-        Some(self.read_v2(raft, &raft.files.log(), &raft.files.snapfiles()))
+        Some(self.read_v2(raft, raft.files.as_log(), &raft.files.snapfiles()))
     }
 
     /// The size of the v2 store. Returns `None` if the log was not read, or is from 3.6 or later, because these
-    /// releases do not start with data in the v2 store. The first call reads the whole log again.
+    /// releases do not start with data in the v2 store.
     ///
     /// # Errors
     /// Those of `V2Store::read`.
@@ -36,11 +36,11 @@ impl Opened {
         self.report().is_some_and(|report| report.line >= Line::V3_6)
     }
 
-    /// Reads the whole log again, once, and caches the results.
+    /// Goes through the entries once, and caches the results.
     pub(super) fn full_read<'r>(&self, raft: &'r Raft) -> &'r FullRead {
         raft.full_read.get_or_init(|| {
-            let (log, snapfiles) = (raft.files.log(), raft.files.snapfiles());
-            let v2 = (!self.has_no_v2()).then(|| self.read_v2(raft, &log, &snapfiles));
+            let (log, snapfiles) = (raft.files.as_log(), raft.files.snapfiles());
+            let v2 = (!self.has_no_v2()).then(|| self.read_v2(raft, log, &snapfiles));
             let v2 = v2.map(|read| read.map(|store| store.summary()));
             let report = self.report().filter(|report| report.base == Base::Db);
             let by_members = raft
@@ -49,10 +49,10 @@ impl Opened {
                 .as_ref()
                 .zip(report)
                 .map(|(members, report)| {
-                    members.obstacles(&log, &snapfiles, report.consistent_index)
+                    members.obstacles(log, &snapfiles, report.consistent_index)
                 })
                 .unwrap_or_default();
-            FullRead { requests: Requests::of(&log, &snapfiles), by_members, v2 }
+            FullRead { requests: Requests::of(log, &snapfiles), by_members, v2 }
         })
     }
 

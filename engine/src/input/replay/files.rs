@@ -11,10 +11,20 @@ use crate::{
     input::datadir::MemberFiles,
 };
 
-/// The segments and snapfiles of a member, opened read-only.
+self_cell::self_cell!(
+    /// The segment files, and the log in them.
+    struct Segments {
+        owner: Vec<(SegmentName, Source)>,
+        #[covariant]
+        dependent: Log,
+    }
+    impl {Debug}
+);
+
+/// The segments and snapfiles of a member, opened read-only. The log is read and verified once, on opening.
 #[derive(Debug)]
 pub struct RaftFiles {
-    segments: Vec<(SegmentName, Source)>,
+    segments: Segments,
     /// Read into memory instead of mapped, because they are small and there may be hundreds.
     snapfiles: Vec<(ReadSnapfile, Source)>,
 }
@@ -53,15 +63,17 @@ impl RaftFiles {
                 Ok((ReadSnapfile { name, content, is_received }, source))
             })
             .collect::<Result<_, Error>>()?;
-        Ok(Self { segments, snapfiles })
+        Ok(Self { segments: Segments::new(segments, |files| read(files)), snapfiles })
     }
 
-    /// Reads the log and verifies all segments. If damage has lost no entry, the log contains what comes after it too.
+    /// A copy of the log. If damage has lost no entry, the log contains what comes after it too.
     pub fn log(&self) -> Log<'_> {
-        let segments = self.segments.iter();
-        let segments: Vec<Segment<'_>> =
-            segments.map(|(name, source)| Segment { name: *name, bytes: source.bytes() }).collect();
-        Log::read(&segments).rejoined()
+        self.as_log().clone()
+    }
+
+    /// [`RaftFiles::log`] without the copy.
+    pub(crate) fn as_log(&self) -> &Log<'_> {
+        self.segments.borrow_dependent()
     }
 
     /// The snapfiles, the newest first.
@@ -74,10 +86,16 @@ impl RaftFiles {
     /// # Errors
     /// Those of [`Source::check`].
     pub fn check(&self) -> Result<(), Error> {
-        let segments = self.segments.iter().map(|(_, source)| source);
+        let segments = self.segments.borrow_owner().iter().map(|(_, source)| source);
         let snapfiles = self.snapfiles.iter().map(|(_, source)| source);
         segments.chain(snapfiles).try_for_each(Source::check)
     }
+}
+
+fn read(files: &[(SegmentName, Source)]) -> Log<'_> {
+    let segments =
+        files.iter().map(|(name, source)| Segment { name: *name, bytes: source.bytes() });
+    Log::read(&Vec::from_iter(segments)).rejoined()
 }
 
 /// The transition between two segments: name and owner of a segment, the running checksum at the end of the previous
@@ -89,7 +107,7 @@ impl RaftFiles {
     pub fn joints(&self) -> Vec<Joint> {
         let mut before = None;
         let mut joints = Vec::new();
-        for (name, source) in &self.segments {
+        for (name, source) in self.segments.borrow_owner() {
             let mut reader = records(source.bytes());
             let mut crc = None;
             let mut metadata = None;

@@ -2,17 +2,14 @@
 
 use std::fmt;
 
+use rayon::prelude::*;
+
 use super::membership::v2;
 use crate::{
-    formats::pb::{entry::Decoded, raftpb::EntryType, wire::spans},
+    formats::pb::{entry::Decoded, raftpb::EntryType},
     formats::wal::{Log, LoggedEntry},
     keyspace::schema::{MetaRecords, meta::Version},
 };
-
-/// Field numbers of requests that contain information about versions.
-const V2_REQUEST: u32 = 2;
-const CLUSTER_VERSION_SET: u32 = 1300;
-const CLUSTER_MEMBER_ATTR_SET: u32 = 1301;
 
 /// A release line. A log is applied by the rules of the server that wrote its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,16 +111,9 @@ impl VersionHints {
     fn of(log: &Log<'_>) -> Self {
         let own = log.metadata.map(|metadata| metadata.node_id());
         let mut hints = Self::default();
-        for logged in log.entries.iter().rev() {
-            let (kind, data) = (logged.entry.r#type.unwrap_or_default(), logged.entry.data);
-            // Other requests are not decoded; their fields are only skipped.
-            let of_interest = spans(data).map_while(Result::ok).any(|span| {
-                matches!(span.field, V2_REQUEST | CLUSTER_VERSION_SET | CLUSTER_MEMBER_ATTR_SET)
-            });
-            if kind != EntryType::Normal as i32 || !of_interest {
-                continue;
-            }
-            match Decoded::new(kind, data) {
+        let few: Vec<_> = log.entries.par_iter().filter(|it| it.may_concern_cluster()).collect();
+        for LoggedEntry { entry, .. } in few.into_iter().rev() {
+            match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
                 Decoded::V2(request) => match v2::effect(&request) {
                     Some(v2::Effect::Version(version)) => hints.set_version(&version),
                     Some(v2::Effect::Attributes(id, ..)) if Some(id.0) == own => {

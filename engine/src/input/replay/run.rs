@@ -63,6 +63,8 @@ pub struct Report {
     pub consistent_index: u64,
     /// The revision of that db.
     pub(crate) revision_before: i64,
+    /// The number of readable keys in the result, or `None` if nothing had to be applied.
+    pub(crate) keys: Option<u64>,
     /// The last entry to apply, and how it was determined.
     pub target: Target,
     /// Number of applied entries.
@@ -143,6 +145,7 @@ pub fn replay(
         refused_at: boot.is_refused().then_some(boot.snapshot),
         without_snapfile: boot.without_snapfile.then_some(boot.snapshot),
         revision_before: revision,
+        keys: None,
         revision_committed: revision,
         notable: Vec::new(),
         divergent: Vec::new(),
@@ -166,6 +169,9 @@ pub fn replay(
         }
         progress.go_on()?;
         progress.advance(entry.data.len() as u64);
+        if entry.index <= consistent_index && !logged.may_concern_cluster() {
+            continue;
+        }
         let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
         if entry.index <= consistent_index {
             state.membership_mut().note(boot.line, &decoded);
@@ -188,6 +194,7 @@ pub fn replay(
             }
         }
     }
+    report.keys = Some(state.keys().readable_keys()?);
     report.resalted = state.auth().resalted();
     report.password_cost = password::cost(report.resalted.len());
     report.divergent = state.divergent().to_vec();

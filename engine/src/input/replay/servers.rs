@@ -6,7 +6,7 @@
 
 use super::{Line, ReadSnapfile, boot::Chosen, membership::v2};
 use crate::{
-    formats::pb::{entry::Decoded, raftpb::EntryType, wire::spans},
+    formats::pb::entry::Decoded,
     formats::wal::Log,
     keyspace::schema::{
         MetaRecords,
@@ -14,9 +14,6 @@ use crate::{
         servers::{Obstacle, Server},
     },
 };
-
-/// Field numbers of requests that some servers do not know: v2 requests, and requests about the cluster.
-const OF_INTEREST: [u32; 5] = [2, 1300, 1301, 1302, 9900];
 
 impl From<Server> for Line {
     fn from(server: Server) -> Self {
@@ -62,6 +59,8 @@ pub struct Requests {
 impl Requests {
     /// Collects the requests in `log`, without overridden entries, and in `snapfiles`.
     pub fn of(log: &Log<'_>, snapfiles: &[ReadSnapfile]) -> Self {
+        let snapfile = Chosen::of(log, Line::V3_6, snapfiles);
+        let mark = Chosen::of(log, Line::V3_7, snapfiles).index;
         let mut asks: Vec<(u64, Asks)> = Vec::new();
         for logged in &log.entries {
             let entry = &logged.entry;
@@ -69,21 +68,20 @@ impl Requests {
                 asks.pop();
             }
             let kind = entry.r#type.unwrap_or_default();
-            let mut spans = spans(entry.data).map_while(Result::ok);
-            if kind == EntryType::Normal as i32
-                && spans.any(|span| OF_INTEREST.contains(&span.field))
+            // No server applies the entries before its snapshot again.
+            if entry.index > mark.min(snapfile.index)
+                && logged.may_concern_cluster()
                 && let Some(ask) = asks_for(&Decoded::new(kind, entry.data))
             {
                 asks.push((entry.index, ask));
             }
         }
-        let snapfile = Chosen::of(log, Line::V3_6, snapfiles);
         let v2_store = snapfile.content.and_then(|content| content.data.as_deref());
         Self {
             asks,
             snapfile: snapfile.index,
             summary: v2_store.map(v2::summary).unwrap_or_default(),
-            mark: Chosen::of(log, Line::V3_7, snapfiles).index,
+            mark,
         }
     }
 

@@ -4,9 +4,8 @@ use super::Refused;
 use crate::{
     formats::pb::{
         entry::Decoded,
-        raftpb::{ConfChange, EntryType},
+        raftpb::ConfChange,
         requestpb::{InternalRaftRequest, V2Request},
-        wire::spans,
     },
     formats::v2tree::tree::{Condition, Expiry, Tree},
     formats::wal::LoggedEntry,
@@ -15,9 +14,6 @@ use crate::{
         membership::{Change, Roster},
     },
 };
-
-/// Field numbers of v2 requests and of requests about the cluster. In an unwrapped v2 request, field 2 is the method.
-const OF_INTEREST: [u32; 3] = [2, 1300, 1301];
 
 /// The v2 store while entries are applied.
 pub(super) struct Applying {
@@ -33,10 +29,7 @@ pub(super) struct Applying {
 impl Applying {
     pub(super) fn apply(&mut self, logged: &LoggedEntry<'_>) {
         let kind = logged.entry.r#type.unwrap_or_default();
-        if kind == EntryType::Normal as i32
-            && !spans(logged.entry.data)
-                .any(|span| span.map_or(true, |span| OF_INTEREST.contains(&span.field)))
-        {
+        if !logged.may_concern_cluster() {
             return;
         }
         match Decoded::new(kind, logged.entry.data) {

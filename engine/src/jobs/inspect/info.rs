@@ -151,7 +151,12 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
     let pages = input.page_findings(&db, progress)?;
     let sound = pages.iter().all(|finding| finding.severity != Severity::Damage);
     let scan = if sound { Scan::Parallel } else { Scan::InOrder };
-    let index = KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, progress)?;
+    let total_key = match input.report().and_then(|report| report.keys) {
+        Some(keys) => keys,
+        None => {
+            KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, progress)?.readable_keys()?
+        }
+    };
     let clock = if sound { Clock::read(input, progress)? } else { Clock::default() };
     findings.extend_from_slice(clock.findings());
     let raft = input.raft_identity(reading);
@@ -188,7 +193,7 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         revision_committed: committed.revision_committed,
         starts: clock.starts().to_vec(),
         written_by: input.report().map(|report| report.line.to_string()),
-        total_key: index.readable_keys()?,
+        total_key,
         total_size: file.size_bytes(),
         file_size: input.file_size(),
         trailer: match input.image().trailer() {

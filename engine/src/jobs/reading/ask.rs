@@ -120,7 +120,7 @@ impl StateRead {
 fn without_restored(input: &Input) -> Option<u64> {
     input.report().filter(|report| report.base == Base::Empty)?;
     let restored = input.wal()?.restored?;
-    Some(input.raft_files()?.log().dependent_after(restored))
+    Some(input.raft_files()?.as_log().dependent_after(restored))
 }
 
 impl<T> Answered<T> {

@@ -50,7 +50,7 @@ impl Input {
     /// Whether the log has no write of a key either. Without a db, the state does not show that.
     fn has_no_keys(&self) -> bool {
         self.raft_files().is_none_or(|raft| {
-            let log = raft.log();
+            let log = raft.as_log();
             let mut requests = log.entries.iter().filter_map(|logged| logged.request());
             self.report().is_some()
                 || (log.restored().is_none()

@@ -17,9 +17,9 @@ pub struct Span {
 
 /// A range of main revisions, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Revisions {
-    from: i64,
-    to: i64,
+pub(crate) struct Revisions {
+    pub from: i64,
+    pub to: i64,
 }
 
 impl Span {
@@ -53,9 +53,19 @@ pub fn changes<'a, T: Send, E: From<Error>>(
     span: &Span,
     progress: &dyn Progress,
     read: impl Fn(&mut dyn Iterator<Item = Result<Record<'a>, Error>>) -> Result<T, Error> + Sync,
+    take: impl FnMut(T) -> Result<(), E>,
+) -> Result<(), E> {
+    scan(space, span.revisions(space)?, progress, read, take)
+}
+
+/// Like [`changes`], for the records in a range that may begin before the compaction mark.
+pub(crate) fn scan<'a, T: Send, E: From<Error>>(
+    space: &KeySpace<'a>,
+    revisions: Revisions,
+    progress: &dyn Progress,
+    read: impl Fn(&mut dyn Iterator<Item = Result<Record<'a>, Error>>) -> Result<T, Error> + Sync,
     mut take: impl FnMut(T) -> Result<(), E>,
 ) -> Result<(), E> {
-    let revisions = span.revisions(space)?;
     let Some(bucket) = space.bucket() else { return Ok(()) };
     let (parts, wave) = cut(bucket, Scan::Parallel);
     let parts = within(&parts, revisions)?;

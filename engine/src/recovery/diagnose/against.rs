@@ -1,6 +1,6 @@
 //! Compares a db with its log.
 
-use std::cmp::Ordering;
+use std::{borrow::Cow, cmp::Ordering};
 
 use super::{Way, compare, compare::is_same_but_value, records};
 use crate::{
@@ -65,8 +65,10 @@ pub fn against_log(
 /// Compares the newest records with the entries since the beginning of the log, or since a forced start.
 fn rest(opened: &Opened, report: &Report) -> Result<Option<Against>, AgainstError> {
     let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
-    let mut log = files.log();
-    log.entries.drain(..log.overridden_by_force(report.target.alone).unwrap_or_default());
+    let mut log = Cow::Borrowed(files.as_log());
+    if let Some(forced) = log.overridden_by_force(report.target.alone) {
+        log.to_mut().entries.drain(..forced);
+    }
     let findings = differences::against_rest(&Store::new(db), &log, report.applied_to())?;
     Ok(Some(Against { is_whole: false, findings, ways: None }))
 }
@@ -88,7 +90,7 @@ fn whole(
     let is_forced = || {
         opened
             .raft_files()
-            .and_then(|it| it.log().overridden_by_force(report.target.alone))
+            .and_then(|it| it.as_log().overridden_by_force(report.target.alone))
             .is_some()
     };
     if has_more && is_forced() { rest(opened, report) } else { Ok(compared) }

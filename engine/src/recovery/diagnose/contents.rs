@@ -64,7 +64,7 @@ pub(super) fn contents(
         let pending = report.notable.iter().any(|one| matches!(one.what, NotableKind::Membership));
         let files = evidence.opened.raft_files().filter(|_| pending);
         let proven =
-            files.and_then(|files| proven(&files.log(), &files.snapfiles(), report.applied_to()));
+            files.and_then(|files| proven(files.as_log(), &files.snapfiles(), report.applied_to()));
         if let Some(proven) = proven {
             raft = proven.iter().map(|member| member.id).collect();
         }

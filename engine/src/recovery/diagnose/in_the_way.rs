@@ -32,7 +32,7 @@ pub fn in_the_way(opened: &Opened, from_wal: bool) -> Option<Vec<PathBuf>> {
     let reached = if rebuilt { 0 } else { report.consistent_index };
     let refused = report.refused_at.is_some();
     if report.line >= Line::V3_7 {
-        let log = opened.raft_files()?.log();
+        let log = opened.raft_files()?.as_log();
         let marked = log.valid_snapshots().any(|mark| mark.index() > reached);
         return if refused || rebuilt && marked { None } else { Some(aside) };
     }

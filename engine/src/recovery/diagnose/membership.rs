@@ -23,7 +23,7 @@ pub(super) fn membership(
 ) -> Result<(), bolt::Error> {
     let opened = evidence.opened;
     let (Some(report), Some(raft)) = (opened.report(), opened.raft_files()) else { return Ok(()) };
-    let proven = proven(&raft.log(), &raft.snapfiles(), report.applied_to());
+    let proven = proven(raft.as_log(), &raft.snapfiles(), report.applied_to());
     let conf = report.conf();
     let (mut learners, mut voters, mut others) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_other_peer = false;

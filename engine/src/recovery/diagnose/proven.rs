@@ -38,7 +38,7 @@ impl Proven {
             (opened.raft_files(), opened.report(), opened.database())
         {
             for right in
-                differences::right_values(&Store::new(db), &raft.log(), report.applied_to())?
+                differences::right_values(&Store::new(db), raft.as_log(), report.applied_to())?
             {
                 let place =
                     Place::Revision { main: right.at.revision.main, sub: right.at.revision.sub };

@@ -43,7 +43,7 @@ pub(super) fn wal<'o>(
     }
     let files = options.unpacking.log_files(&start.run.path, dir)?;
     let raft = options.raft_files(&files).map_err(Error::Wal)?;
-    let log = raft.log();
+    let log = raft.as_log();
     // A replay may go on behind damage.
     reached.time_is_in_wal =
         log.last_index() > Some(reached.index) || matches!(log.end, LogEnd::Damaged(..));

@@ -80,6 +80,8 @@ pub struct KeyValues<'a> {
     /// Keys that were deleted.
     deleted: HashSet<Vec<u8>>,
     written: Vec<Written>,
+    /// How many more readable keys there are than in the db.
+    gained: i64,
     /// Total length of values that puts copied from existing keys. Unlike other values, these are not in the log.
     copied_bytes: u64,
     revision: i64,
@@ -107,6 +109,7 @@ impl<'a> KeyValues<'a> {
             ordered: OnceCell::new(),
             deleted: HashSet::new(),
             written: Vec::new(),
+            gained: 0,
             copied_bytes: 0,
             revision,
             compact_revision,
@@ -121,6 +124,11 @@ impl<'a> KeyValues<'a> {
     /// The new records so far, in revision order.
     pub(super) fn written(&self) -> &[Written] {
         &self.written
+    }
+
+    /// The number of keys that a client can read.
+    pub(super) fn readable_keys(&self) -> Result<u64, Error> {
+        Ok(self.index.readable_keys()?.saturating_add_signed(self.gained))
     }
 
     /// The newest revision.

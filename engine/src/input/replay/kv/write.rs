@@ -47,6 +47,7 @@ impl<'k, 'a> Write<'k, 'a> {
         let old_lease = old.map_or(0, |old| old.lease);
         let record = KeyValueRef { key, value, lease, ..KeyValueRef::default() };
         let record = record.put_over(old.as_ref(), self.main);
+        self.keys.gained += i64::from(old.is_none() && !key.is_empty());
         self.changes(key, old_lease);
         if lease != 0
             && let Some(leased) = self.keys.leased.get_mut()
@@ -81,6 +82,7 @@ impl<'k, 'a> Write<'k, 'a> {
                 Some(_) => self.keys.get(&key)?.map_or(0, |old| old.lease),
                 None => 0,
             };
+            self.keys.gained -= i64::from(!key.is_empty());
             self.changes(&key, old_lease);
             if let Some(extremes) = self.keys.extremes.get_mut() {
                 extremes.remove(&key);

@@ -9,11 +9,15 @@
 
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
+use rayon::prelude::*;
 
-use super::writes::{digest, is_plain, keeps, may_refuse};
+use super::{
+    asked::{Asked, Numbers},
+    writes::{digest, keeps, may_refuse},
+};
 use crate::{
     base::finding::{Code, Finding, Place, counted, first_of},
-    formats::bolt::Bucket,
+    base::progress::Silent,
     formats::pb::{
         kvpb::{Compare, PutRequest, TargetUnion},
         mvccpb::KeyValue,
@@ -23,7 +27,10 @@ use crate::{
         writes::demanded,
     },
     formats::wal::{Log, LoggedEntry},
-    keyspace::mvcc::{self, KeySpace, Record},
+    keyspace::mvcc::{
+        self, KeySpace, Record,
+        log::{Revisions, scan},
+    },
     keyspace::schema::{RecordKey, Store},
 };
 
@@ -49,7 +56,9 @@ pub fn against_rest(
     let found = [writes.missing(sure, &entries), changed].into_iter().flatten();
     let mut findings: Vec<_> =
         found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
-    let suspects = || records.iter().filter(|record| writes.has_only_other_values(record));
+    let suspects: Vec<_> =
+        records.par_iter().filter(|it| writes.has_only_other_values(it)).collect();
+    let suspects = || suspects.iter().copied();
     let early = || writes.named(&writes.early(suspects(), &pins, &entries), &entries);
     if findings.is_empty()
         && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
@@ -187,18 +196,6 @@ impl Between {
     }
 }
 
-/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None` for all others.
-fn read_revision(txn: &TxnRequest) -> Option<i64> {
-    let read = |compare: &Compare| match compare.target_union {
-        Some(TargetUnion::ModRevision(revision)) if revision > 0 => Some(revision),
-        _ => None,
-    };
-    match txn.outermost().compare.as_slice() {
-        [] if txn.count() == 1 => Some(0),
-        conditions => conditions.iter().filter_map(read).max(),
-    }
-}
-
 /// A record of the db that is not a deletion.
 struct Found<'a> {
     revision: i64,
@@ -210,16 +207,23 @@ struct Found<'a> {
 
 /// The records after revision `after`, in order.
 fn records<'a>(space: &KeySpace<'a>, after: i64) -> Result<Vec<Found<'a>>, mvcc::Error> {
-    let mut records = Vec::new();
-    for item in space.bucket().map(Bucket::items).into_iter().flatten() {
-        let item = item?;
-        let key = Record::key_of(&item)?;
-        if key.revision.main > after && !key.tombstone {
-            let kv = Record::decode(&item)?.kv;
+    let found = |Record { key: at, kv, .. }: Record<'a>| {
+        (!at.tombstone).then(|| {
             let content = digest(kv.key, kv.lease, kv.value);
-            records.push(Found { revision: key.revision.main, key: kv.key, content, at: key, kv });
-        }
-    }
+            Found { revision: at.revision.main, key: kv.key, content, at, kv }
+        })
+    };
+    let mut records = Vec::new();
+    scan(
+        space,
+        Revisions { from: after.saturating_add(1), to: i64::MAX },
+        &Silent,
+        |part| part.filter_map(|record| record.map(found).transpose()).collect(),
+        |part: Vec<_>| {
+            records.extend(part);
+            Ok::<_, mvcc::Error>(())
+        },
+    )?;
     Ok(records)
 }
 
@@ -244,9 +248,9 @@ struct Writes {
     /// Their positions among the entries.
     places: Vec<usize>,
     /// The numbers of the entries that wrote a content.
-    by_content: HashMap<u64, Vec<i64>>,
+    by_content: HashMap<u64, Numbers>,
     /// The same for keys whose old value or lease was kept.
-    by_key: HashMap<u64, Vec<i64>>,
+    by_key: HashMap<u64, Numbers>,
     /// The keys of all puts.
     keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
@@ -259,42 +263,31 @@ struct Writes {
 impl Writes {
     fn of(entries: &[LoggedEntry<'_>]) -> Self {
         let mut writes = Self::default();
-        for (place, logged) in entries.iter().enumerate() {
-            let Some(request) = logged.request() else { continue };
-            // Before such a request, the server may have refused everything.
-            if request.alarm.is_some()
-                || request.auth_enable.is_some()
-                || request.auth_disable.is_some()
-            {
-                writes.certain.clear();
-            }
-            let mut changes = request.writes().peekable();
-            if changes.peek().is_none() && request.lease_revoke.is_none() {
-                continue;
-            }
-            writes.places.push(place);
-            let number = writes.last();
-            if request.put.as_ref().is_some_and(is_plain) {
-                writes.certain.push(number);
-            }
-            let read = request.txn.as_ref().map_or(Some(0), read_revision);
-            writes.likely.extend(read.map(|revision| (number, revision)));
-            for change in changes {
-                let KeyWrite::Put(put) = change else { continue };
-                let key = digest(&put.key, 0, &[]);
-                writes.keys.insert(key);
-                let numbers = if keeps(put) {
-                    writes.by_key.entry(key).or_default()
-                } else {
-                    writes.by_content.entry(digest(&put.key, put.lease, &put.value)).or_default()
-                };
-                // Both branches of a transaction can write the same.
-                if numbers.last() != Some(&number) {
-                    numbers.push(number);
-                }
-            }
-        }
+        writes.by_content.reserve(entries.len());
+        writes.likely.reserve(entries.len());
+        Asked::all(entries).enumerate().for_each(|(place, asked)| writes.add(place, &asked));
         writes
+    }
+
+    fn add(&mut self, place: usize, asked: &Asked) {
+        if asked.may_end_refusals {
+            self.certain.clear();
+        }
+        if !asked.may_write {
+            return;
+        }
+        self.places.push(place);
+        let number = self.last();
+        self.certain.extend(asked.is_certain.then_some(number));
+        self.likely.extend(asked.read.map(|revision| (number, revision)));
+        for put in &asked.puts {
+            self.keys.insert(put.key);
+            let numbers = match put.content {
+                Some(content) => self.by_content.entry(content),
+                None => self.by_key.entry(put.key),
+            };
+            numbers.or_insert(Numbers::One(number)).add(number);
+        }
     }
 
     /// The number of the last entry.
@@ -304,16 +297,17 @@ impl Writes {
 
     /// The records that only one entry can have written, and the end of the log.
     fn pins(&self, records: &[Found<'_>], newest: i64) -> Vec<Pin> {
-        let mut seen: HashMap<u64, u64> = HashMap::new();
+        let mut seen: HashMap<u64, u64> = HashMap::with_capacity(records.len());
         records.iter().for_each(|record| *seen.entry(record.content).or_default() += 1);
         let single = |record: &Found<'_>| {
             let [number] = *self.by_content.get(&record.content)?.as_slice() else { return None };
             // A put that keeps the old value or lease can repeat the content of another entry.
             let is_single = seen.get(&record.content) == Some(&1)
-                && !self.by_key.contains_key(&digest(record.key, 0, &[]));
+                && (self.by_key.is_empty()
+                    || !self.by_key.contains_key(&digest(record.key, 0, &[])));
             is_single.then_some(Pin { revision: record.revision, number })
         };
-        let mut pins: Vec<Pin> = records.iter().filter_map(single).collect();
+        let mut pins: Vec<Pin> = records.par_iter().filter_map(single).collect();
         pins.dedup_by_key(|pin| pin.revision);
         let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
         pins.push(Pin { revision, number });
@@ -429,7 +423,8 @@ impl Writes {
                 Between { before: *before, revision: record.revision, after: *pins.get(next)? };
             (!self.has(record, numbers.from(), numbers.to())).then_some((record, numbers))
         };
-        records.filter(|record| record.revision > start.revision).filter_map(differs).collect()
+        let records = Vec::from_iter(records.filter(|record| record.revision > start.revision));
+        records.into_par_iter().filter_map(differs).collect()
     }
 
     /// How many entries before the one with this number certainly created a revision.
@@ -444,7 +439,8 @@ impl Writes {
 
     /// Whether one of the entries `from` to `to` can have written the record.
     fn has(&self, record: &Found<'_>, from: i64, to: i64) -> bool {
-        let is_in = |numbers: &Vec<i64>| {
+        let is_in = |numbers: &Numbers| {
+            let numbers = numbers.as_slice();
             let next = numbers.get(numbers.partition_point(|number| *number < from));
             next.is_some_and(|number| *number <= to)
         };
@@ -482,7 +478,9 @@ mod tests {
         let numbered = keys.iter().zip(1..);
         Writes {
             places: (0..keys.len()).collect(),
-            by_content: numbered.map(|(key, at)| (found(0, key).content, vec![at])).collect(),
+            by_content: numbered
+                .map(|(key, at)| (found(0, key).content, Numbers::One(at)))
+                .collect(),
             ..Writes::default()
         }
     }
@@ -513,7 +511,7 @@ mod tests {
     fn a_put_that_keeps_the_value_is_not_taken_for_the_entry_that_wrote_it() {
         let mut writes = log(&["kept", "a", "b"]);
         writes.places.push(3);
-        writes.by_key.insert(digest(b"kept", 0, &[]), vec![4]);
+        writes.by_key.insert(digest(b"kept", 0, &[]), Numbers::One(4));
         let records = [found(12, "a"), found(13, "b"), found(14, "kept")];
         assert_eq!(pinned(&writes, &records, 14), [(12, 2), (13, 3), (15, 5)]);
     }

@@ -9,6 +9,7 @@
 //! | `differences` | does a record differ from what the log wrote? | a note, not damage |
 //! | `origins` | which entry created a revision? | none |
 
+mod asked;
 pub mod differences;
 pub mod kin;
 pub mod origins;

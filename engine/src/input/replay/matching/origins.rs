@@ -22,7 +22,7 @@ pub struct Revision<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wrote<'a> {
     pub key: &'a [u8],
-    /// A digest of the value and lease, or `None` for a deletion.
+    /// A digest of the key, the lease and the value, or `None` for a deletion.
     pub put: Option<u64>,
     /// The previous revision of the key, 0 if the key did not exist, or `None` if unknown.
     pub before: Option<i64>,
@@ -38,10 +38,12 @@ pub struct Write {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum What {
-    /// A put. There is no digest if it keeps the old value or lease.
-    Put { key: Vec<u8>, put: Option<u64> },
+    /// A put, with the digest of its record.
+    Put(u64),
+    /// A put that keeps the old value or lease of this key.
+    Keep(Box<[u8]>),
     /// Deletes one key or a range.
-    Delete { key: Vec<u8>, end: Vec<u8> },
+    Delete { key: Box<[u8]>, end: Box<[u8]> },
     /// Revokes a lease and deletes its keys.
     Revoke,
 }
@@ -52,7 +54,10 @@ impl Write {
         let is_revoke =
             matches!(entry, Decoded::Request(request) if request.lease_revoke.is_some());
         let revoked = is_revoke.then_some(Self { what: What::Revoke, demands: None });
-        entry.operations().map(Self::of).chain(revoked).collect()
+        // Most entries have one write, and `collect` would reserve room for four.
+        let mut writes = Vec::with_capacity(1);
+        entry.operations().map(Self::of).chain(revoked).for_each(|write| writes.push(write));
+        writes
     }
 
     /// Whether it revokes a lease.
@@ -62,13 +67,12 @@ impl Write {
 
     fn of(operation: Operation<'_>) -> Self {
         let what = match operation.change {
-            KeyWrite::Put(put) => {
-                let written = (!keeps(put)).then(|| digest(&[], put.lease, &put.value));
-                What::Put { key: put.key.clone(), put: written }
-            }
-            KeyWrite::Delete(delete) => {
-                What::Delete { key: delete.key.clone(), end: delete.range_end.clone() }
-            }
+            KeyWrite::Put(put) if keeps(put) => What::Keep(put.key.as_slice().into()),
+            KeyWrite::Put(put) => What::Put(digest(&put.key, put.lease, &put.value)),
+            KeyWrite::Delete(delete) => What::Delete {
+                key: delete.key.as_slice().into(),
+                end: delete.range_end.as_slice().into(),
+            },
         };
         Self { what, demands: operation.demands() }
     }
@@ -80,9 +84,8 @@ impl Write {
             return false;
         }
         match (&self.what, wrote.put) {
-            (What::Put { key, put }, Some(found)) => {
-                key == wrote.key && put.is_none_or(|put| put == found)
-            }
+            (What::Put(put), Some(found)) => *put == found,
+            (What::Keep(key), Some(_)) => **key == *wrote.key,
             (What::Delete { key, end }, None) => Interval::new(key, end).contains(wrote.key),
             (What::Revoke, None) => true,
             _ => false,
@@ -141,11 +144,11 @@ mod tests {
     }
 
     fn put(key: &str, value: &str) -> Vec<Write> {
-        write(What::Put { key: key.into(), put: Some(digest(&[], 0, value.as_bytes())) })
+        write(What::Put(digest(key.as_bytes(), 0, value.as_bytes())))
     }
 
     fn revision<'a>(key: &'a str, value: Option<&str>) -> Revision<'a> {
-        let put = value.map(|value| digest(&[], 0, value.as_bytes()));
+        let put = value.map(|value| digest(key.as_bytes(), 0, value.as_bytes()));
         let wrote = Wrote { key: key.as_bytes(), put, before: None };
         Revision { first: wrote, last: wrote }
     }
@@ -170,7 +173,7 @@ mod tests {
     #[test]
     fn a_request_for_another_revision_of_the_key_was_refused() {
         let delete = |demanded| {
-            let what = What::Delete { key: b"a".to_vec(), end: Vec::new() };
+            let what = What::Delete { key: Box::new(*b"a"), end: Box::default() };
             vec![Write { what, demands: Some(demanded) }]
         };
         let mut deleted = revision("a", None);
@@ -183,7 +186,7 @@ mod tests {
 
     #[test]
     fn revisions_from_before_the_log_have_no_entry() {
-        let range = What::Delete { key: b"a".to_vec(), end: b"c".to_vec() };
+        let range = What::Delete { key: Box::new(*b"a"), end: Box::new(*b"c") };
         let entries = [write(What::Revoke), write(range)];
         let revisions = [revision("y", Some("1")), revision("k", None), revision("b", None)];
         assert_eq!(made(&entries, &revisions), [Some(1), Some(0)]);

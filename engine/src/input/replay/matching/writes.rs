@@ -1,8 +1,6 @@
 //! When a write equals a record, and when a server must have accepted it.
 
-use std::hash::{Hash as _, Hasher as _};
-
-use siphasher::sip::SipHasher13;
+use twox_hash::XxHash3_64;
 
 use crate::{
     formats::{bolt, pb::kvpb::PutRequest},
@@ -11,9 +9,8 @@ use crate::{
 
 /// A digest of a record's content. A caller that compares the key or the lease itself passes none.
 pub fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
-    let mut hasher = SipHasher13::new();
-    (key, lease, value).hash(&mut hasher);
-    hasher.finish()
+    let part = |bytes| XxHash3_64::oneshot(bytes).to_le_bytes();
+    XxHash3_64::oneshot([part(key), lease.to_le_bytes(), part(value)].as_flattened())
 }
 
 /// Whether `put` keeps the old value or lease, so that the log does not show its record.

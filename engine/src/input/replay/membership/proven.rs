@@ -66,6 +66,9 @@ pub fn proven(log: &Log<'_>, snapfiles: &[ReadSnapfile], index: u64) -> Option<V
         if logged.entry.index > index {
             break;
         }
+        if !logged.may_concern_cluster() {
+            continue;
+        }
         let kind = logged.entry.r#type.unwrap_or_default();
         let decoded = Decoded::new(kind, logged.entry.data);
         match &decoded {

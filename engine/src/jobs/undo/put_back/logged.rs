@@ -19,7 +19,7 @@ pub(super) fn taken(input: &Input, options: &Options) -> Result<Option<Taken>, E
     let is_restored = input.wal().is_some_and(|wal| wal.restored.is_some());
     let is_wanted = options.reading.from_wal && options.revision == 0 && (is_purged || is_restored);
     let Some(files) = input.raft_files().filter(|_| is_wanted) else { return Ok(None) };
-    let log = files.log();
+    let log = files.as_log();
     let to = options.reading.to.or(log.last_index()).unwrap_or_default();
     let entries = log.unbroken_to(if options.reading.commit == Commit::Known {
         to.min(log.hard_state.commit())

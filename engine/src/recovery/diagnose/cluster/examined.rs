@@ -10,7 +10,7 @@ use crate::{
     base::finding::{self, Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::limits::Limits,
-    base::progress::Progress,
+    base::progress::{Beside, Progress},
     formats::bolt::{self, ReadError},
     formats::pb::etcdserverpb::{AlarmType, Metadata},
     input::archive,
@@ -143,12 +143,20 @@ fn examine(
     let running = files.and_then(|files| {
         Some(datadir::is_running(files)? && datadir::foreign_lock(files).is_none())
     });
-    let mut strays = Vec::new();
+    let (mut strays, mut clock) = (Vec::new(), None);
     let mut judged = match (files, &verification) {
         (Some(_), _) => {
             let received = opened.received(options.access, progress)?;
             strays = opened.strays(options.access)?;
-            let against = against_log(opened, options, progress)?;
+            // Each has steps that use only one core. The times are dropped if the verdict is bad after all.
+            let has_times =
+                with_times && verification.as_ref().is_some_and(Verification::is_usable);
+            let against;
+            (against, clock) = rayon::join(
+                || against_log(opened, options, progress),
+                || has_times.then(|| Clock::read(opened, &Beside(progress))),
+            );
+            let against = against?;
             let diagnosis = diagnose(&Evidence {
                 opened,
                 verification: verification.as_ref(),
@@ -212,9 +220,9 @@ fn examine(
     }
     let sound = judged.verdict < Verdict::SalvageOnly;
     let clock = match &store {
-        Some(_) if sound && with_times => {
-            Clock::read(opened, progress).map_err(AgainstError::KeySpace)?
-        }
+        Some(_) if sound && with_times => clock
+            .unwrap_or_else(|| Clock::read(opened, progress))
+            .map_err(AgainstError::KeySpace)?,
         _ => Clock::default(),
     };
     judged.findings.extend_from_slice(clock.findings());
@@ -353,7 +361,7 @@ fn listed(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error
     let by_log = opened
         .report()
         .zip(opened.raft_files())
-        .and_then(|(report, raft)| proven(&raft.log(), &raft.snapfiles(), report.applied_to()));
+        .and_then(|(report, raft)| proven(raft.as_log(), &raft.snapfiles(), report.applied_to()));
     let by_db = members(store)?.records;
     let Some(mut listed) = by_log else { return Ok(by_db) };
     // The log only contains the name and client URLs of a member after it has started.

@@ -1,7 +1,8 @@
 //! Facts about each path, collected before paths are compared.
 
-use std::{collections::BTreeMap, hash::Hasher as _, path::PathBuf};
+use std::{cell::LazyCell, collections::BTreeMap, hash::Hasher as _, path::PathBuf};
 
+use rayon::prelude::*;
 use serde::Serialize;
 use siphasher::sip::SipHasher13;
 
@@ -141,7 +142,7 @@ impl LogFacts {
         let from = Start::of(log, snapfiles);
         let start = Position { term: from.term, index: from.index };
         let (first, entries) = newest(&log.entries, start);
-        let line = Line::detect(&MetaRecords::default(), log);
+        let line = LazyCell::new(|| Line::detect(&MetaRecords::default(), log));
         let mut membership = Membership::default();
         membership.begin(None, &from.conf);
         if let Some(v2_store) = from.v2_store {
@@ -166,15 +167,17 @@ impl LogFacts {
             if decoded.id() == 0 && decoded.r#type() == ConfChangeType::RemoveNode {
                 forced = Some(index);
             }
-            membership.note_applied(line, &decoded);
+            membership.note_applied(*line, &decoded);
         }
         let conf = conf_of(&membership);
         let change = change.filter(|change| change.before != conf);
-        let marks: Vec<Mark> = entries.iter().map(|logged| mark(logged)).collect();
+        let sender =
+            |it: &LoggedEntry<'_>| Sender::of(it.entry.r#type.unwrap_or_default(), it.entry.data);
+        let (marks, senders): (Vec<_>, Vec<_>) =
+            entries.par_iter().map(|logged| (mark(logged), sender(logged))).unzip();
         let mut proposers = BTreeMap::new();
-        for logged in &entries {
-            let (kind, entry) = (logged.entry.r#type.unwrap_or_default(), &logged.entry);
-            if let Some(sender) = Sender::of(kind, entry.data) {
+        for (LoggedEntry { entry, .. }, sender) in entries.iter().zip(senders) {
+            if let Some(sender) = sender {
                 let first = || Proposer { term: entry.term, ..Proposer::default() };
                 let proposer = proposers.entry(sender.member).or_insert_with(first);
                 proposer.add(entry.index, sender);

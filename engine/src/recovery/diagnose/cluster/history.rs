@@ -87,7 +87,8 @@ fn known(a: &LogFacts, b: &LogFacts, overlap: RangeInclusive<u64>) -> Vec<u64> {
         entries.chain([log.start.index, log.db.index])
     };
     let mut known: Vec<u64> = of(a).chain(of(b)).filter(|index| overlap.contains(index)).collect();
-    known.sort_unstable();
+    // The stable sort merges the two ascending runs in one pass.
+    known.sort();
     known.dedup();
     known
 }

@@ -1,0 +1,102 @@
+//! Reduces entries to what a comparison with the records of a db needs.
+
+use rayon::prelude::*;
+
+use super::writes::{digest, is_plain, keeps};
+use crate::formats::{
+    pb::{
+        entry::Decoded,
+        kvpb::{Compare, TargetUnion},
+        requestpb::KeyWrite,
+        txnpb::TxnRequest,
+    },
+    wal::LoggedEntry,
+};
+
+/// Number of entries that are decoded in parallel.
+const BATCH: usize = 4096;
+
+/// What an entry asks of the key space.
+#[derive(Default)]
+pub(super) struct Asked {
+    /// Whether the server may have refused everything before it.
+    pub may_end_refusals: bool,
+    /// Whether it can create a revision.
+    pub may_write: bool,
+    /// Whether it creates one unless the server refuses everything.
+    pub is_certain: bool,
+    /// See [`read_revision`]; 0 without a transaction.
+    pub read: Option<i64>,
+    pub puts: Vec<Put>,
+}
+
+/// The digests of a put.
+pub(super) struct Put {
+    pub key: u64,
+    /// `None` if it keeps the old value or lease.
+    pub content: Option<u64>,
+}
+
+impl Asked {
+    /// One for each entry, in order.
+    pub fn all(entries: &[LoggedEntry<'_>]) -> impl Iterator<Item = Self> {
+        entries.chunks(BATCH).flat_map(|batch| batch.par_iter().map(Self::of).collect::<Vec<_>>())
+    }
+
+    fn of(LoggedEntry { entry, .. }: &LoggedEntry<'_>) -> Self {
+        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
+        let Decoded::Request(request) = decoded else { return Self::default() };
+        let (mut may_write, mut puts) = (request.lease_revoke.is_some(), Vec::new());
+        for write in request.writes() {
+            may_write = true;
+            let KeyWrite::Put(put) = write else { continue };
+            let content = (!keeps(put)).then(|| digest(&put.key, put.lease, &put.value));
+            puts.push(Put { key: digest(&put.key, 0, &[]), content });
+        }
+        Self {
+            may_end_refusals: request.alarm.is_some()
+                || request.auth_enable.is_some()
+                || request.auth_disable.is_some(),
+            may_write,
+            is_certain: request.put.as_ref().is_some_and(is_plain),
+            read: request.txn.as_ref().map_or(Some(0), read_revision),
+            puts,
+        }
+    }
+}
+
+/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None` for all others.
+fn read_revision(txn: &TxnRequest) -> Option<i64> {
+    let read = |compare: &Compare| match compare.target_union {
+        Some(TargetUnion::ModRevision(revision)) if revision > 0 => Some(revision),
+        _ => None,
+    };
+    match txn.outermost().compare.as_slice() {
+        [] if txn.count() == 1 => Some(0),
+        conditions => conditions.iter().filter_map(read).max(),
+    }
+}
+
+/// The ascending numbers of the entries that ask for the same. Nearly always there is one, which needs no allocation.
+pub(super) enum Numbers {
+    One(i64),
+    Many(Vec<i64>),
+}
+
+impl Numbers {
+    pub fn add(&mut self, number: i64) {
+        match self {
+            // Both branches of a transaction can write the same.
+            _ if self.as_slice().last() == Some(&number) => {}
+            Self::One(first) => *self = Self::Many(vec![*first, number]),
+            Self::Many(all) => all.push(number),
+        }
+    }
+
+    pub fn as_slice(&self) -> &[i64] {
+        match self {
+            Self::One(number) => std::slice::from_ref(number),
+            Self::Many(all) => all,
+        }
+    }
+}
