@@ -30,6 +30,8 @@ pub struct Contender {
     pub version: String,
     /// The number of threads, if this program does not get all cores.
     pub threads: Option<usize>,
+    /// The name and the words of a command that first unpacks the input.
+    pub unpack: Option<(&'static str, Vec<OsString>)>,
     /// The commands to run, one after the other.
     pub commands: Vec<Vec<OsString>>,
     /// Files and directories that the commands create. They are removed before and after each run.
@@ -67,6 +69,7 @@ impl Contender {
             who: who.to_owned(),
             version: String::new(),
             threads: None,
+            unpack: None,
             commands: vec![command],
             outputs: Vec::new(),
             fresh: None,
@@ -111,13 +114,14 @@ impl Contender {
         self
     }
 
-    /// Returns the subcommand of the first command.
+    /// Returns the subcommand of the first command, and what unpacks its input.
     pub fn subcommand(&self) -> String {
         let words = self.commands.first().into_iter().flatten().skip(1);
         let plain = words
             .map(|word| word.to_string_lossy())
             .take_while(|word| !word.starts_with('-') && !word.contains('/'));
-        plain.collect::<Vec<_>>().join(" ")
+        let after = self.unpack.iter().map(|(name, _)| format!("after {name}").into());
+        plain.chain(after).collect::<Vec<_>>().join(" ")
     }
 
     /// Creates the state in which a run starts.
@@ -144,7 +148,7 @@ impl Contender {
     /// If a command cannot be run or fails, or if the caller cancels.
     pub fn run(&self, measured: &mut Measured, progress: &dyn Progress) -> Result<()> {
         let (mut seconds, mut anonymous) = (0.0, 0);
-        for command in &self.commands {
+        for command in self.unpack.iter().map(|(_, words)| words).chain(&self.commands) {
             let (took, peak) = run(command, self.may_warn, progress)?;
             seconds += took;
             anonymous = anonymous.max(peak);

@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     contender::{Contender, Finish, OURS},
+    form::Form,
     peers::{Peer, Peers},
     server::Member,
 };
@@ -52,6 +53,8 @@ pub struct Input<'i> {
     pub given: &'i Path,
     /// The same database without a digest, like a member's db, for bbolt and `etcdutl defrag`.
     pub db: &'i Path,
+    /// The form of `given`.
+    pub form: &'i Form,
 }
 
 /// The names of the jobs on files, and `restore-serve`. [`names`](super::names) has all.
@@ -76,13 +79,16 @@ pub const NAMES: [&str; 15] = [
 /// The jobs for files of Kubernetes clusters. They only run if they are requested.
 pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
 
+/// The jobs after a crash. They only run if they are requested.
+pub const CRASH: [&str; 3] = ["info", "doctor", "recover"];
+
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
 /// Returns all jobs for `input` that need no server. They write to `work`. `program` is the path of this program.
 pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec<Job> {
     let all = Commands { program, peers, input, work };
-    let Input { given, db } = input;
+    let Input { given, db, .. } = input;
     let out = work.join("out.db");
     let writing = |contender: Contender| contender.making(vec![out.clone()]);
     let ours = |name| all.ours(name, &[given]);
@@ -112,6 +118,9 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
             &[bbolt_compact.collect(), tools(&|tool| all.defrag(tool))],
         ),
         all.compress(),
+        job("info", ours("info"), &[status()]),
+        job("doctor", ours("doctor"), &[status()]),
+        job("recover", all.restored(ours("recover")), &[tools(&|tool| all.restore(tool))]),
     ];
     jobs.push(job(KUBE[0], all.kube("get").with(["pods", "-A"]), &[cat()]));
     jobs.push(job(KUBE[1], writing(all.kube("export").with([&out])), &[]));

@@ -4,15 +4,16 @@
 //! way. [`compare`] runs the contenders of each job in turn for several rounds. If a job fails or the caller cancels,
 //! it returns the results so far.
 //!
-//! Start reading at [`compare`]. `jobs` and `serving` list the jobs and programs, `contender` runs one of them once, `command`
-//! measures time and memory, and `limits` measures the theoretical limits of the machine. [`Changes`] compares the
-//! results of two runs.
+//! Start reading at [`compare`]. `jobs` and `serving` list the jobs and programs, `form` adapts them to the input,
+//! `contender` runs one of them once, `command` measures time and memory, and `limits` measures the theoretical limits
+//! of the machine. [`Changes`] compares the results of two runs.
 
 mod answer;
 mod cache;
 mod changes;
 mod command;
 mod contender;
+mod form;
 mod jobs;
 mod limits;
 mod machine;

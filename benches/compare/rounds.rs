@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::Read as _,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -15,7 +16,8 @@ use super::{
     cache::Cache,
     command,
     contender::Contender,
-    jobs::{Input, Job, KUBE, jobs},
+    form::Form,
+    jobs::{CRASH, Input, Job, KUBE, jobs},
     limits::Limits,
     machine::{Machine, load_average},
     measured::Measured,
@@ -32,7 +34,7 @@ const THREADS: [usize; 5] = [1, 2, 4, 8, 16];
 /// What to measure with.
 #[derive(Clone, Debug)]
 pub enum Subject {
-    /// A snapshot or a db file.
+    /// A snapshot or a db file, which may be compressed or encrypted, or a data dir.
     File(PathBuf),
     /// Several synthetic snapshots.
     Synthetic(Vec<Synthetic>),
@@ -73,7 +75,11 @@ pub fn compare(
     if let Some(job) = options.jobs.iter().find(|job| !names().contains(&job.as_str())) {
         return Err(anyhow!("no job {job}; there are {}", names().join(", ")));
     }
-    let work = tempfile::TempDir::with_prefix_in("etcdsnap-bench-", &options.dir)
+    // Other programs write the content of the input here, with their usual permissions.
+    let work = tempfile::Builder::new()
+        .prefix("etcdsnap-bench-")
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir_in(&options.dir)
         .with_context(|| format!("work in {}", options.dir.display()))?;
     let peers = Peers::find(&options.installations)?;
     for name in peers.missing() {
@@ -113,42 +119,49 @@ impl Bench<'_> {
     fn subject(&self, subject: &Subject, files: &mut Vec<FileAnswer>) -> Result<()> {
         match subject {
             Subject::File(path) => {
-                files.push(self.opened(path)?);
-                self.file(path, files)
+                let (file, form) = self.opened(path)?;
+                files.push(file);
+                self.file(path, &form, files)
             }
             Subject::Synthetic(all) => all.iter().try_for_each(|synthetic| {
                 let path = self.work.join("input.db");
                 synthetic.write(&path, self.progress)?;
-                files.push(FileAnswer { path: None, ..self.opened(&path)? });
-                self.file(&path, files)
+                files.push(FileAnswer { path: None, ..self.opened(&path)?.0 });
+                self.file(&path, &Form::Plain, files)
             }),
         }
     }
 
-    /// Describes the file at `path` before anything is measured.
-    fn opened(&self, path: &Path) -> Result<FileAnswer> {
+    /// Describes the input at `path` before anything is measured.
+    fn opened(&self, path: &Path) -> Result<(FileAnswer, Form)> {
         let opened = jobs::Input::open(path, &self.options.reading, self.progress)?;
-        if path.is_dir() {
-            let path = path.display();
-            return Err(anyhow!(
-                "{path}: name a snapshot or a db file; `save` makes one of a data dir"
-            ));
-        }
+        let form = Form::of(path, &opened, &self.options.reading)?;
         let db = opened.db()?;
         let space = KeySpace::open(&Store::new(db))?;
-        Ok(FileAnswer {
+        let file = FileAnswer {
             path: Some(path.display().to_string()),
             bytes: db.size_bytes(),
-            sha256: sha256(path, self.progress)?,
+            sha256: sha256(&form.files(path), self.progress)?,
             revision: space.last_record(),
             compact_revision: space.compact_revision(),
             jobs: Vec::new(),
             failures: Vec::new(),
-        })
+        };
+        Ok((file, form))
+    }
+
+    /// Writes the state of the input to `bare`, as a db file without a digest.
+    fn write_bare(&self, path: &Path, bare: &Path) -> Result<()> {
+        let mut reading = self.options.reading.clone();
+        reading.no_wal = false;
+        let opened = jobs::Input::open(path, &reading, self.progress)?;
+        fs::write(bare, opened.image().database())
+            .with_context(|| format!("copy {}", path.display()))?;
+        Ok(opened.check()?)
     }
 
     /// Runs all requested jobs with the file at `path`, which is the last one in `files`.
-    fn file(&self, path: &Path, files: &mut [FileAnswer]) -> Result<()> {
+    fn file(&self, path: &Path, form: &Form, files: &mut [FileAnswer]) -> Result<()> {
         let Some(file) = files.last_mut() else { return Ok(()) };
         let Options { program, cold, .. } = self.options;
         // No program takes an absolute path for a flag or a subcommand.
@@ -157,12 +170,15 @@ impl Bench<'_> {
         // A copy takes time and space, and not every job needs one.
         let copied = ["hashkv", "diff", "save", "compact"].into_iter().any(is_wanted);
         let bare = self.work.join("bare.db");
-        let db = if copied { without_digest(path, file.bytes, &bare)? } else { path };
-        let input = Input { given: path, db };
+        let is_bare = *form == Form::Plain && fs::metadata(path)?.len() <= file.bytes;
+        let db =
+            if copied && !is_bare { self.write_bare(path, &bare).map(|()| &bare)? } else { path };
+        let input = Input { given: path, db, form };
         let mut jobs = jobs(program, &self.peers, input, self.work);
         jobs.extend(serving::jobs(program, &self.peers, path, self.work)?);
         jobs.retain(|job| job.rows().any(is_wanted));
-        for job in &jobs {
+        for job in jobs {
+            let job = &form.adapt(job, path, self.work);
             self.job(job, Cache::Warm, input, file)?;
             // A running server maps its db, so that cannot be cold.
             if *cold && job.beside.is_none() {
@@ -174,7 +190,7 @@ impl Bench<'_> {
 
     fn is_wanted(&self, name: &str) -> bool {
         match self.options.jobs.as_slice() {
-            [] => !KUBE.contains(&name),
+            [] => !KUBE.contains(&name) && !CRASH.contains(&name),
             names => names.iter().any(|wanted| wanted == name),
         }
     }
@@ -225,6 +241,8 @@ impl Bench<'_> {
         limits: &mut Limits,
     ) -> Result<()> {
         let name = label(job.name, job.etcd(), cache);
+        let mut files = input.form.files(input.given);
+        files.extend((input.db != input.given).then_some(input.db));
         for round in 1..=self.options.rounds {
             let order: Box<dyn Iterator<Item = _>> = match round % 2 {
                 1 => Box::new(measured.iter_mut()),
@@ -233,7 +251,7 @@ impl Bench<'_> {
             for (contender, measured) in order.filter(|(_, measured)| measured.failure.is_none()) {
                 self.progress.go_on()?;
                 (self.tell)(&format!("round {round}: {name} by {}", contender.label()));
-                contender.prepare(&[input.given, input.db], cache)?;
+                contender.prepare(&files, cache)?;
                 match contender.run(measured, self.progress) {
                     Ok(()) => {}
                     Err(error) if contender.is_ours() && !error.is::<NotServing>() => {
@@ -248,7 +266,7 @@ impl Bench<'_> {
                 contender.clear()?;
             }
             self.progress.go_on()?;
-            if cache == Cache::Warm {
+            if cache == Cache::Warm && *input.form == Form::Plain {
                 limits.measure(job.name, input, self.work)?;
             }
         }
@@ -275,24 +293,15 @@ impl Bench<'_> {
     }
 }
 
-/// Returns the SHA-256 of a file in hex.
-fn sha256(path: &Path, progress: &dyn Progress) -> Result<String> {
-    let (mut file, mut hasher, mut buffer) = (File::open(path)?, Sha256::new(), vec![0; 1 << 20]);
-    while let len @ 1.. = file.read(&mut buffer)? {
-        progress.go_on()?;
-        hasher.update(&buffer[..len]);
+/// Returns the SHA-256 of the files, one after the other, in hex.
+fn sha256(paths: &[&Path], progress: &dyn Progress) -> Result<String> {
+    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+    for path in paths {
+        let mut file = File::open(path)?;
+        while let len @ 1.. = file.read(&mut buffer)? {
+            progress.go_on()?;
+            hasher.update(&buffer[..len]);
+        }
     }
     Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-/// Returns the path of the database without a digest. This is `input` if the database of `bytes` fills the file, and
-/// otherwise a copy at `bare`.
-fn without_digest<'p>(input: &'p Path, bytes: u64, bare: &'p Path) -> Result<&'p Path> {
-    if fs::metadata(input)?.len() <= bytes {
-        return Ok(input);
-    }
-    let mut source = File::open(input)?.take(bytes);
-    let mut copy = File::create(bare)?;
-    std::io::copy(&mut source, &mut copy).with_context(|| format!("copy {}", input.display()))?;
-    Ok(bare)
 }

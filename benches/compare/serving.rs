@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{
     contender::{Contender, Finish, OURS, Until},
-    jobs::{Job, NAMES, other, words_of},
+    jobs::{CRASH, Job, NAMES, other, words_of},
     peers::{Installation, Peer, Peers},
     server::Member,
 };
@@ -36,7 +36,7 @@ const OUTAGES: [Outage; 3] = [
 pub fn names() -> Vec<&'static str> {
     let rows = OUTAGES.iter().flat_map(|one| [&one.name].into_iter().chain(one.more));
     let more = rows.copied().filter(|name| !NAMES.contains(name));
-    NAMES.into_iter().chain(more).chain([LIVE]).collect()
+    NAMES.into_iter().chain(more).chain([LIVE]).chain(CRASH).collect()
 }
 
 /// Returns the jobs for the snapshot `input`. They write to `work`.

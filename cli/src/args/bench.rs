@@ -8,7 +8,7 @@ use etcdsnap_benches::compare::Synthetic;
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
 pub struct Bench {
-    /// A snapshot or db file to measure on. Without it, bench creates a synthetic snapshot.
+    /// A snapshot, also compressed or encrypted, a db file or a data dir to measure on. Without it, bench creates a synthetic snapshot.
     #[arg(conflicts_with_all = ["size", "keys", "value_size", "seed", "make"])]
     pub path: Option<PathBuf>,
     /// Approximate size of the synthetic snapshot. Several sizes, separated by commas, show how time grows. [default: 2GiB]

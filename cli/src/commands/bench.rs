@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use etcdsnap_benches::compare::{Block, Changes, Options, Subject, Synthetic, compare};
+use etcdsnap_engine::jobs::Input;
 
 use super::{
     Context,
@@ -54,6 +55,13 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         reading: options(context, &reading)?,
     };
+    if let Some(path) = args.path.as_ref().filter(|_| context.global.no_plaintext_temp) {
+        Input::open(path, &options.reading, &context.ui)?;
+        ensure!(
+            !options.reading.unpacking.has_plaintext(),
+            "bench writes the content of an encrypted backup to --dir in clear: choose a --dir that may hold it, and leave out --no-plaintext-temp"
+        );
+    }
     let answer = compare(&subject, &options, &context.ui, &|note| context.warn(note))?;
     answer.ended.iter().for_each(say_error);
     let exit = answer.ended.as_ref().map_or(Exit::Sound, fail_code);

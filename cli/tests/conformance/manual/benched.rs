@@ -22,6 +22,8 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd", "curl"]);
     suite.add("benched::every_release_and_tool_is_in_one_table", all, releases);
+    let unpackers = Needs::lines(&[Line::V36]).and_tools(&["zstd", "age", "age-keygen"]);
+    suite.add("benched::the_tools_get_a_plain_file_of_every_input", unpackers, forms);
     suite.add("benched::a_program_that_fails_gets_no_time", Needs::default(), failing);
     let counted = Needs::default().and_abilities(&[Ability::CountingReads]);
     suite.add("benched::a_cold_run_reads_from_the_disk_or_fails", counted, |_| cold());
@@ -89,6 +91,35 @@ fn releases(dir: &Path) -> Result<()> {
     ensure!(list(&same["jobs"]).len() == jobs(&answer).len(), "{same}");
     ensure!(list(&same["warnings"]).is_empty(), "{same}");
     Ok(())
+}
+
+fn forms(dir: &Path) -> Result<()> {
+    let (desk, programs) = (Desk::new(dir), programs(Line::V36)?);
+    symlink(&programs.etcd, dir.join("etcd"))?;
+    symlink(&programs.etcdutl, dir.join("etcdutl"))?;
+    desk.ok("etcdsnap bench --make in.db --size 64KiB && etcdsnap restore in.db --data-dir data &&
+        age-keygen -o key && etcdsnap save data in.zst && etcdsnap save data in.age --encrypt $(age-keygen -y key)")?;
+    let digests = "find data in.* -type f | sort | xargs sha256sum";
+    let before = desk.ok(digests)?;
+    let wanted = "status,hashkv,diff,restore,info,doctor,recover,first-write";
+    for (input, after) in [
+        ("in.zst", " after zstd -d"),
+        ("in.age --identity key", " after age -d | zstd -d"),
+        ("data", ""),
+    ] {
+        let answer = desk.json(&format!("bench {input} --rounds 1 --etcd . --job {wanted}"))?;
+        ensure!(list(&answer["files"][0]["failures"]).is_empty(), "{answer}");
+        ensure!(
+            jobs(&answer).iter().map(|job| text(&job["name"])).eq(wanted.split(',')),
+            "{answer}"
+        );
+        ensure!(peers_of(&answer, "status") == "etcdutl-3.6", "{answer}");
+        let last = jobs(&answer).last().context("a job")?;
+        ensure!(last["peers"][0]["command"] == format!("snapshot restore{after}"), "{last}");
+    }
+    ensure!(desk.ok(digests)? == before, "a program changed the input");
+    let refused = "etcdsnap bench in.age --identity key --job status --no-plaintext-temp";
+    desk.expect(refused, 2, &["in clear"]).map(drop)
 }
 
 fn failing(dir: &Path) -> Result<()> {

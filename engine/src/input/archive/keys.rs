@@ -48,6 +48,11 @@ impl fmt::Debug for Identities {
 }
 
 impl Identities {
+    /// The files from which keys were read.
+    pub fn files(&self) -> &[PathBuf] {
+        &self.files
+    }
+
     /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a private SSH key without
     /// a passphrase. Blank lines, blanks around a line, any line end and a byte order mark do no harm.
     ///

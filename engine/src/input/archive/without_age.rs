@@ -15,6 +15,11 @@ pub struct Identities {
 }
 
 impl Identities {
+    /// The files from which keys were read.
+    pub fn files(&self) -> &[std::path::PathBuf] {
+        &self.files
+    }
+
     pub(super) fn decrypt(
         &self,
         _: Arc<dyn ReadAt>,
