@@ -52,8 +52,8 @@ pub use inspect::{
 pub use kubernetes::kube_read::Closed;
 #[cfg(feature = "kube")]
 pub use kubernetes::{
-    kube, kube_access, kube_audit, kube_certs, kube_deleted, kube_diff, kube_encryption,
-    kube_history, kube_top,
+    kube, kube_access, kube_audit, kube_certs, kube_check, kube_deleted, kube_diff,
+    kube_encryption, kube_history, kube_top,
 };
 pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
 pub use reading::change::{Change, ChangeType, Record};

@@ -67,6 +67,7 @@ pub fn kube_jobs(bytes: &[u8]) {
             (SystemTime::UNIX_EPOCH, Duration::ZERO),
             &Silent,
         );
+        let _checked = jobs::kube_check::check(path, objects, &Silent);
         let _encryption = jobs::kube_encryption::encryption(path, objects, &Silent);
         let _rules = jobs::kube_access::rules(
             path,

@@ -76,6 +76,11 @@ impl Clock {
         })
     }
 
+    /// Whether a Kubernetes object has given a time.
+    pub(crate) fn has_objects(&self) -> bool {
+        self.bounds.not_before.iter().any(|step| step.bound.source == Source::Object)
+    }
+
     /// Returns when `revision` was written.
     pub fn written(&self, revision: i64) -> Bounds {
         if let Some((earliest, latest)) =

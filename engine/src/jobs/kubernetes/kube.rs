@@ -2,6 +2,7 @@
 
 mod caveats;
 mod export;
+mod flaws;
 mod get;
 mod namespace;
 mod served;
@@ -20,6 +21,7 @@ use crate::{
 
 pub use caveats::Caveats;
 pub use export::{Exported, Unreadable, export, export_namespace};
+pub use flaws::{Flawed, Flaws};
 pub(in crate::jobs) use get::known_resources;
 pub use get::{GetOptions, Got, get};
 pub(in crate::jobs) use get::{Places, refused, resources};
@@ -46,6 +48,15 @@ pub struct Options {
     /// Path of the API server's encryption configuration, in YAML or JSON. Without it, encrypted objects cannot be
     /// decoded.
     pub encryption_config: Option<PathBuf>,
+    /// Read only this namespace and the objects in it. It applies to [`objects`], and to the jobs of `kube_audit`, `kube_certs`,
+    /// `kube_check`, `kube_encryption` and `kube_top`. The others take a namespace in their own options.
+    pub within: Option<String>,
+}
+
+impl Options {
+    pub(super) fn is_within(&self, key: &ObjectKey<'_>) -> bool {
+        self.within.as_ref().is_none_or(|namespace| key.belongs_to(namespace))
+    }
 }
 
 /// The namespace and the name in a key, and its object or the reason why that cannot be decoded.
@@ -89,7 +100,7 @@ pub fn objects<T: Send, S: Sink<T>>(
         let object = decode(stored, configuration, options.fields.as_ref());
         Some(render(Found { key: stored.key, object }))
     };
-    each(path, options, progress, wanted, render, begin)
+    each(path, options, progress, |key| options.is_within(key) && wanted(key), render, begin)
 }
 
 /// Decodes a stored object.

@@ -166,7 +166,7 @@ pub fn audit<T: Send, S: Sink<T>>(
             &layout.prefixes,
             since.first,
             progress,
-            |key| !key.is_internal(),
+            |key| !key.is_internal() && options.objects.is_within(key),
             |change| {
                 let verb = change.verb(&reader.clock);
                 if verb == Verb::Expire {

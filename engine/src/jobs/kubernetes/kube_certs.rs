@@ -91,7 +91,8 @@ pub fn certs(
     (now, soon): (SystemTime, Duration),
     progress: &dyn Progress,
 ) -> Result<Answered<Certs>, Error> {
-    let gathered = each(path, options, progress, |_| true, open, |_| Gathered::default())?;
+    let gathered =
+        each(path, options, progress, |key| options.is_within(key), open, |_| Gathered::default())?;
     finish(gathered, |Gathered { certificates: found, closed }| {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         Certs {

@@ -95,9 +95,13 @@ impl<'a> Change<'a> {
         record: &Record<'a>,
         configuration: Option<&Configuration>,
     ) -> Result<Object, kube::Error> {
+        Object::decode(&self.stored(record).plain(configuration)?)
+    }
+
+    /// Returns the object as one of the two records stores it.
+    pub(crate) fn stored(&self, record: &Record<'a>) -> Stored<'a> {
         let (etcd_key, value, revision) = (record.kv.key, record.kv.value, record.kv.mod_revision);
-        let stored = Stored { key: self.key, etcd_key, value, revision };
-        Object::decode(&stored.plain(configuration)?)
+        Stored { key: self.key, etcd_key, value, revision }
     }
 }
 

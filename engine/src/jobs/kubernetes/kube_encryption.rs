@@ -74,7 +74,8 @@ pub fn encryption(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Encryption>, Error> {
-    let gathered = each(path, options, progress, |_| true, look, |_| Gathered::default())?;
+    let gathered =
+        each(path, options, progress, |key| options.is_within(key), look, |_| Gathered::default())?;
     finish(gathered, |Gathered(found)| {
         let alike = |((resource, storage), names): (_, Vec<_>)| StoredAlike {
             resource,

@@ -68,6 +68,7 @@ pub(crate) fn each<T: Send, S: Sink<T>>(
         if options.prefix.is_some() {
             store.require_objects()?;
         }
+        store.require_namespace(options)?;
         let head = Head { revision: store.view.revision(), prefixes: store.layout.in_use() };
         let mut sink = begin(&head);
         let keys: Vec<_> = store.layout.objects().filter(|(_, key)| wanted(key)).collect();

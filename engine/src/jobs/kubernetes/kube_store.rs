@@ -224,6 +224,20 @@ impl Store<'_> {
     pub(crate) fn require_objects(&self) -> Result<(), Error> {
         self.layout.require_objects(&self.input.located().path)
     }
+
+    /// Rejects a namespace without objects, so that no check passes because of a misspelt name.
+    ///
+    /// # Errors
+    /// If [`Options::within`] names such a namespace.
+    pub(crate) fn require_namespace(&self, options: &Options) -> Result<(), Error> {
+        match &options.within {
+            Some(name) if !self.layout.objects().any(|(_, key)| key.belongs_to(name)) => {
+                let message = format!("no namespace is called {name:?}");
+                Err(Error::new(Cause::Option(message.into())).at(&self.input.located().path))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Answers a question about the objects of an input, and records which of them it could not see.

@@ -10,8 +10,10 @@ use serde::Serialize;
 
 use super::{
     kube::Options as Objects,
+    kube_changes::walk,
     kube_read::{Stored, configuration},
-    kube_store::none,
+    kube_store::{Store, none, with_store},
+    kube_writers::{counter, writer},
 };
 use crate::{
     base::progress::Progress,
@@ -42,13 +44,15 @@ const NAMESPACES: &[u8] = b"/namespaces/";
 pub struct Options {
     /// How the input is read.
     pub objects: Objects,
-    /// Maximum length of the lists of resources, namespaces and objects.
+    /// Maximum length of the lists of resources, namespaces, objects and writers.
     pub limit: usize,
+    /// Whether to find [`Top::writers`]. That decodes each write since the last compaction.
+    pub writers: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { objects: Objects::default(), limit: 20 }
+        Self { objects: Objects::default(), limit: 20, writers: false }
     }
 }
 
@@ -75,12 +79,29 @@ pub struct Top {
     pub other_namespaces: Others,
     /// Whether some objects are counted without their namespace, because there are too many groups.
     pub lacks_namespaces: bool,
-    /// Records of keys that are not objects.
+    /// Records of keys that are not objects, or not in the chosen namespace.
     pub other_keys: Sums,
     /// The objects with the most bytes, the largest first.
     pub objects: Vec<Object>,
     /// Space that compaction and defragmentation would free.
     pub prediction: Prediction,
+    /// The clients with the most writes since the last compaction, the busiest first; `None` without [`Options::writers`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub writers: Option<Vec<Writer>>,
+}
+
+/// The writes of a client. Deletions name no client, and are not counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Writer {
+    /// Its name in `managedFields`, or else `(encrypted objects)`, `(unknown)` or `(others)`.
+    pub manager: String,
+    /// Number of values that it wrote.
+    pub writes: u64,
+    /// Bytes of these values.
+    pub bytes: u64,
+    /// The resource that it wrote most often.
+    pub resource: String,
 }
 
 /// The objects of a resource.
@@ -159,7 +180,8 @@ pub fn top(
         grouping: Grouping { depth: DEPTH, ..Grouping::default() },
         revision: Some(not_negative(options.objects.revision)?),
         compaction: None,
-        most: options.limit,
+        // The largest objects of a namespace can be anywhere among all.
+        most: if options.objects.within.is_some() { usize::MAX } else { options.limit },
     };
     ask(path, &options.objects.reading.at_revision(options.objects.revision), progress, |input| {
         let (top, bytes, _) = measure(input, &wanted, progress, |usage| {
@@ -173,11 +195,48 @@ pub fn top(
                 let others: Vec<_> = others.iter().map(String::as_str).collect();
                 return Err(none(options.objects.prefix.as_deref(), &others).at(path));
             }
-            let counted = Counted { usage, prefixes: &prefixes, read: &read, limit: options.limit };
+            let counted = Counted { usage, prefixes: &prefixes, read: &read, options };
             Ok(counted.top(configuration.as_ref()))
         })?;
-        Ok(Top { bytes, ..top? })
+        let mut top = Top { bytes, ..top? };
+        if options.writers {
+            let count =
+                |store: &Store<'_>| writers(store, options, configuration.as_ref(), progress);
+            top.writers = Some(with_store(input, &options.objects, progress, count)?.0);
+        }
+        Ok(top)
     })
+}
+
+fn writers(
+    store: &Store<'_>,
+    options: &Options,
+    keys: Option<&Configuration>,
+    progress: &dyn Progress,
+) -> Result<Vec<Writer>, Error> {
+    let mut all = BTreeMap::<String, (Writer, BTreeMap<_, u64>)>::new();
+    walk(
+        (store.space, store.view),
+        &store.layout.prefixes,
+        store.space.compact_revision().saturating_add(1),
+        progress,
+        |key| options.objects.is_within(key),
+        |change| Some((writer(change, keys)?, change.key, change.record.kv.value.len())),
+        |(manager, key, bytes)| {
+            let (sums, resources) = counter(&mut all, manager);
+            sums.writes += 1;
+            sums.bytes += bytes as u64;
+            *resources.entry((key.resource, key.group)).or_default() += 1;
+            Ok(())
+        },
+    )?;
+    let mut all = Vec::from_iter(all.into_iter().filter_map(|(manager, (sums, resources))| {
+        let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
+        Some(Writer { manager, resource: with_group(resource, group), ..sums })
+    }));
+    all.sort_by_key(|one| Reverse(one.writes));
+    all.truncate(options.limit);
+    Ok(all)
 }
 
 /// Adds the prefixes that have namespaces. Keys below any others count as other keys, because no value is read.
@@ -197,7 +256,7 @@ struct Counted<'u, 'a> {
     prefixes: &'u Prefixes,
     /// The prefixes that are read and have keys.
     read: &'u [String],
-    limit: usize,
+    options: &'u Options,
 }
 
 impl Counted<'_, '_> {
@@ -219,11 +278,15 @@ impl Counted<'_, '_> {
                 None => other_keys.add(&group.tally),
             }
         }
-        let (resources, other_resources) = largest(resources, self.limit);
-        let (namespaces, other_namespaces) = largest(namespaces, self.limit);
+        let (resources, other_resources) = largest(resources, self.options.limit);
+        let (namespaces, other_namespaces) = largest(namespaces, self.options.limit);
         let resource = |(resource, sums)| Resource { resource, sums };
         let namespace = |(namespace, sums)| Namespace { namespace, sums };
         let depth = |prefix: &String| prefix.trim_start_matches('/').split('/').count() + PARTS;
+        let is_wanted = |of: &&KeyUse<'_>| {
+            self.options.objects.within.is_none() || self.object(of.key).is_some()
+        };
+        let heaviest = self.usage.heaviest.iter().filter(is_wanted).take(self.options.limit);
         Top {
             revision: self.usage.revision,
             compact_revision: self.usage.compact_revision,
@@ -235,13 +298,16 @@ impl Counted<'_, '_> {
             other_namespaces,
             lacks_namespaces: self.read.iter().any(|prefix| self.usage.depth < depth(prefix)),
             other_keys: (&other_keys).into(),
-            objects: self.usage.heaviest.iter().map(|key| self.show(key, configuration)).collect(),
+            writers: None,
+            objects: heaviest.map(|key| self.show(key, configuration)).collect(),
             prediction: (&self.usage.prediction).into(),
         }
     }
 
     fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
-        self.prefixes.parse(key)
+        // A group of keys does not tell one Namespace from another.
+        let within = self.options.objects.within.as_ref();
+        self.prefixes.parse(key).filter(|key| within.is_none_or(|name| name == key.namespace))
     }
 
     fn show(&self, of: &KeyUse<'_>, configuration: Option<&Configuration>) -> Object {

@@ -7,20 +7,18 @@ use rayon::prelude::*;
 use crate::{
     base::{progress::Progress, time::Time},
     error::Error,
-    input::clock::Clock,
+    input::clock::{Bounds, Clock},
     jobs::{
         Input, Sink as _,
         kubernetes::kube_certs::{Gathered, open},
-        kubernetes::kube_read::{BATCH, Closed, Stored, stored},
+        kubernetes::kube_changes::{Change, walk},
+        kubernetes::kube_read::{BATCH, Closed, stored},
         kubernetes::kube_store::{Layout, Run},
+        kubernetes::kube_writers::{counter, writer},
     },
-    keyspace::mvcc::{
-        self, Record, View,
-        log::{Span, changes},
-    },
+    keyspace::mvcc::View,
     kubernetes::kube::{
-        Fields, Object, ObjectKey, Prefixes, certs::Certificate, changes::authors,
-        encryption::Configuration, with_group,
+        ObjectKey, Prefixes, certs::Certificate, encryption::Configuration, with_group,
     },
 };
 
@@ -28,15 +26,8 @@ use crate::{
 const LISTED: usize = 20;
 /// Number of the newest deletions to consider for the list. An object that was created again can have several.
 const LOOKED_AT: usize = 4096;
-/// Maximum number of managers to count separately. Real clusters have a few dozen; a forged file may have any number.
-const MANAGERS: usize = 1024;
 /// Number of time intervals in which writes are counted.
 const STRETCHES: usize = 60;
-/// Names used instead of the manager for encrypted objects, and for objects without a manager.
-const ENCRYPTED: &str = "(encrypted objects)";
-const UNNAMED: &str = "(no manager)";
-/// Name used for all managers beyond [`MANAGERS`].
-const OTHERS: &str = "(others)";
 
 /// The facts about the objects of a cluster.
 #[derive(Clone, Debug, Default)]
@@ -79,8 +70,10 @@ pub struct Deleted {
     pub name: String,
     /// The revision that deleted it.
     pub revision: i64,
-    /// Time of the deletion, if it is known.
+    /// One end of [`Deleted::written`]: the earlier one, if it is known.
     pub time: Option<Time>,
+    /// The times between which it was deleted.
+    pub written: Bounds,
 }
 
 impl KubeFacts {
@@ -124,23 +117,16 @@ impl KubeFacts {
         let axis = Axis::new(clock, space.compact_revision(), space.current_revision());
         let mut history = Gathering::default();
         if axis.first <= axis.last {
-            let span = Span { from: Some(axis.first), to: None };
-            let fields = Fields::only(["metadata.managedFields"]);
-            let manager = |stored: &Stored<'_>| manager(stored, keys, &fields);
-            changes(
-                &space,
-                &span,
+            walk(
+                (&space, &view),
+                &prefixes,
+                axis.first,
                 progress,
-                |records| {
-                    let mut part = Gathering::default();
-                    for record in records {
-                        part.take(&record?, &prefixes, manager, &axis);
-                    }
-                    Ok(part)
-                },
-                |part| {
-                    history.join(part);
-                    Ok::<_, mvcc::Error>(())
+                |_| true,
+                |change| Some((*change, writer(change, keys))),
+                |(change, manager)| {
+                    history.take(&change, manager, &axis);
+                    Ok(())
                 },
             )?;
         }
@@ -186,7 +172,7 @@ fn written(clock: &Clock, revision: i64) -> Option<Time> {
     bounds.not_before.or(bounds.not_after).map(|bound| bound.time)
 }
 
-/// Counts from the records of a part of the history.
+/// Counts from the records of the history.
 #[derive(Default)]
 struct Gathering<'a> {
     writes: BTreeMap<String, Vec<u64>>,
@@ -197,20 +183,15 @@ struct Gathering<'a> {
 }
 
 impl<'a> Gathering<'a> {
-    fn take(
-        &mut self,
-        record: &Record<'a>,
-        prefixes: &Prefixes,
-        manager: impl Fn(&Stored<'_>) -> String,
-        axis: &Axis<'_>,
-    ) {
-        let (key, revision) = (record.kv.key, record.key.revision.main);
-        let Some(object) = prefixes.parse(key) else {
-            return;
-        };
-        if !record.key.tombstone {
-            let stored = Stored { key: object, etcd_key: key, value: record.kv.value, revision };
-            self.write(&manager(&stored), axis.place(revision), 1);
+    /// Counts the write of a `manager`, or else a deletion.
+    fn take(&mut self, change: &Change<'a>, manager: Option<String>, axis: &Axis<'_>) {
+        let (key, object, revision) = (change.record.kv.key, change.key, change.revision());
+        if let Some(manager) = manager {
+            let stretches = counter(&mut self.writes, manager);
+            stretches.resize(STRETCHES, 0);
+            if let Some(stretch) = stretches.get_mut(axis.place(revision)) {
+                *stretch = stretch.saturating_add(1);
+            }
         } else if object.is_event() {
             // Events expire by themselves, so they are counted separately.
             self.events = self.events.saturating_add(1);
@@ -221,27 +202,6 @@ impl<'a> Gathering<'a> {
                 self.forget();
             }
         }
-    }
-
-    fn write(&mut self, manager: &str, place: usize, count: u64) {
-        let is_known = self.writes.len() < MANAGERS || self.writes.contains_key(manager);
-        let manager = if is_known { manager } else { OTHERS };
-        let stretches = self.writes.entry(manager.to_owned()).or_insert_with(|| vec![0; STRETCHES]);
-        if let Some(stretch) = stretches.get_mut(place) {
-            *stretch = stretch.saturating_add(count);
-        }
-    }
-
-    /// Adds the counts of a later part of the history.
-    fn join(&mut self, later: Self) {
-        for (manager, stretches) in &later.writes {
-            let written = stretches.iter().enumerate().filter(|(_, count)| **count > 0);
-            written.for_each(|(place, count)| self.write(manager, place, *count));
-        }
-        self.deletions = self.deletions.saturating_add(later.deletions);
-        self.events = self.events.saturating_add(later.events);
-        self.deleted.extend(later.deleted);
-        self.forget();
     }
 
     /// Drops all but the newest deletions once there are twice as many as needed.
@@ -269,17 +229,13 @@ impl<'a> Gathering<'a> {
             let parts = [resource.as_str(), object.namespace, object.name];
             let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
             let (name, revision) = (parts.join("/"), *revision);
-            Some(Deleted { name, revision, time: written(clock, revision) })
+            Some(Deleted {
+                name,
+                revision,
+                time: written(clock, revision),
+                written: clock.written(revision),
+            })
         });
         History { times, writes, deletions, events, deleted: named.collect() }
     }
-}
-
-/// Returns the manager that wrote this value: the one with the newest entry in `managedFields`.
-fn manager(stored: &Stored<'_>, keys: Option<&Configuration>, fields: &Fields) -> String {
-    let Ok(value) = stored.plain(keys) else { return ENCRYPTED.to_owned() };
-    let object = Object::decode_fields(&value, fields).ok();
-    let newest = object.and_then(|object| authors(None, object.json()).pop());
-    let name = newest.map(|author| author.manager).filter(|name| !name.is_empty());
-    name.unwrap_or_else(|| UNNAMED.to_owned())
 }

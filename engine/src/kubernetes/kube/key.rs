@@ -66,6 +66,13 @@ impl<'k> ObjectKey<'k> {
         is_whole.then_some(Self { group, resource, namespace, name })
     }
 
+    /// Parses a key that names no object, but that an API server meets when it lists a built-in resource.
+    pub(crate) fn misplaced(prefix: &str, key: &'k [u8]) -> Option<Self> {
+        let (group, resource, rest) = built_in(prefix, path(prefix, key)?)?;
+        let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
+        (name.is_empty() || name.contains('/')).then_some(Self { group, resource, namespace, name })
+    }
+
     /// Parses `key` if it only differs in the name from `own`, the key of this object. This is faster than
     /// [`ObjectKey::parse`].
     pub(crate) fn neighbour(&self, own: &[u8], key: &'k [u8]) -> Option<Self> {

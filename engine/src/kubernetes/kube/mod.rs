@@ -17,6 +17,7 @@ mod encode;
 pub mod encryption;
 mod envelope;
 mod error;
+pub(crate) mod flaw;
 mod general;
 mod json;
 mod key;

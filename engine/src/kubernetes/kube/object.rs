@@ -152,7 +152,7 @@ pub(super) fn node<'a>(value: &'a [u8], fields: &Fields, revision: i64) -> Resul
     Ok(node)
 }
 
-fn not_too_long(value: &[u8]) -> Result<(), Error> {
+pub(super) fn not_too_long(value: &[u8]) -> Result<(), Error> {
     if value.len() > LONGEST {
         return Err(Error::TooLong { bytes: LONGEST });
     }

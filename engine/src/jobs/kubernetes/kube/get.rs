@@ -13,7 +13,7 @@ use std::{
 use rayon::prelude::*;
 
 use self::selection::{Selection, Shown};
-use super::{Options, Restoring, decode, namespace, read};
+use super::{Flaws, Options, Restoring, decode, namespace, read};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -47,7 +47,7 @@ pub struct GetOptions {
     pub field_selector: String,
     /// JSONPath of the field to sort by; `None` for key order.
     pub sort_by: Option<String>,
-    /// `wide`, `yaml`, `json`, `name`, `jsonpath=TEMPLATE` or `custom-columns=HEADER:PATH`; empty for a table.
+    /// `wide`, `yaml`, `json`, `jsonl`, `name`, `jsonpath=TEMPLATE` or `custom-columns=HEADER:PATH`; empty for a table.
     pub output: String,
     /// Whether to add a column with the labels to tables.
     pub show_labels: bool,
@@ -101,6 +101,10 @@ pub struct Got<S> {
     pub unreadable: BTreeMap<String, u64>,
     /// What is left out and what else is needed, if the text brings a whole namespace back.
     pub restoring: Option<Restoring>,
+    /// The objects on which an API server would fail. Except in a table, the text has as much of them as can be decoded.
+    pub flaws: Flaws,
+    /// Whether a table has so many Pods that only the fields of its columns were read. [`Got::flaws`] may then lack some.
+    pub skimmed: bool,
 }
 
 /// Prints objects as `kubectl get` does. Calls `begin` to create a sink for the text.
@@ -215,6 +219,7 @@ impl Question<'_> {
         let format = self.format(asked.len() > 1)?;
         let mut printer = Printer::new(BufWriter::new(Text(sink)), &format, is_single);
         let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
+        let (mut flaws, mut skimmed) = (Flaws::default(), false);
         let mut has_namespace = false;
         for (one, runs) in asked {
             let served = one.served();
@@ -234,11 +239,13 @@ impl Question<'_> {
                     piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
                 }
             };
-            Selection::new(self, one, form).show(view, values, &runs, &mut print)?;
+            let selection = Selection::new(self, one, form, store.layout, &runs);
+            skimmed |= selection.skims;
+            selection.show(view, values, &runs, &mut flaws, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
-        Ok(Got { text, shown, missing, unreadable, restoring })
+        Ok(Got { text, shown, missing, unreadable, restoring, flaws, skimmed })
     }
 
     fn format(&self, has_several: bool) -> Result<Format, Error> {

@@ -15,6 +15,7 @@ use super::{
     text::{grouped, revision, several, short, strange},
 };
 use crate::{
+    input::clock::Bounds,
     jobs::report::{History, KubeFacts},
     kubernetes::kube::certs::Certificate,
 };
@@ -146,7 +147,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
             h2 { "Writes by manager" }
             p.lead {
                 (several(writes, "write", "writes")) " of objects in the history of this file. The manager is the one whose entry in "
-                code { "managedFields" } " is the newest. The highest bar has " (grouped(highest)) "."
+                code { "managedFields" } " shows the change. The highest bar has " (grouped(highest)) "."
                 @if history.times.is_none() { " Nothing in the file says when they happened." }
             }
             @if let Some((from, to)) = history.times {
@@ -189,7 +190,7 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
                         @for one in deleted {
                             tr {
                                 td.msg { span.key { (strange(one.name.as_bytes())) } }
-                                td { @if let Some(time) = one.time { (format!("{time:.0}")) } @else { "unknown" } }
+                                td { (interval(&one.written)) }
                                 td.num { (revision(one.revision)) }
                             }
                         }
@@ -197,6 +198,15 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
                 }
             }
         }
+    }
+}
+
+fn interval(written: &Bounds) -> String {
+    match (written.not_before, written.not_after) {
+        (Some(from), Some(to)) => format!("between {:.0} and {:.0}", from.time, to.time),
+        (Some(from), None) => format!("{:.0} or later", from.time),
+        (None, Some(to)) => format!("{:.0} or earlier", to.time),
+        (None, None) => "unknown".to_owned(),
     }
 }
 

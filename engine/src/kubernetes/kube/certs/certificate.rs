@@ -44,8 +44,12 @@ pub struct Certificate {
     /// SHA-256 of the certificate, in hex.
     pub fingerprint: String,
     /// The fingerprint of the stored certificate that signed this one, which may be itself; `None` if it is not
-    /// stored.
+    /// stored, or the signature cannot be checked.
     pub signed_by: Option<String>,
+    /// The fingerprint of a stored certificate whose name and key id fit the issuer, if the signature has an algorithm that
+    /// cannot be checked, such as ECDSA with P-521.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchecked_signer: Option<String>,
     /// Where it is stored, such as `Secret/shop/tls data["tls.crt"]`.
     pub places: Vec<String>,
     /// What uses it, such as `Ingress/shop/web`.
@@ -93,6 +97,7 @@ impl Certificate {
             is_ca: constraints.is_some_and(|(_, constraints)| constraints.ca),
             fingerprint: hex(&Sha256::digest(der)),
             signed_by: None,
+            unchecked_signer: None,
             places: Vec::new(),
             used_by: Vec::new(),
         };

@@ -55,19 +55,40 @@ pub(super) fn join(links: &mut [Link]) {
     for link in links.iter() {
         by_subject.entry(&link.certificate.subject).or_default().push(link);
     }
-    let signers: Vec<Option<String>> = links
-        .iter()
-        .map(|link| {
-            let named = by_subject.get(link.certificate.issuer.as_str())?;
-            let named = named.iter().take(MAX_COMPARED);
-            let mut tried = named.filter(|signer| !signer.is_stranger_to(link)).take(MAX_TRIED);
-            let signer = tried.find(|signer| has_signed(signer, link) == Some(true))?;
-            Some(signer.certificate.fingerprint.clone())
-        })
-        .collect();
-    for (link, signer) in links.iter_mut().zip(signers) {
-        link.certificate.signed_by = signer;
+    let signers = Vec::from_iter(links.iter().map(|link| {
+        let named = by_subject.get(link.certificate.issuer.as_str());
+        signer(link, named.map_or(&[], Vec::as_slice))
+    }));
+    for (Link { certificate, .. }, signer) in links.iter_mut().zip(signers) {
+        match signer {
+            Some(Signer::Proven(signer)) => certificate.signed_by = Some(signer),
+            Some(Signer::Unchecked(signer)) => certificate.unchecked_signer = Some(signer),
+            None => {}
+        }
     }
+}
+
+/// The fingerprint of a signer.
+enum Signer {
+    Proven(String),
+    Unchecked(String),
+}
+
+/// Finds the signer among the certificates that are `named` like the issuer.
+fn signer(link: &Link, named: &[&Link]) -> Option<Signer> {
+    let fitting = named.iter().take(MAX_COMPARED).filter(|signer| !signer.is_stranger_to(link));
+    let mut unchecked = None;
+    for signer in fitting.take(MAX_TRIED) {
+        let fingerprint = || signer.certificate.fingerprint.clone();
+        match has_signed(signer, link) {
+            Some(true) => return Some(Signer::Proven(fingerprint())),
+            None if unchecked.is_none() || signer.der == link.der => {
+                unchecked = Some(fingerprint())
+            }
+            _ => {}
+        }
+    }
+    unchecked.map(Signer::Unchecked)
 }
 
 /// Returns whether the key of `signer` made the signature, or `None` if the algorithm is not supported.

@@ -37,7 +37,7 @@ pub enum Error {
     },
     /// There is no such output format.
     #[error(
-        "{0:?} is no output format: expected table, wide, yaml, json, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
+        "{0:?} is no output format: expected table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
     )]
     Format(String),
     /// The text is not a valid JSONPath.

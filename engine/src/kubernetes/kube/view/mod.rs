@@ -28,6 +28,7 @@ pub use error::Error;
 pub use field_selector::FieldSelector;
 pub use jsonpath::Template;
 pub use printer::{Form, Format, Piece, Printer};
+pub(crate) use resources::is_version;
 pub use resources::{Named, Resource, Resources};
 pub use selector::LabelSelector;
 pub use sort::sort_by;

@@ -32,6 +32,8 @@ pub enum Format {
     JsonPath(Template),
     /// A table whose columns are defined by JSONPaths.
     Columns(Columns),
+    /// JSON without managed fields, one object per line.
+    JsonLines,
 }
 
 /// Formats objects of one resource, which can run in parallel.
@@ -83,6 +85,7 @@ impl Format {
             ("wide", "") => Self::Table(Options { wide: true, ..table }),
             ("yaml", "") => Self::Yaml,
             ("json", "") => Self::Json,
+            ("jsonl", "") => Self::JsonLines,
             ("name", "") => Self::Name,
             ("jsonpath", template) => Self::JsonPath(Template::parse(template)?),
             ("custom-columns", columns) => Self::Columns(Columns::parse(columns, table.headers)?),
@@ -120,7 +123,8 @@ impl Form<'_> {
     }
 
     fn hides_managed_fields(&self) -> bool {
-        matches!(self.format, Format::Yaml | Format::Json) && !self.has_managed_fields
+        matches!(self.format, Format::Yaml | Format::Json | Format::JsonLines)
+            && !self.has_managed_fields
     }
 
     /// Sets whether a table has the namespace in its first column.
@@ -143,7 +147,7 @@ impl Form<'_> {
     pub(crate) fn piece_bytes(&self, stored_bytes: usize) -> usize {
         match self.format {
             Format::Table(_) | Format::Name | Format::Columns(_) => 0,
-            Format::Yaml | Format::Json | Format::JsonPath(_) => stored_bytes,
+            Format::Yaml | Format::Json | Format::JsonLines | Format::JsonPath(_) => stored_bytes,
         }
     }
 
@@ -171,6 +175,7 @@ impl Form<'_> {
             (Format::Name, _) => format!("{}/{}\n", self.kind, object.text("metadata.name")),
             (Format::Yaml, _) => yaml::write(object, self.place()),
             (Format::Json, _) => json::indented(&object),
+            (Format::JsonLines, _) => json::compact(&object) + "\n",
             (Format::Table(_) | Format::JsonPath(_), _) => {
                 return Ok(Piece(Content::Object(object)));
             }
@@ -322,7 +327,7 @@ impl<'f, W: Write> Printer<'f, W> {
                 };
                 object.iter().try_for_each(|object| template.write(object, &mut self.out))?;
             }
-            Format::Yaml | Format::Json | Format::Name => {}
+            Format::Yaml | Format::Json | Format::JsonLines | Format::Name => {}
         }
         self.out.flush()?;
         Ok((self.out, self.count))

@@ -100,6 +100,12 @@ impl Resource {
         versions.max_by_key(|version| (version.is_true("served"), rank(version.text("name"))))
     }
 
+    /// Iterates over the versions in the definition of a custom resource.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &str> {
+        let versions = self.definition.iter().flat_map(|it| it.items("spec.versions"));
+        versions.map(|version| version.text("name"))
+    }
+
     /// Whether the resource belongs to a group that begins with `group`.
     fn is_in(&self, group: &str) -> bool {
         let is_event = self.group.is_empty() && self.plural == "events" && !group.is_empty();
@@ -230,6 +236,11 @@ fn rank(word: &str) -> Option<(u8, u32, u32)> {
         (None, None) => (2, rest, "0"),
     };
     Some((stability, major.parse().ok()?, minor.parse().ok()?))
+}
+
+/// Returns whether Kubernetes could give this name to a version of its own.
+pub(crate) fn is_version(word: &str) -> bool {
+    rank(word).is_some_and(|(_, major, _)| major > 0)
 }
 
 #[cfg(test)]

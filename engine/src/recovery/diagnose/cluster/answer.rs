@@ -132,6 +132,9 @@ pub struct MemberAnswer {
     pub name: Option<String>,
     /// The release of etcd that its cluster ran, such as `3.6`.
     pub version: Option<String>,
+    /// Whether Kubernetes objects were seen in it. The verdict does not say that an API server can read them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kubernetes: bool,
     /// If the caller named no release, and its own starts: those before and after it that do not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_by: Vec<Refusal>,

@@ -638,6 +638,7 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             cluster_id: one.cluster.map(|id| id.to_string()),
             name: one.name().map(str::to_owned),
             version: None,
+            kubernetes: false,
             refused_by: Vec::new(),
             role: match standing.role {
                 _ if one.is_file => "snapshot",

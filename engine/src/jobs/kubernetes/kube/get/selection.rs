@@ -3,21 +3,24 @@
 use rayon::prelude::*;
 use serde_json::Value;
 
-use super::{Question, Run, Stored, ahead, refused};
+use super::{Layout, Question, Run, Stored, ahead, refused};
 use crate::{
     error::Error,
     input::in_place::Values,
     jobs::{
-        kubernetes::kube::decode,
+        kubernetes::kube::{Flawed, Flaws, decode},
         kubernetes::kube_read::{self, BATCH},
     },
     keyspace::mvcc::View,
     kubernetes::kube::{
         self, Fields, ObjectKey,
         encryption::Refused,
-        view::{Asked, Form, Piece, events, sort_by},
+        view::{Asked, Form, Piece, Resource, events, sort_by},
     },
 };
+
+/// Maximum number of Pods that are checked in full for a table. Their rows need only a small part of their bytes.
+const MOST_CHECKED: usize = 10_000;
 
 /// The output for one resource.
 pub(super) struct Selection<'a> {
@@ -30,11 +33,21 @@ pub(super) struct Selection<'a> {
     decoded: Option<Fields>,
     /// Whether all objects are shown, in key order and unchanged.
     is_plain: bool,
+    /// The resource with which objects are compared; `None` if its definition may be that of another cluster.
+    defined: Option<&'a Resource>,
+    /// Whether an object is only checked if it cannot be shown.
+    pub(super) skims: bool,
 }
 
 impl<'a> Selection<'a> {
     /// Prepares the output for one resource.
-    pub(super) fn new(question: &'a Question<'a>, asked: &'a Asked, form: Form<'a>) -> Self {
+    pub(super) fn new(
+        question: &'a Question<'a>,
+        asked: &'a Asked,
+        form: Form<'a>,
+        layout: &Layout<'_>,
+        runs: &[Run<'_>],
+    ) -> Self {
         let is_any_field =
             !question.options.field_selector.is_empty() || question.options.sort_by.is_some();
         let order = question.options.sort_by.as_deref().or(form.order());
@@ -45,7 +58,11 @@ impl<'a> Selection<'a> {
             && asked.version.is_none()
             && question.options.selector.is_empty()
             && !question.options.clean;
-        Self { question, asked, form, order, decoded, is_plain }
+        let defined = (layout.coverage.clusters.len() < 2).then_some(&*asked.resource);
+        let objects = runs.iter().copied().flat_map(Run::objects);
+        let mut objects = objects.filter(|(_, key)| question.is_in(asked, key));
+        let skims = is_plain && form.wants_scout() && objects.nth(MOST_CHECKED).is_some();
+        Self { question, asked, form, order, decoded, is_plain, defined, skims }
     }
 
     /// Prints the objects of `runs` that match the selectors.
@@ -54,13 +71,16 @@ impl<'a> Selection<'a> {
         view: &View<'_>,
         values: Values<'_>,
         runs: &[Run<'_>],
+        flaws: &mut Flaws,
         print: &mut dyn FnMut(Shown) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut kept = Vec::new();
-        let mut take = |chosen| {
+        let mut take = |Checked { chosen, flawed }| {
+            flawed.into_iter().for_each(|one| flaws.add(*one));
             match chosen {
-                Chosen::Shown(shown) => print(shown)?,
-                Chosen::Object(object) => kept.push(object),
+                Some(Chosen::Shown(shown)) => print(shown)?,
+                Some(Chosen::Object(object)) => kept.push(object),
+                None => {}
             }
             Ok(())
         };
@@ -82,7 +102,7 @@ impl<'a> Selection<'a> {
         view: &View<'_>,
         values: Values<'_>,
         runs: &[Run<'_>],
-        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+        take: &mut impl FnMut(Checked) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let objects = runs
             .iter()
@@ -95,10 +115,10 @@ impl<'a> Selection<'a> {
             values.batches(objects, |one| self.form.piece_bytes(values.len_bytes(one.value)))
         {
             let choose = |one: &kube_read::Stored<'_>, value: &[u8]| {
-                self.choose(&kube_read::Stored { value, ..*one })
+                self.check(&kube_read::Stored { value, ..*one })
             };
             let chosen = values.map(&batch?, |one| one.value, self.question.progress, choose)?;
-            chosen.into_iter().filter_map(Result::transpose).try_for_each(|one| take(one?))?;
+            chosen.into_iter().try_for_each(|one| take(one?))?;
         }
         Ok(())
     }
@@ -108,7 +128,7 @@ impl<'a> Selection<'a> {
         &self,
         view: &View<'_>,
         runs: &[Run<'_>],
-        take: &mut impl FnMut(Chosen) -> Result<(), Error>,
+        take: &mut impl FnMut(Checked) -> Result<(), Error>,
     ) -> Result<(), Error> {
         // The rows of pods are short and quickly made, so the threads take more of them at a time.
         let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
@@ -145,7 +165,7 @@ impl<'a> Selection<'a> {
         view: &View<'_>,
         run: Run<'_>,
         records: &[&[u8]],
-    ) -> Result<Vec<Chosen>, Error> {
+    ) -> Result<Vec<Checked>, Error> {
         let mut all = Vec::new();
         let mut last: Option<Stored<'_>> = None;
         let scouts = self.scouts() && self.question.options.namespace.is_none();
@@ -169,16 +189,38 @@ impl<'a> Selection<'a> {
                 None => kube_read::stored(view, etcd_key, key)?,
             };
             let Some(stored) = stored else { continue };
-            let chosen = self.choose(&stored)?;
-            if let Some(Chosen::Shown(Shown::Piece(rows))) = all.last_mut()
-                && let Some(Chosen::Shown(Shown::Piece(row))) = &chosen
+            let checked = self.check(&stored)?;
+            if let Some(Checked { chosen: Some(Chosen::Shown(Shown::Piece(rows))), .. }) =
+                all.last_mut()
+                && let Checked { chosen: Some(Chosen::Shown(Shown::Piece(row))), flawed: None } =
+                    &checked
                 && rows.append(row)
             {
                 continue;
             }
-            all.extend(chosen);
+            all.push(checked);
         }
         Ok(all)
+    }
+
+    fn check(&self, stored: &kube_read::Stored<'_>) -> Result<Checked, Error> {
+        let ObjectKey { namespace, name, .. } = stored.key;
+        let mut chosen = self.choose(stored)?;
+        let is_shown = !matches!(chosen, None | Some(Chosen::Shown(Shown::Not(..))));
+        // An API server fails before it looks at labels.
+        if (self.skims && is_shown) || !self.question.fields.may_match(namespace, name) {
+            return Ok(Checked { chosen, flawed: None });
+        }
+        // `choose` has reported an object that stays encrypted.
+        let flawed = Flawed::find(stored, self.defined, self.question.configuration.as_ref());
+        let flawed = flawed.ok().flatten().map(Box::new);
+        if is_shown
+            && flawed.as_ref().is_some_and(|one| one.is_fatal && one.missing_version.is_none())
+            && let Some(row) = self.form.unreadable(namespace, name, "<damaged>")
+        {
+            chosen = Some(Chosen::Shown(Shown::Piece(row)));
+        }
+        Ok(Checked { chosen, flawed })
     }
 
     fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
@@ -224,6 +266,12 @@ impl<'a> Selection<'a> {
             None => Chosen::Shown(Shown::Piece(self.form.piece(json).map_err(refused)?)),
         }))
     }
+}
+
+/// What to print of an object, and what is wrong with it.
+struct Checked {
+    chosen: Option<Chosen>,
+    flawed: Option<Box<Flawed>>,
 }
 
 /// An object that matches the selectors.

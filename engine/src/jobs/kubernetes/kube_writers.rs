@@ -1,0 +1,64 @@
+//! Attributes writes to clients, as the history of an object does.
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use super::{kube::decode, kube_changes::Change};
+use crate::kubernetes::kube::{
+    self, Fields, Object,
+    changes::{author, authors},
+    encryption::Configuration,
+};
+
+/// Maximum number of managers to count separately. Real clusters have a few dozen; a forged file may have any number.
+const MANAGERS: usize = 1024;
+/// Names that take the place of a manager.
+const ENCRYPTED: &str = "(encrypted objects)";
+const UNKNOWN: &str = "(unknown)";
+const OTHERS: &str = "(others)";
+
+/// The entries of `managedFields` without their sets of fields, which are most of an object.
+static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
+    Fields::only([
+        "metadata.managedFields.manager",
+        "metadata.managedFields.operation",
+        "metadata.managedFields.subresource",
+        "metadata.managedFields.time",
+    ])
+});
+
+/// Returns the manager that made a change, or in parentheses why it has no name. A deletion has none.
+pub(crate) fn writer(change: &Change<'_>, keys: Option<&Configuration>) -> Option<String> {
+    if change.record.key.tombstone {
+        return None;
+    }
+    let found = match manager(change, keys, Some(&ENTRIES)) {
+        // Only the changed fields tell who wrote twice within a second.
+        Ok(None) if change.before.is_some() => manager(change, keys, None),
+        found => found,
+    };
+    Some(match found {
+        Ok(Some(name)) if !name.is_empty() => name,
+        Err(kube::Error::Encrypted { .. } | kube::Error::Refused(_)) => ENCRYPTED.to_owned(),
+        _ => UNKNOWN.to_owned(),
+    })
+}
+
+/// Returns the manager that `fields` show. It is empty for an object without managers.
+fn manager(
+    change: &Change<'_>,
+    keys: Option<&Configuration>,
+    fields: Option<&Fields>,
+) -> Result<Option<String>, kube::Error> {
+    let after = decode(&change.stored(&change.record), keys, fields)?;
+    if authors(None, after.json()).is_empty() {
+        return Ok(Some(String::new()));
+    }
+    let before = change.before.map(|it| decode(&change.stored(&it), keys, fields)).transpose()?;
+    Ok(author(before.as_ref().map(Object::json), after.json()).map(|author| author.manager))
+}
+
+/// Returns the counter of a manager. Beyond [`MANAGERS`], all new ones share one.
+pub(crate) fn counter<T: Default>(all: &mut BTreeMap<String, T>, manager: String) -> &mut T {
+    let has_room = all.len() < MANAGERS || all.contains_key(&manager);
+    all.entry(if has_room { manager } else { OTHERS.to_owned() }).or_default()
+}
