@@ -11,7 +11,7 @@ use super::{At, Format, Period, Reading, Sides};
 pub enum Kube {
     /// Show objects like `kubectl get`.
     #[command(
-        after_help = "TYPE is a resource as kubectl accepts it: pods, po, deployments.apps, or a custom resource. Without TYPE, or with `all`, the command shows every resource. Together with --clean, it then prints what brings the namespace back: first the Namespace, and neither Events nor objects that the cluster creates again. The exit code is 1 if an object is missing, cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
+        after_help = "TYPE is a resource as kubectl accepts it: pods, po, deployments.apps, or a custom resource. Without TYPE, or with `all`, the command shows every resource. Together with --clean, it then prints what brings the namespace back: first the Namespace, and neither Events nor objects that the cluster creates again. The exit code is 1 if an object is missing or encrypted, or an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
     )]
     Get(Box<Get>),
     /// List deleted objects, and print them as YAML for `kubectl apply`.
@@ -19,7 +19,12 @@ pub enum Kube {
         after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too, and a deleted namespace is printed as it was when its deletion began. TYPE `all` includes Events. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
-    /// Show which resources, namespaces and objects use the space.
+    /// Find the objects that an API server cannot read, and print how to repair them.
+    #[command(
+        after_help = "One such object makes every list of its resource fail, and `kubectl delete` cannot remove it. A field or kind that may come from a newer release is only a warning. The exit code is 1 if an object is broken, or is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
+    )]
+    Check(Survey),
+    /// Show which resources, namespaces and objects use the space, and which clients write most.
     #[command(
         after_help = "Bytes are those of the records in the database. History is what a compaction removes: older versions, and deleted objects. The size of the file only shrinks with a defragmentation.\n\nExample:\n  etcdsnap kube top /var/lib/etcd --limit 10"
     )]
@@ -46,7 +51,7 @@ pub enum Kube {
     Audit(Audit),
     /// List certificates in Secrets, ConfigMaps, webhooks and other objects, with signer, use and expiry date.
     #[command(
-        after_help = "The exit code is 1 if a certificate has expired, or expires within --warn-before, or if an object cannot be read despite --encryption-config. The command never shows private keys.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "The exit code is 1 if a certificate has expired, or expires within --warn-before, or if an object cannot be read despite --encryption-config. With --strict, it is 1 whenever something could not be read. The command never shows private keys.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Certs(Certs),
     /// List the users, groups and service accounts that the stored RBAC objects allow to do something.
@@ -56,18 +61,18 @@ pub enum Kube {
     WhoCan(WhoCan),
     /// Print whether a user may do something, like `kubectl auth can-i --as`: yes or no.
     #[command(
-        after_help = "The exit code is 0 for both answers.\n\nExample:\n  etcdsnap kube can-i backup.db system:serviceaccount:shop:robot get secrets -n shop\n  etcdsnap kube can-i backup.db ann --group dev --list"
+        after_help = "The exit code is 0 for both answers.\n\nExample:\n  etcdsnap kube can-i backup.db system:serviceaccount:shop:robot get secrets -n shop\n  etcdsnap kube can-i backup.db --list --as ann --as-group dev"
     )]
     CanI(CanI),
     /// Show which objects are encrypted, with which provider and key, and which are plain.
     #[command(
         after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or would store it differently today: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db --encryption-config /etc/kubernetes/enc.yaml"
     )]
-    Encryption(Input),
+    Encryption(Survey),
     /// Start a kube-apiserver that shows the objects in a file to kubectl, without changing it.
     #[cfg(feature = "serve")]
     #[command(
-        after_help = "Without --scratch, the kube-apiserver must have the version that wrote the objects: another one tries to create objects, and does not start. With --scratch, kubectl can also write; the file never changes. Credentials and log are in a temporary directory, which is removed at the end.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
+        after_help = "Without --scratch, the kube-apiserver must have the version that wrote the objects: another one tries to create objects, and does not start. With --scratch, kubectl can also write; the file never changes. The API server calls nothing that the file names, so writes skip the admission webhooks. Credentials and log are in a temporary directory, which is removed at the end.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
     )]
     Up(Box<Up>),
 }
@@ -82,6 +87,9 @@ pub struct Up {
     /// The program kube-apiserver. [default: the one on PATH]
     #[arg(long, value_name = "FILE")]
     pub apiserver: Option<PathBuf>,
+    /// Let the API server call the webhooks, aggregated APIs, nodes and Pods that the file names. They may be those of production.
+    #[arg(long)]
+    pub allow_calls: bool,
     /// What clients may do, and where it is recorded.
     #[command(flatten)]
     pub clients: super::serve::Clients,
@@ -98,6 +106,39 @@ pub struct Input {
     /// How objects are read.
     #[command(flatten)]
     pub objects: Objects,
+}
+
+/// Arguments of a command that looks at all objects, or at those of one namespace.
+#[derive(Debug, Args)]
+pub struct Survey {
+    /// The namespace.
+    #[command(flatten)]
+    pub within: Within,
+    /// The format.
+    #[command(flatten)]
+    pub form: Output,
+    /// The input.
+    #[command(flatten)]
+    pub input: Input,
+}
+
+/// One namespace, or by default all objects.
+#[derive(Debug, Args)]
+pub struct Within {
+    /// Only this namespace and the objects in it.
+    #[arg(short, long, value_name = "NS", conflicts_with = "all_namespaces")]
+    pub namespace: Option<String>,
+    /// All namespaces; this is the default.
+    #[arg(short = 'A', long)]
+    pub all_namespaces: bool,
+}
+
+/// kubectl's flag for the format.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Output {
+    /// Like --write-out.
+    #[arg(short, long, value_enum, value_name = "FORM")]
+    pub output: Option<Format>,
 }
 
 /// How Kubernetes objects are read.
@@ -141,7 +182,7 @@ pub struct Get {
     /// All namespaces.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// table, wide, yaml, json, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,…
+    /// table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,…
     #[arg(
         short,
         long,
@@ -208,6 +249,8 @@ pub enum Form {
     Yaml,
     /// A list of objects in JSON.
     Json,
+    /// An object in JSON on each line.
+    Jsonl,
     /// TYPE/NAME, one a line.
     Name,
 }
@@ -259,9 +302,9 @@ pub struct Diff {
     /// Read only the objects below this prefix of keys, the API server's --etcd-prefix. [default: every prefix with objects]
     #[arg(long, value_name = "PREFIX")]
     pub etcd_prefix: Option<String>,
-    /// Only objects in this namespace. [default: all objects]
-    #[arg(short, long, value_name = "NS")]
-    pub namespace: Option<String>,
+    /// The namespace.
+    #[command(flatten)]
+    pub within: Within,
     /// Which fields are shown.
     #[command(flatten)]
     pub shown: Shown,
@@ -273,9 +316,9 @@ pub struct Diff {
 /// Arguments of `kube audit`.
 #[derive(Debug, Args)]
 pub struct Audit {
-    /// The input.
+    /// The objects and the format.
     #[command(flatten)]
-    pub input: Input,
+    pub survey: Survey,
     /// Include the values of Secrets.
     #[arg(long)]
     pub show_secrets: bool,
@@ -298,10 +341,10 @@ pub struct Shown {
 /// Arguments of `kube top`.
 #[derive(Debug, Args)]
 pub struct Top {
-    /// The input.
+    /// The objects and the format.
     #[command(flatten)]
-    pub input: Input,
-    /// Number of resources, namespaces and objects to list.
+    pub survey: Survey,
+    /// Number of resources, namespaces, objects and clients to list.
     #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(0..=100_000))]
     pub limit: usize,
 }
@@ -314,9 +357,12 @@ pub struct Export {
     pub input: Input,
     /// A new directory.
     pub dir: PathBuf,
-    /// Only this namespace and the objects in it. [default: all objects]
-    #[arg(short, long, value_name = "NS")]
-    pub namespace: Option<String>,
+    /// The namespace.
+    #[command(flatten)]
+    pub within: Within,
+    /// The format.
+    #[command(flatten)]
+    pub form: Output,
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
@@ -331,12 +377,15 @@ pub struct Export {
 /// Arguments of `kube certs`.
 #[derive(Debug, Args)]
 pub struct Certs {
-    /// The input.
+    /// The objects and the format.
     #[command(flatten)]
-    pub input: Input,
+    pub survey: Survey,
     /// Also report certificates that expire within this time, such as `30d` or `12h`.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "0s", hide_default_value = true)]
     pub warn_before: Duration,
+    /// Also exit with 1 if an object or a certificate could not be read, such as an encrypted Secret.
+    #[arg(long)]
+    pub strict: bool,
 }
 
 /// Arguments of `kube who-can`.
@@ -352,6 +401,9 @@ pub struct WhoCan {
     /// Where.
     #[command(flatten)]
     pub scope: Scope,
+    /// The format.
+    #[command(flatten)]
+    pub form: Output,
 }
 
 /// Arguments of `kube can-i`.
@@ -361,15 +413,19 @@ pub struct CanI {
     #[command(flatten)]
     pub input: Input,
     /// The name of the user. For a service account, use system:serviceaccount:NAMESPACE:NAME.
-    pub subject: String,
+    #[arg(required_unless_present = "user")]
+    pub subject: Option<String>,
     /// The verb, such as `get`, `list` or `create`; `*` means all verbs.
     #[arg(required_unless_present = "list")]
     pub verb: Option<String>,
     /// RESOURCE or RESOURCE/NAME, such as `secrets` or `deployments.apps/web`, or a path such as `/healthz`.
-    #[arg(required_unless_present = "list")]
+    #[arg(required_unless_present_any = ["list", "user"], conflicts_with = "user")]
     pub resource: Option<String>,
+    /// The user, in place of SUBJECT, as for kubectl.
+    #[arg(long = "as", value_name = "USER")]
+    pub user: Option<String>,
     /// A group of the user. Repeat it for several groups.
-    #[arg(long = "group", value_name = "GROUP")]
+    #[arg(long = "group", visible_alias = "as-group", value_name = "GROUP")]
     pub groups: Vec<String>,
     /// List everything that the user may do in the namespace.
     #[arg(long, conflicts_with_all = ["verb", "resource", "subresource", "all_namespaces"])]
@@ -377,6 +433,9 @@ pub struct CanI {
     /// Where.
     #[command(flatten)]
     pub scope: Scope,
+    /// The format.
+    #[command(flatten)]
+    pub form: Output,
 }
 
 /// Where something is to be done.

@@ -1,6 +1,7 @@
-//! Leads from a key that a command cannot find to its deletion, and to the `put-back` that undoes it.
+//! Leads from a key that a command cannot find to its deletion, and to the command that undoes it.
 
 use std::{
+    collections::BTreeSet,
     ffi::{OsStr, OsString},
     os::unix::ffi::OsStrExt as _,
     path::Path,
@@ -8,7 +9,13 @@ use std::{
 
 use etcdsnap_engine::{
     Cause, Error,
-    jobs::{Change, StateRead, deletion::deletion, history::History, keys::Which},
+    jobs::{
+        Change, StateRead,
+        deletion::deletion,
+        history::History,
+        keys::Which,
+        put_back::{self, Taken, take},
+    },
     member::{Moment, Options},
     mvcc, shell,
 };
@@ -53,7 +60,9 @@ impl Lost<'_> {
                     && *revision > history.compact_revision
                     && matches!(self.reading.moment, None | Some(Moment::Revision(_))) =>
             {
-                self.say_command(self.which, &["--rev", &(revision - 1).to_string()]);
+                let mut before = self.taking(self.which);
+                before.revision = revision - 1;
+                self.say_command(&before, &["--rev", &before.revision.to_string()]);
             }
             [] | [Change { record: None, .. }] if state.report.is_some() => self.search(),
             _ => {}
@@ -73,16 +82,44 @@ impl Lost<'_> {
             found.index,
             interval(&found.written)
         ));
-        let to = found.index.saturating_sub(1).to_string();
-        self.say_command(
-            &found.keys,
-            &Vec::from_iter(
-                ["--to", &to].into_iter().chain((!found.is_replayable).then_some("--from-wal")),
-            ),
-        );
+        let (mut before, to) = (self.taking(&found.keys), found.index.saturating_sub(1));
+        (before.reading.to, before.reading.from_wal) = (Some(to), !found.is_replayable);
+        let to = to.to_string();
+        let moment =
+            ["--to", &to].into_iter().chain((!found.is_replayable).then_some("--from-wal"));
+        self.say_command(&before, &Vec::from_iter(moment));
     }
 
-    fn say_command(&self, which: &Which, moment: &[&str]) {
+    fn taking(&self, which: &Which) -> put_back::Options {
+        let mut options = put_back::Options::default();
+        // A clone would answer from the state that is still open.
+        options.reading = Options::new(self.reading.access);
+        options.reading.unpacking = self.reading.unpacking.clone();
+        options.reading.wal_dir.clone_from(&self.reading.wal_dir);
+        options.which = which.clone();
+        options
+    }
+
+    /// `before` and the flags of `moment` both select the keys before their deletion.
+    fn say_command(&self, before: &put_back::Options, moment: &[&str]) {
+        if !self.context.global.quiet {
+            let line =
+                self.for_objects(before).unwrap_or_else(|| self.for_keys(&before.which, moment));
+            say_whole(&format!("undo: {}", for_terminal(line.as_bytes())));
+        }
+    }
+
+    /// `put-back` refuses Kubernetes objects.
+    fn for_objects(&self, before: &put_back::Options) -> Option<String> {
+        let taken = take(self.path, before, &self.context.ui).ok()?.answer;
+        taken.objects().next()?;
+        let mut line = vec![shell::operand(self.path).into_owned()];
+        line.extend(object_words(&taken, false));
+        line.extend(opening(self.context, self.reading.wal_dir.as_deref()));
+        Some(format!("etcdsnap kube deleted {} | kubectl create -f -", shell::line(line)))
+    }
+
+    fn for_keys(&self, which: &Which, moment: &[&str]) -> String {
         let (Which::Key(key) | Which::Prefix(key)) = which;
         let mut line: Vec<OsString> =
             vec!["etcdsnap".into(), "put-back".into(), shell::operand(self.path).into_owned()];
@@ -94,13 +131,32 @@ impl Lost<'_> {
                 .map(OsString::from)
                 .chain(opening(self.context, self.reading.wal_dir.as_deref())),
         );
-        if !self.context.global.quiet {
-            say_whole(&format!(
-                "undo: {} --endpoints URL",
-                for_terminal(shell::line(line).as_bytes())
-            ));
-        }
+        format!("{} --endpoints URL", shell::line(line))
     }
+}
+
+/// The arguments with which a `kube` command prints the objects of `taken` for kubectl.
+pub fn object_words(taken: &Taken, overwrite: bool) -> Vec<OsString> {
+    let objects = Vec::from_iter(taken.objects());
+    let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
+    let namespaces = BTreeSet::from_iter(
+        named().map(|one| if one.resource == "namespaces" { one.name } else { one.namespace }),
+    );
+    let types = BTreeSet::from_iter(
+        named().map(|one| [one.resource, one.group].join(".").trim_end_matches('.').to_owned()),
+    );
+    let types = Vec::from_iter(types).join(",");
+    let chosen = match (Vec::from_iter(namespaces).as_slice(), Vec::from_iter(named()).as_slice()) {
+        ([namespace], _) if types == "namespaces" && !overwrite => {
+            vec!["all", "-n", namespace]
+        }
+        ([""], [one]) => vec![&types, one.name],
+        ([namespace], [one]) => vec![&types, one.name, "-n", namespace],
+        ([namespace], _) if !namespace.is_empty() => vec![&types, "-n", namespace],
+        _ if types.contains(',') || types.is_empty() => vec!["all", "-n", "NAMESPACE"],
+        _ => vec![&types, "-A"],
+    };
+    chosen.into_iter().chain(["--clean"]).map(OsString::from).collect()
 }
 
 /// The flags with which another command opens the same input.

@@ -1,6 +1,6 @@
 //! `put-back`: writes keys from an input into a running etcd.
 
-use std::{collections::BTreeSet, ffi::OsString, os::unix::ffi::OsStrExt as _};
+use std::{ffi::OsString, os::unix::ffi::OsStrExt as _};
 
 use anyhow::{Result, bail};
 use etcdsnap_engine::{
@@ -121,25 +121,6 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
 /// Names the way through the API server, if the keys hold objects.
 fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Result<()> {
     let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
-    let objects = Vec::from_iter(taken.objects());
-    let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
-    let namespaces = BTreeSet::from_iter(
-        named().map(|one| if one.resource == "namespaces" { one.name } else { one.namespace }),
-    );
-    let types = BTreeSet::from_iter(
-        named().map(|one| [one.resource, one.group].join(".").trim_end_matches('.').to_owned()),
-    );
-    let types = Vec::from_iter(types).join(",");
-    let chosen = match (Vec::from_iter(namespaces).as_slice(), Vec::from_iter(named()).as_slice()) {
-        ([namespace], _) if types == "namespaces" && !args.overwrite => {
-            vec!["all", "-n", namespace]
-        }
-        ([""], [one]) => vec![&types, one.name],
-        ([namespace], [one]) => vec![&types, one.name, "-n", namespace],
-        ([namespace], _) if !namespace.is_empty() => vec![&types, "-n", namespace],
-        _ if types.contains(',') || types.is_empty() => vec!["all", "-n", "NAMESPACE"],
-        _ => vec![&types, "-A"],
-    };
     let mut line: Vec<OsString> = vec![
         "etcdsnap".into(),
         "kube".into(),
@@ -148,7 +129,7 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
     line.extend(
         [shell::operand(&args.path).into_owned()]
             .into_iter()
-            .chain(chosen.into_iter().chain(["--clean"]).map(OsString::from)),
+            .chain(deletion::object_words(taken, args.overwrite)),
     );
     let moment = [
         ("--rev", args.rev.map(|revision| revision.to_string())),

@@ -61,6 +61,7 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         "kube",
         "kube get",
         "kube deleted",
+        "kube check",
         "kube top",
         "kube export",
         "kube history",

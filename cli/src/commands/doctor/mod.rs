@@ -2,23 +2,26 @@
 
 mod render;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Error,
     jobs::{
         Words,
-        doctor::{Options, Server, Task, doctor_with, release_of},
+        doctor::{self, Options, Server, Task, doctor_with, release_of},
     },
+    shell,
 };
 
 pub use self::render::{cause, render, steps};
-use super::Context;
+use super::{Context, deletion::opening};
 use crate::{
-    args::{self, Reading},
+    args::{self, Format, Reading},
     exit::{Answer, Exit, engine_sentence},
-    input, task,
+    input,
+    output::for_terminal,
+    task,
 };
 
 /// Diagnoses the given paths and prints the next steps.
@@ -33,8 +36,25 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     };
     let words = ForRelease(Told(context), options.release);
     let judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
-    let text = render(context.global.format, &judged, args.evidence.verbose)?;
+    let mut text = render(context.global.format, &judged, args.evidence.verbose)?;
+    if judged.sound && context.global.format == Format::Simple {
+        text.extend(objects_check(context, &judged, &options));
+    }
     Ok(Answer::new(text, if judged.sound { Exit::Sound } else { Exit::Damage }))
+}
+
+/// Sound files can hold an object that breaks the API server.
+fn objects_check(context: &Context, judged: &doctor::Answer, options: &Options) -> Option<String> {
+    let path = judged.recover_from.as_ref()?;
+    let place = judged.members.iter().position(|one| one.kubernetes && one.path == *path)?;
+    let wal_dir =
+        options.wal_dirs.get(place).filter(|_| options.wal_dirs.len() == judged.members.len());
+    let words = [shell::operand(Path::new(path)).into_owned()].into_iter();
+    let words = shell::line(words.chain(opening(context, wal_dir.map(PathBuf::as_path))));
+    Some(format!(
+        "if the API server fails: etcdsnap kube check {}\n",
+        for_terminal(words.as_bytes())
+    ))
 }
 
 /// Converts the arguments to the engine's options.

@@ -1,6 +1,6 @@
 //! `kube who-can` and `kube can-i`: what the stored RBAC objects allow.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use etcdsnap_engine::{
     jobs::kube_access::{Access, Allowed, can_i as ask, rules, who_can as ask_who},
     kube::rbac::{Grant, Rule},
@@ -24,7 +24,7 @@ pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
         objects::told(context, ask_who(&args.input.path, &options, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::sound(match objects::format(context, args.form) {
         Format::Simple => subjects.iter().map(line).collect(),
         Format::Fields => {
             subjects.iter().map(|grant| output::fields(&cells(grant)) + "\n").collect()
@@ -43,12 +43,24 @@ pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
 /// Answers yes or no, or lists everything that a user may do.
 pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
-    let (path, user) = (&args.input.path, (args.subject.as_str(), args.groups.as_slice()));
-    let (Some(verb), Some(resource)) = (&args.verb, &args.resource) else {
+    // With --as, each word stands one place earlier.
+    let words = [&args.user, &args.subject, &args.verb, &args.resource];
+    let (subject, action) = match (
+        Vec::from_iter(words.into_iter().flatten()).as_slice(),
+        args.list,
+    ) {
+        (&[subject], true) => (subject, None),
+        (&[subject, verb, resource], false) => (subject, Some((verb, resource))),
+        _ => bail!(
+            "name the user once, as SUBJECT or with --as, and give either VERB RESOURCE or --list"
+        ),
+    };
+    let (path, user) = (&args.input.path, (subject.as_str(), args.groups.as_slice()));
+    let Some((verb, resource)) = action else {
         let answered = rules(path, &options, user, &args.scope.namespace, &context.ui)?;
         let answered = objects::told(context, answered);
         say_doubts(context, &args.input, &answered.answer);
-        return Ok(Answer::sound(match context.global.format {
+        return Ok(Answer::sound(match objects::format(context, args.form) {
             Format::Json => output::json(&answered)?,
             _ => permissions(&answered.answer.answer.rules),
         }));
@@ -57,7 +69,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let answered = objects::told(context, ask(path, &options, user, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::sound(match objects::format(context, args.form) {
         Format::Json => output::json(&answered)?,
         _ => answer.to_owned(),
     }))

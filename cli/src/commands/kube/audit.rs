@@ -16,17 +16,19 @@ use crate::{
 /// Prints one event per line, in every format.
 pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     let mut options = Options::default();
-    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
+    (options.objects, options.since) = objects::during(context, &args.survey.input, args.period)?;
+    options.objects.within.clone_from(&args.survey.within.namespace);
     options.secrets = args.show_secrets;
     let render = |event: Event| Piece::json(&event);
-    let found = audit(&args.input.path, &options, &context.ui, render, |_| LongText::lines())?;
+    let found =
+        audit(&args.survey.input.path, &options, &context.ui, render, |_| LongText::lines())?;
     let found = objects::told(context, found).answer;
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = for_terminal(reason.as_bytes());
         context.warn(&format!("warning: {events} without client and uid: {reason}"));
     }
-    objects::offer_key(context, &args.input, found.unreadable.len());
+    objects::offer_key(context, &args.survey.input, found.unreadable.len());
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
         context.warn(&format!("note: {objects} expired; there is no event for that"));

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use etcdsnap_engine::{
+    finding::counted,
     jobs::kube_certs::{Certs, certs},
     kube::certs::{Certificate, Validity},
 };
@@ -11,7 +12,7 @@ use etcdsnap_engine::{
 use super::{Context, objects};
 use crate::{
     args::{Format, kube},
-    exit::{Answer, Exit},
+    exit::{Answer, Exit, say},
     output::{self, Table, Tone, coloured, escape},
 };
 
@@ -20,23 +21,35 @@ const SHOWN: usize = 10;
 
 /// Lists certificates in the order in which they expire.
 pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
-    let options = objects::options(context, &args.input)?;
+    let options = objects::surveyed(context, &args.survey)?;
     let moment = (SystemTime::now(), args.warn_before);
-    let answered = objects::told(context, certs(&args.input.path, &options, moment, &context.ui)?);
+    let answered =
+        objects::told(context, certs(&args.survey.input.path, &options, moment, &context.ui)?);
     let found = &answered.answer;
-    objects::say_closed(context, &args.input, &found.closed);
+    objects::say_closed(context, &args.survey.input, &found.closed);
+    if options.within.is_some() {
+        context.warn("note: signers and users outside of the namespace are not shown");
+    }
     for place in &found.unreadable {
         context.warn(&format!("warning: {}: no readable certificate", escape(place)));
     }
-    let text = match context.global.format {
+    let text = match objects::format(context, args.survey.form) {
         Format::Simple => found.certificates.iter().map(|one| simple(one, found)).collect(),
         Format::Table => table(found),
         Format::Fields => found.certificates.iter().map(|one| fields(one, found) + "\n").collect(),
         Format::Json => output::json(&answered)?,
     };
+    let closed: usize = found.closed.iter().map(|closed| closed.objects).sum();
+    let unread = (closed + found.unreadable.len()) as u64 + answered.state.kube.strays;
     // After a key has been replaced, a monitoring job must not succeed without looking at the Secrets.
-    let is_whole = options.encryption_config.is_none() || found.closed.is_empty();
-    let exit = if found.is_valid() && is_whole { Exit::Sound } else { Exit::Damage };
+    let lacks_key = options.encryption_config.is_some() && !found.closed.is_empty();
+    let fails = lacks_key || (args.strict && unread > 0);
+    if unread > 0 {
+        let unread = counted(unread, "object or certificate", "objects or certificates");
+        let flag = if fails { "" } else { "; --strict makes this exit code 1" };
+        say(&format!("warning: {unread} not read, so an expiry may be missing{flag}"));
+    }
+    let exit = if found.is_valid() && !fails { Exit::Sound } else { Exit::Damage };
     Ok(Answer::new(text, exit))
 }
 
@@ -50,14 +63,16 @@ fn state(certificate: &Certificate) -> &'static str {
 
 /// Describes who signed a certificate.
 fn signer(certificate: &Certificate, found: &Certs) -> String {
-    match &certificate.signed_by {
+    let doubt = certificate.unchecked_signer.as_ref();
+    let signer = match certificate.signed_by.as_ref().or(doubt) {
         Some(signer) if *signer == certificate.fingerprint => "itself".to_owned(),
         Some(signer) => {
             let signer = found.certificates.iter().find(|known| known.fingerprint == *signer);
             signer.map_or_else(String::new, |signer| escape(&signer.subject))
         }
         None => format!("{}, which is not stored here", escape(&certificate.issuer)),
-    }
+    };
+    signer + doubt.map_or("", |_| ", by its name; this kind of signature is not checked")
 }
 
 /// Returns the names and values of all facts that are known about a certificate.

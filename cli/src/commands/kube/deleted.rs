@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
         Form::Table if is_json => Some(Piece::json(&deleted)),
         Form::Table => Some(Piece::Row(row(&deleted))),
         Form::Yaml => Some(Piece::text(document(&deleted))),
-        Form::Json => deleted.object.map(|object| Piece::json(object.json())),
+        Form::Json | Form::Jsonl => deleted.object.map(|object| Piece::json(object.json())),
         Form::Name => {
             let (kind, name) = (escape(&deleted.kind), escape(&deleted.name));
             Some(Piece::text(format!("{kind}/{name}\n")))
@@ -47,7 +47,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     let begin = |head: &Head| match form {
         Form::Table if is_json => Text::Long(LongText::list(&Begin::of(head), "deleted")),
         Form::Table => Text::table(),
-        Form::Yaml | Form::Name => Text::Long(LongText::lines()),
+        Form::Yaml | Form::Jsonl | Form::Name => Text::Long(LongText::lines()),
         Form::Json => Text::Long(LongText::list(&List::default(), "items")),
     };
     let answered = deleted(&args.input.path, &options, &context.ui, render, begin)?;

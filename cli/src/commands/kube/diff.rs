@@ -24,7 +24,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     let mut options = Options::default();
     options.inputs = input::sides(context, &args.sides)?;
     options.prefix.clone_from(&args.etcd_prefix);
-    options.namespace.clone_from(&args.namespace);
+    options.namespace.clone_from(&args.within.namespace);
     options.encryption_config.clone_from(&args.encryption_config);
     options.shown = fields::shown(args.shown);
     let format = args.output.unwrap_or(context.global.format);

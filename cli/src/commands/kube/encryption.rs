@@ -17,11 +17,11 @@ use crate::{
 const SHOWN: usize = 5;
 
 /// Lists how the objects of each resource are stored.
-pub fn run(context: &Context, args: &kube::Input) -> Result<Answer> {
-    let options = objects::options(context, args)?;
-    let answered = objects::told(context, encryption(&args.path, &options, &context.ui)?);
+pub fn run(context: &Context, args: &kube::Survey) -> Result<Answer> {
+    let options = objects::surveyed(context, args)?;
+    let answered = objects::told(context, encryption(&args.input.path, &options, &context.ui)?);
     let storage = &answered.answer.storage;
-    let text = match context.global.format {
+    let text = match objects::format(context, args.form) {
         Format::Simple => storage.iter().map(line).collect(),
         Format::Table => table(storage),
         Format::Fields => storage.iter().map(|alike| fields(alike) + "\n").collect(),

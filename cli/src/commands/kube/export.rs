@@ -20,7 +20,7 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     options.managed_fields = args.show_managed_fields;
     let (path, dir) = (&args.input.path, &args.dir);
     let (clean, dry_run) = (args.clean, args.dry_run);
-    let exported = match &args.namespace {
+    let exported = match &args.within.namespace {
         Some(name) => export_namespace(path, dir, &options, name, clean, dry_run, &context.ui)?,
         None => export(path, dir, &options, clean, dry_run, &context.ui)?,
     };
@@ -30,7 +30,7 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     // A stray object may belong to any namespace.
     let is_whole = unreadable.is_empty() && answered.state.kube.strays == 0;
     let exit = if is_whole { Exit::Sound } else { Exit::Damage };
-    if context.global.format == Format::Json {
+    if objects::format(context, args.form) == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));
     }
     for left in unreadable {

@@ -15,7 +15,7 @@ use etcdsnap_engine::{
     time::Time,
 };
 
-use super::{Context, objects, restoring};
+use super::{Context, check, objects, restoring};
 use crate::{
     args::{Format, kube::Get},
     exit::{Answer, Exit},
@@ -44,6 +44,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     for name in &got.missing {
         context.warn(&format!("warning: {} not found", for_terminal(name.as_bytes())));
     }
+    objects::offer_deleted(context, &args.input, &got.missing, options.namespace.as_deref());
     for (reason, objects) in &got.unreadable {
         let objects = counted(*objects, "object", "objects");
         let reason = for_terminal(reason.as_bytes());
@@ -52,7 +53,12 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let encrypted = got.unreadable.keys().filter(|reason| reason.starts_with("encrypted"));
     objects::offer_key(context, &args.input, encrypted.count());
     got.restoring.iter().for_each(|notes| restoring::say(context, notes));
-    let is_whole = got.missing.is_empty() && got.unreadable.is_empty();
+    check::say_flaws(context, &args.input, &got.flaws);
+    if got.skimmed {
+        context.warn("note: of so many Pods, a table reads only its columns; `kube check` finds damage in other fields");
+    }
+    let is_whole =
+        got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();
     if got.shown == 0 && is_whole {
         context.warn(&match &options.namespace {
             Some(namespace) => {

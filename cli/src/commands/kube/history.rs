@@ -57,6 +57,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         let name = for_terminal(name.as_bytes());
         context.warn(&format!("warning: no version of {name} found{place}"));
     }
+    objects::offer_deleted(context, &args.input, &found.missing, options.namespace.as_deref());
     for (reason, versions) in &found.unreadable {
         let versions = counted(*versions, "version", "versions");
         let reason = for_terminal(reason.as_bytes());

@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod certs;
+mod check;
 mod deleted;
 mod diff;
 mod encryption;
@@ -26,6 +27,7 @@ pub fn run(context: &Context, question: &Kube) -> Result<Answer> {
     match question {
         Kube::Get(args) => get::run(context, args),
         Kube::Deleted(args) => deleted::run(context, args),
+        Kube::Check(args) => check::run(context, args),
         Kube::Top(args) => top::run(context, args),
         Kube::Export(args) => export::run(context, args),
         Kube::History(args) => history::run(context, args),

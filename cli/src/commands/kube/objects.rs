@@ -1,15 +1,23 @@
 //! Options and messages that the `kube` commands share.
 
+use std::ffi::OsString;
+
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::{Answered, Closed, StateRead, kube::Options},
+    shell,
     time::Time,
 };
 
 use super::Context;
 use crate::{
-    args::{At, Period, kube::Input},
+    args::{
+        At, Format, Period,
+        kube::{Input, Output, Survey},
+    },
+    commands::deletion::opening,
+    exit::say_whole,
     input,
     output::{escape, for_terminal},
 };
@@ -20,6 +28,18 @@ pub const PREFIXES: usize = 5;
 /// Converts the arguments to the engine's options.
 pub fn options(context: &Context, args: &Input) -> Result<Options> {
     options_at(context, args, args.objects.at)
+}
+
+/// Like [`options`], for the objects of a survey.
+pub fn surveyed(context: &Context, args: &Survey) -> Result<Options> {
+    let mut options = options(context, &args.input)?;
+    options.within.clone_from(&args.within.namespace);
+    Ok(options)
+}
+
+/// The format of `-o`, or else that of `-w`.
+pub fn format(context: &Context, form: Output) -> Format {
+    form.output.unwrap_or(context.global.format)
 }
 
 /// Returns the options for the end of a period, and its beginning.
@@ -88,6 +108,30 @@ pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
 pub fn offer_key(context: &Context, args: &Input, unreadable: usize) {
     if unreadable > 0 && args.objects.encryption_config.is_none() {
         context.warn("note: --encryption-config opens what an API server encrypted");
+    }
+}
+
+/// Suggests another `kube` command for the same input.
+pub fn offer(context: &Context, args: &Input, why: &str, command: &str, words: &[&str]) {
+    let Input { path, objects } = args;
+    let mut line = Vec::from(["etcdsnap", "kube", command].map(OsString::from));
+    line.push(shell::operand(path).into_owned());
+    line.extend(words.iter().map(OsString::from));
+    let keys = objects.encryption_config.iter().map(|it| ["--encryption-config".into(), it.into()]);
+    let prefix = objects.etcd_prefix.iter().map(|it| ["--etcd-prefix".into(), OsString::from(it)]);
+    line.extend(keys.chain(prefix).flatten());
+    line.extend(opening(context, objects.reading.wal_dir.as_deref()));
+    if !context.global.quiet {
+        say_whole(&format!("{why}: {}", for_terminal(shell::line(line).as_bytes())));
+    }
+}
+
+/// Suggests the command that prints `missing` objects, each a TYPE/NAME, if they were deleted.
+pub fn offer_deleted(context: &Context, args: &Input, missing: &[String], namespace: Option<&str>) {
+    if !missing.is_empty() {
+        let mut words = Vec::from_iter(missing.iter().map(String::as_str));
+        words.extend(namespace.into_iter().flat_map(|name| ["-n", name]).chain(["--clean"]));
+        offer(context, args, "if it was deleted", "deleted", &words);
     }
 }
 

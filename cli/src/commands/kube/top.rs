@@ -5,7 +5,7 @@ use etcdsnap_engine::{
     finding::counted,
     jobs::{
         compacted,
-        kube_top::{Object, Options, Others, Top, top},
+        kube_top::{Object, Options, Others, Top, Writer, top},
         top::Sums,
     },
 };
@@ -21,13 +21,13 @@ use crate::{
 /// Prints how much space resources, namespaces and objects use.
 pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     let mut options = Options::default();
-    options.objects = objects::options(context, &args.input)?;
-    options.limit = args.limit;
-    let answered = objects::told(context, top(&args.input.path, &options, &context.ui)?);
+    options.objects = objects::surveyed(context, &args.survey)?;
+    (options.limit, options.writers) = (args.limit, true);
+    let answered = objects::told(context, top(&args.survey.input.path, &options, &context.ui)?);
     if answered.answer.lacks_namespaces {
         context.warn("note: there are too many namespaces: some objects are counted under none");
     }
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::sound(match objects::format(context, args.survey.form) {
         Format::Json => output::json(&answered)?,
         _ => text(&answered.answer),
     }))
@@ -60,6 +60,11 @@ fn text(top: &Top) -> String {
     text += &sums(namespaces, &top.other_namespaces, "more namespaces");
     text += "\nlargest objects: bytes, versions, newest version, of it managedFields\n";
     top.objects.iter().for_each(|one| text += &object(one));
+    text += "\nby client, since the compaction: bytes written, writes\n";
+    for Writer { manager, writes, bytes: written, resource, .. } in top.writers.iter().flatten() {
+        let (manager, resource) = (escape(manager), escape(resource));
+        text += &format!("{:>10} {writes:>9}  {manager}, most often {resource}\n", bytes(*written));
+    }
     text
 }
 

@@ -1,5 +1,6 @@
 //! `kube up`: starts an API server that reads its objects from a file.
 
+mod calls;
 mod log;
 
 use std::{
@@ -88,7 +89,9 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         }
         if started.elapsed() > PATIENCE {
             let said = server.log.last_words();
-            bail!("the API server is not ready after {PATIENCE:?}; it says: {said}");
+            bail!(
+                "the API server is not ready after {PATIENCE:?}; `etcdsnap kube check` finds objects that it cannot read. It says: {said}"
+            );
         }
         sleep(PAUSE);
     }
@@ -106,17 +109,35 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         "current-context": "file",
     });
     fs::write(&config, text.to_string())?;
+    say_calls(context, args);
     let mut out = std::io::stdout().lock();
     writeln!(out, "export KUBECONFIG={}", shell::line([config.as_os_str()]))?;
     out.flush()?;
     drop(out);
     server.is_ready = true;
     context.warn("the API server is ready; Ctrl-C ends it");
+    let mut unconverted = Some(
+        "note: a conversion webhook was not called, so its custom resources cannot be listed in another version than they are stored in; \
+         ask for TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
+    );
     while !context.ui.interrupted() {
         server.require_running()?;
+        if let Some(note) = unconverted.take_if(|_| server.log.cannot_convert) {
+            context.warn(note);
+        }
         sleep(PAUSE);
     }
     Ok(())
+}
+
+fn say_calls(context: &Context, args: &Up) {
+    if args.allow_calls {
+        return context.warn("warning: the API server calls the addresses that the file names");
+    }
+    context.warn("note: the API server calls no webhook, aggregated API, node or Pod that the file names; --allow-calls lets it");
+    if args.clients.scratch {
+        context.warn("note: writes succeed without the admission webhooks, which could refuse or change them in the cluster");
+    }
 }
 
 /// Explains why the API server does not start on a file that cannot change. `line` is from its log.
@@ -174,7 +195,7 @@ fn start(
             format!("--secure-port={}", address.port()),
         ])
         // Nobody uses the second address, but the program looks for one if it is not given.
-        .args(["--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"])
+        .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"])
         .args(["--cert-dir=certificates", "--token-auth-file=tokens", "--authorization-mode=RBAC"])
         .args(["--service-account-issuer=https://kubernetes.default.svc.cluster.local"])
         .args(["--service-account-key-file=public.pem"])
@@ -184,6 +205,9 @@ fn start(
     if let Some(config) = &args.input.objects.encryption_config {
         let config = config.canonicalize().with_context(|| config.display().to_string())?;
         command.arg("--encryption-provider-config").arg(config);
+    }
+    if !args.allow_calls {
+        calls::forbid(&mut command, dir, &args.more)?;
     }
     let child = command
         .args(&args.more)
@@ -216,6 +240,10 @@ impl ApiServer {
         match (status, &self.log.refused) {
             (None, _) => Ok(()),
             (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
+            (Some(_), _) if self.log.last_words().contains("egress") => bail!(
+                "this API server cannot be kept from calling the addresses that the file names: use release 1.20 or later, or add --allow-calls. It said: {}",
+                self.log.last_words()
+            ),
             (Some(status), _) => {
                 bail!("the API server ended with {status}; it said: {}", self.log.last_words())
             }

@@ -102,6 +102,7 @@ pub const GROUPS: &[Group] = &[
     Group { name: "objects", setup: OBJECTS, commands: &[
         row("kube get", "kube get PATH -A -o yaml", EACH),
         row("kube deleted", "kube deleted PATH -A", EACH),
+        row("kube check", "kube check PATH", EACH),
         row("kube top", "kube top PATH", EACH),
         row("kube export", "kube export PATH out/objects", EACH),
         row("kube history", "kube history PATH -A", EACH),

@@ -97,17 +97,17 @@ fn deleted_routes(dir: &Path) -> Result<()> {
 }
 
 /// Writes the data dir `data` with these keys and values.
-fn store(dir: &Path, pairs: &[(&str, String)]) -> Result<Desk> {
+pub fn store(dir: &Path, pairs: &[(impl AsRef<str>, String)]) -> Result<Desk> {
     let member = Member::start(Spec::single(Line::V36, &dir.join("data"), &free_url()?))?;
     for (name, value) in pairs {
-        let put = json!({"key": key(name.as_bytes()), "value": key(value.as_bytes())});
+        let put = json!({"key": key(name.as_ref().as_bytes()), "value": key(value.as_bytes())});
         member.gateway().call("kv/put", &put)?;
     }
     member.sigterm()?;
     Ok(Desk::new(dir))
 }
 
-fn object(api_version: &str, kind: &str, namespace: &str, name: &str) -> String {
+pub fn object(api_version: &str, kind: &str, namespace: &str, name: &str) -> String {
     let metadata = json!({"name": name, "namespace": namespace});
     json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}).to_string()
 }

@@ -1,6 +1,9 @@
 //! Objects, beside real API servers and kubectl.
 
+pub mod kube_answers;
+pub mod kube_calls;
 pub mod kube_changes;
+pub mod kube_check;
 pub mod kube_namespace;
 pub mod kube_objects;
 pub mod kube_releases;
@@ -18,4 +21,7 @@ pub fn trials(suite: &mut Suite) {
     kube_namespace::trials(suite);
     kube_releases::trials(suite);
     kube_stores::trials(suite);
+    kube_answers::trials(suite);
+    kube_calls::trials(suite);
+    kube_check::trials(suite);
 }

@@ -187,6 +187,7 @@ fn values(dir: &Path) -> Result<()> {
         "top",
         "kube audit",
         "kube certs",
+        "kube check",
         "salvage --output x --dry-run",
         "report -o $file.html",
     ] {

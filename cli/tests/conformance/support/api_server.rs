@@ -19,6 +19,9 @@ use crate::support::{
 /// Maximum time for an API server to start.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// Gives Services addresses on loopback.
+pub const LOOPBACK_SERVICES: &str = "--service-cluster-ip-range=127.0.1.0/24";
+
 /// Unpacks a case of `testdata/cases` to `dir`.
 pub fn case(name: &str, dir: &Path) -> Result<Desk> {
     let (desk, case) = (Desk::new(dir), repository().join("testdata/cases").join(name));
@@ -49,15 +52,26 @@ impl Cluster {
     pub fn of(dir: &Path, programs: Kube) -> Result<Self> {
         let etcd = Member::start(Spec::single(Line::V36, &dir.join("data"), &free_url()?))?;
         let url = etcd.client_url.clone();
-        Self::with_etcd(dir, programs, &url, Some(etcd))
+        Self::with_etcd(dir, programs, &url, Some(etcd), &[])
     }
 
     /// Starts an API server with the etcd at `url`, which goes on when the cluster ends.
     pub fn above(dir: &Path, url: &str) -> Result<Self> {
-        Self::with_etcd(dir, kube()?.clone(), url, None)
+        Self::with_flags(dir, url, &[])
     }
 
-    fn with_etcd(dir: &Path, programs: Kube, etcd_url: &str, etcd: Option<Member>) -> Result<Self> {
+    /// Like [`Cluster::above`], with `flags` that override the usual ones.
+    pub fn with_flags(dir: &Path, url: &str, flags: &[&str]) -> Result<Self> {
+        Self::with_etcd(dir, kube()?.clone(), url, None, flags)
+    }
+
+    fn with_etcd(
+        dir: &Path,
+        programs: Kube,
+        etcd_url: &str,
+        etcd: Option<Member>,
+        flags: &[&str],
+    ) -> Result<Self> {
         let key = dir.join("service-account.key");
         let made = run(Command::new("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048"))?;
         ensure!(made.code == Some(0), "{made}");
@@ -78,6 +92,7 @@ impl Cluster {
             .args(["--authorization-mode=RBAC", "--token-auth-file=tokens"])
             .args(["--encryption-provider-config=encryption.json"])
             .args(["--audit-policy-file=audit-policy.yaml", "--audit-log-path=audit.log"])
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -8,6 +8,8 @@ use std::{
 
 use etcdsnap_engine::api::Error;
 
+use super::calls::SOCKET;
+
 /// Words in the lines of the start-up steps that create built-in objects. Other writes, such as those of leases, are refused all
 /// the time and do no harm.
 const STEPS: [&str; 6] = [
@@ -29,6 +31,8 @@ pub struct Log {
     fatal: Option<String>,
     /// Whether the API server has met an object that it cannot decrypt.
     pub cannot_decrypt: bool,
+    /// Whether it was kept from calling a conversion webhook.
+    pub cannot_convert: bool,
     /// When a start-up step first complained about a refused write, and its line.
     pub refused: Option<(Instant, String)>,
 }
@@ -36,7 +40,15 @@ pub struct Log {
 impl Log {
     pub fn new(file: File) -> Self {
         let (file, last) = (BufReader::new(file), "nothing".to_owned());
-        Self { file, rest: Vec::new(), last, fatal: None, cannot_decrypt: false, refused: None }
+        Self {
+            file,
+            rest: Vec::new(),
+            last,
+            fatal: None,
+            cannot_decrypt: false,
+            cannot_convert: false,
+            refused: None,
+        }
     }
 
     /// Reads the lines that were added.
@@ -46,6 +58,7 @@ impl Log {
             let line = String::from_utf8_lossy(&self.rest).trim_end().to_owned();
             self.rest.clear();
             self.cannot_decrypt |= line.contains("unable to transform key");
+            self.cannot_convert |= line.contains("conversion webhook") && line.contains(SOCKET);
             if line.contains(&read_only) && STEPS.iter().any(|step| line.contains(step)) {
                 self.refused.get_or_insert_with(|| (Instant::now(), line.clone()));
             }

@@ -1,0 +1,203 @@
+//! `kube check`: the objects that an API server cannot read, and their repair.
+
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt as _,
+};
+
+use anyhow::Result;
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::{
+        kube::{Flawed, Flaws},
+        kube_check::{Checked, check},
+    },
+    shell,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Context, objects};
+use crate::{
+    args::{
+        Format,
+        kube::{Input, Survey},
+    },
+    commands::deletion::opening,
+    exit::{Answer, Exit},
+    output::{self, Table, for_terminal},
+};
+
+/// Maximum number of objects that another command names for each severity.
+const NAMED: usize = 10;
+
+/// Checks every object.
+pub fn run(context: &Context, args: &Survey) -> Result<Answer> {
+    let options = objects::surveyed(context, args)?;
+    let answered = objects::told(context, check(&args.input.path, &options, &context.ui)?);
+    let (found, flaws) = (&answered.answer, &answered.answer.flaws);
+    objects::say_closed(context, &args.input, &found.closed);
+    let repairs = |one| repairs(context, &args.input, one);
+    let repairs = Vec::from_iter(flaws.broken.iter().map(repairs));
+    let text = match objects::format(context, args.form) {
+        Format::Simple => simple(flaws, &repairs) + &summary(found),
+        Format::Table => table(flaws) + &summary(found),
+        Format::Fields => rows(flaws).map(|row| output::fields(&row) + "\n").collect(),
+        Format::Json => {
+            let repairs = repairs.iter().flatten().collect();
+            output::json(&WithRepairs { answered: &answered, repairs })?
+        }
+    };
+    let is_whole = found.closed.is_empty() && answered.state.kube.strays == 0;
+    let is_sound = is_whole && flaws.broken.is_empty();
+    Ok(Answer::new(text, if is_sound { Exit::Sound } else { Exit::Damage }))
+}
+
+/// Names the objects with flaws that another command has met.
+pub fn say_flaws(context: &Context, args: &Input, flaws: &Flaws) {
+    for (listed, more, what) in [
+        (&flaws.warnings, flaws.more_warnings, ""),
+        (&flaws.broken, flaws.more_broken, "an API server cannot read "),
+    ] {
+        for one in listed.iter().take(NAMED) {
+            context.warn(&format!("warning: {what}{} at {}: {}", name(one), key(one), reason(one)));
+        }
+        let more = more + listed.len().saturating_sub(NAMED) as u64;
+        if more > 0 {
+            context.warn(&format!("warning: and {}", counted(more, "more object", "more objects")));
+        }
+    }
+    if !flaws.broken.is_empty() {
+        objects::offer(context, args, "for a repair", "check", &[]);
+    }
+}
+
+#[derive(Serialize)]
+struct WithRepairs<'r, A> {
+    #[serde(flatten)]
+    answered: A,
+    repairs: Vec<&'r Repair>,
+}
+
+/// One way to make an object's list work again.
+#[derive(Serialize)]
+struct Repair {
+    key: String,
+    why: String,
+    command: Option<String>,
+}
+
+/// The ways to repair an object, the one that loses least first.
+fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
+    let mut ways = Vec::new();
+    if one.needs_configuration {
+        let why = "correct the encryption configuration: the value may be sound";
+        ways.push((why.to_owned(), None));
+    }
+    if let Some(version) = &one.missing_version {
+        let why = format!("give the definition its version {version} back");
+        ways.push((why, Some(add_version(&one.resource, version))));
+    }
+    let stored = OsStr::from_bytes(&one.key.0);
+    if let Some(revision) = one.sound_revision {
+        let why = format!("put back its value of revision {revision}");
+        ways.push((why, Some(put_back(context, args, stored, revision))));
+    }
+    let why = "delete it in etcd, and create it again from its manifest or a backup; Kubernetes deletes what it owned";
+    ways.push((why.to_owned(), Some(delete(stored))));
+    let key = || stored.to_string_lossy().into_owned();
+    ways.into_iter().map(|(why, command)| Repair { key: key(), why, command }).collect()
+}
+
+/// The version is not served, and its schema keeps every field.
+fn add_version(definition: &str, name: &str) -> String {
+    let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
+    let version = json!({"name": name, "served": false, "storage": false, "schema": {"openAPIV3Schema": schema}});
+    let patch = json!([{"op": "add", "path": "/spec/versions/-", "value": version}]).to_string();
+    let definition = format!("crd/{definition}");
+    shell::line(["kubectl", "patch", &definition, "--type", "json", "-p", &patch].map(OsStr::new))
+}
+
+fn put_back(context: &Context, args: &Input, key: &OsStr, revision: i64) -> String {
+    let mut line: Vec<OsString> = vec!["etcdsnap".into(), "put-back".into()];
+    line.extend([shell::operand(&args.path).into_owned(), "--prefix".into(), key.to_owned()]);
+    line.extend(opening(context, args.objects.reading.wal_dir.as_deref()));
+    let line = shell::line(line);
+    format!("{line} --exact --rev {revision} --overwrite --bypass-api-server --endpoints URL")
+}
+
+fn delete(key: &OsStr) -> String {
+    match (key.as_bytes().starts_with(b"-"), shell::line([key])) {
+        (true, key) => format!("etcdctl del --endpoints URL -- {key}"),
+        (false, key) => format!("etcdctl del {key} --endpoints URL"),
+    }
+}
+
+fn name(one: &Flawed) -> String {
+    let slash = if one.namespace.is_empty() { "" } else { "/" };
+    for_terminal(format!("{} {}{slash}{}", one.resource, one.namespace, one.name).as_bytes())
+}
+
+fn key(one: &Flawed) -> String {
+    for_terminal(&one.key.0)
+}
+
+fn reason(one: &Flawed) -> String {
+    let colon = if one.field.is_empty() { "" } else { ": " };
+    for_terminal(format!("{}{colon}{}", one.field, one.reason).as_bytes())
+}
+
+fn simple(flaws: &Flaws, repairs: &[Vec<Repair>]) -> String {
+    let head = |state, one: &Flawed| {
+        let (name, reason, key) = (name(one), reason(one), key(one));
+        format!("{state}: {name}: {reason}\n  key: {key} (revision {})\n", one.revision)
+    };
+    let mut text = String::from_iter(flaws.warnings.iter().map(|one| head("warning", one)));
+    for (one, ways) in flaws.broken.iter().zip(repairs) {
+        text += &head("broken", one);
+        for (at, way) in ways.iter().enumerate() {
+            text += &format!("  {}: {}\n", if at == 0 { "repair" } else { "or" }, way.why);
+            if let Some(command) = &way.command {
+                text += &format!("    {}\n", for_terminal(command.as_bytes()));
+            }
+        }
+    }
+    text
+}
+
+fn summary(Checked { objects, revision, flaws, closed, .. }: &Checked) -> String {
+    let mut text = format!(
+        "{} checked at revision {revision}: {} broken, {} with a warning",
+        counted(*objects, "object", "objects"),
+        flaws.broken.len() as u64 + flaws.more_broken,
+        flaws.warnings.len() as u64 + flaws.more_warnings,
+    );
+    let closed = closed.iter().map(|one| one.objects as u64).sum();
+    let unlisted = flaws.more_broken + flaws.more_warnings;
+    for (count, what) in [(unlisted, "of them not listed"), (closed, "encrypted and not checked")] {
+        if count > 0 {
+            text += &format!("; {count} {what}");
+        }
+    }
+    text + "\n"
+}
+
+fn rows(flaws: &Flaws) -> impl Iterator<Item = [(&'static str, String); 4]> {
+    let broken = flaws.broken.iter().map(|one| ("broken", one));
+    broken.chain(flaws.warnings.iter().map(|one| ("warning", one))).map(|(state, one)| {
+        [
+            ("state", state.to_owned()),
+            ("object", name(one)),
+            ("key", key(one)),
+            ("reason", reason(one)),
+        ]
+    })
+}
+
+fn table(flaws: &Flaws) -> String {
+    let mut table = Table::new(&["STATE", "OBJECT", "KEY", "REASON"]).left();
+    for row in rows(flaws) {
+        table.row(row.map(|(_, cell)| cell).to_vec());
+    }
+    table.render()
+}

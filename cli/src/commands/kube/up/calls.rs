@@ -1,0 +1,51 @@
+//! Keeps an API server from calling the addresses in its objects.
+//!
+//! Nothing of ours has to run for that, so it also holds for an API server that outlives this program.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Result, bail};
+use serde_json::json;
+
+use crate::serve::random_word;
+
+/// The socket to which all calls go. It does not exist, and its name explains the error that kubectl shows.
+pub const SOCKET: &str = "etcdsnap-refuses-this-without--allow-calls";
+/// A proxy at a port on which nobody can listen.
+const NO_WAY: &str = "http://127.0.0.1:0";
+/// Flags of kube-apiserver that would open a way again.
+const OPENING: [&str; 3] =
+    ["--egress-selector-config-file", "--kubelet-preferred-address-types", "--peer-ca-file"];
+
+/// Closes the ways out of an API server that runs in `dir` and will get `more` flags.
+pub fn forbid(command: &mut Command, dir: &Path, more: &[String]) -> Result<()> {
+    // kube-apiserver takes underscores for hyphens.
+    let mut names = more.iter().filter_map(|flag| Some(flag.split('=').next()?.replace('_', "-")));
+    if let Some(flag) = names.find(|name| OPENING.contains(&name.as_str())) {
+        bail!(
+            "with {flag}, the API server could call addresses that the file names: remove that flag, or add --allow-calls"
+        );
+    }
+    let nowhere =
+        json!({"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": SOCKET}}});
+    let selector = json!({
+        "apiVersion": "apiserver.k8s.io/v1beta1",
+        "kind": "EgressSelectorConfiguration",
+        "egressSelections": [
+            {"name": "cluster", "connection": nowhere},
+            {"name": "controlplane", "connection": nowhere},
+        ],
+    });
+    fs::write(dir.join("egress.json"), selector.to_string())?;
+    command
+        .arg("--egress-selector-config-file=egress.json")
+        // A webhook that cannot be reached would refuse every write.
+        .arg("--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook")
+        // The proxy to a node looks its name up in DNS before it asks the selector. No node has an address of this type.
+        .arg(format!("--kubelet-preferred-address-types=None{}", random_word()?))
+        // A webhook at kubernetes.default.svc bypasses the selector, but not these. Go uses no proxy for loopback.
+        .envs([("HTTPS_PROXY", NO_WAY), ("HTTP_PROXY", NO_WAY)])
+        .env_remove("NO_PROXY")
+        .env_remove("no_proxy");
+    Ok(())
+}
