@@ -47,6 +47,7 @@ pub fn command(task: &Task, opening: &[OsString]) -> String {
             owner,
             output,
             snapshot,
+            salvage,
             ..
         } => {
             let mut line = [words(&["recover"]), paths(given)].concat();
@@ -61,6 +62,7 @@ pub fn command(task: &Task, opening: &[OsString]) -> String {
             ] {
                 line.extend(value.into_iter().flat_map(|value| [name.into(), value.into()]));
             }
+            line.extend(salvage.then(|| "--salvage".into()));
             line.extend_from_slice(opening);
             line.extend(flag(
                 if snapshot.is_some() { "--output" } else { "--all-members" },

@@ -53,6 +53,9 @@ pub struct Recover {
     /// Recover for several nodes, with the manifest of each. Creates all data dirs with --all-members, or else prints the command for each node.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls", "initial_cluster"])]
     pub plan_from: Vec<PathBuf>,
+    /// If all copies lack the same part, write the newest state with its holes instead of an older consistent one.
+    #[arg(long)]
+    pub salvage: bool,
     /// The member that gets the data dir. [default: the one with the newest log]
     #[arg(long)]
     pub name: Option<String>,

@@ -45,6 +45,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     context.judge_logs_itself();
     let mut options = doctor::options(context, &args.evidence)?;
     options.only_data_dirs = args.output.is_none();
+    options.salvage = args.salvage;
     let manifests: Vec<PathBuf> = args.manifest.iter().chain(&args.plan_from).cloned().collect();
     let mut cluster = cluster(args)?;
     if !manifests.is_empty() {
@@ -91,6 +92,32 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
 
     answer.exit = if recovery.is_whole() { Exit::Sound } else { Exit::Damage };
     Ok(answer)
+}
+
+/// Says what a joined state took from where, and what no input had.
+fn joined(recovery: &Recovery) -> String {
+    let mut text = String::new();
+    for taken in &recovery.taken {
+        let counts = [(taken.records, "record", "records"), (taken.entries, "entry", "entries")];
+        let counts = counts
+            .into_iter()
+            .filter(|(count, ..)| *count > 0)
+            .map(|(count, one, several)| counted(count, one, several));
+        let parts =
+            Vec::from_iter(counts.chain(taken.others.iter().map(|name| format!("the {name}"))));
+        text += &wrapped("taken: ", &escape(&format!("from {}: {}", taken.path, parts.join(", "))));
+    }
+    if recovery.records_from_logs > 0 {
+        let records = counted(recovery.records_from_logs, "record", "records");
+        text += &wrapped("taken: ", &format!("from the logs: {records} that no db has intact"));
+    }
+    text.extend(
+        recovery
+            .holes
+            .iter()
+            .map(|hole| wrapped("hole: ", &output::coded(&hole.message, hole.code))),
+    );
+    text
 }
 
 fn cluster(args: &args::Recover) -> Result<Cluster> {
@@ -228,6 +255,7 @@ impl Recovering<'_> {
     /// Describes the state: first in one line, and then each repair, loss and warning.
     fn report(&self) -> String {
         let Recovery { base, logs, revision, entries_applied, .. } = self.recovery;
+        let base = if self.recovery.is_joined() { "the intact parts of the inputs" } else { base };
         let with = match logs.as_slice() {
             [] => String::new(),
             logs => format!(" with the log of {}", logs.join(" and ")),
@@ -242,6 +270,7 @@ impl Recovering<'_> {
                 ("RECOVERED", "it has all that the inputs hold, but later writes may be missing")
             }
             true => ("RECOVERED", "nothing that an input holds is left out"),
+            false if !self.recovery.holes.is_empty() => ("RECOVERED WITH HOLES", "see below"),
             false if self.recovery.left_out.is_empty() => ("RECOVERED WITH DOUBT", "see below"),
             false => ("RECOVERED WITH LOSS", "see below"),
         };
@@ -254,6 +283,7 @@ impl Recovering<'_> {
             &escape(&format!("revision {revision} from {base}{with}, {applied} applied; {what}")),
         );
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
+        text += &joined(self.recovery);
         for repair in &self.recovery.repairs {
             text += &wrapped("repaired: ", &escape(&doctor::cause(repair).message));
         }
@@ -264,6 +294,15 @@ impl Recovering<'_> {
             let (lead, words) =
                 loss.message.split_at(loss.message.find(": ").map_or(0, |at| at + 2));
             text += &wrapped(lead, &escape(words));
+        }
+        if let Some(Recovery { revision, keys: Some(keys), .. }) = &self.found.answer.salvage {
+            let keys = counted(*keys, "key", "keys");
+            text += &wrapped(
+                "note: ",
+                &format!(
+                    "--salvage writes revision {revision} with {keys} instead, which has holes; doctor names them"
+                ),
+            );
         }
         for line in
             self.recovery.ledger.iter().filter(|it| self.args.evidence.verbose && !it.is_open())

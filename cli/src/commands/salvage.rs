@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    finding::{Finding, Place, Severity, counted},
+    finding::{Code, Finding, Place, Severity, counted},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
     salvage::{BucketFrom, LostPages, LostRecord, Sizing},
@@ -105,6 +105,11 @@ fn simple(answer: &Salvaged) -> String {
         (true, _) => "nothing is lost",
         (false, true) => "AS DAMAGED AS ITS SOURCE",
         _ if answer.wal.replaces_db => "THE DB IS DAMAGED, but its WAL has every entry",
+        _ if answer.wal.records_supplied > 0
+            && answer.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
+        {
+            "THE DB IS DAMAGED, but its WAL has the lost values"
+        }
         (false, false) => "DATA IS LOST OR DOUBTFUL",
     };
     let path = escape(&output.path.display().to_string());
@@ -161,6 +166,12 @@ fn sources(answer: &Salvaged) -> String {
     for bucket in report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree) {
         let (name, from) = (for_terminal(bucket.name.as_bytes()), bucket.from.as_str());
         text += &format!("  bucket {name}: {} records, {from}\n", bucket.records);
+    }
+    if answer.wal.records_supplied > 0 {
+        text += &format!(
+            "  WAL: {} that the db had lost\n",
+            counted(answer.wal.records_supplied, "record", "records")
+        );
     }
     match (&answer.wal.not_applied, answer.wal.after_index) {
         (Some(why), _) => text += &format!("  WAL: NOT APPLIED: {}\n", escape(why)),

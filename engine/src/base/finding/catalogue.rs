@@ -716,4 +716,12 @@ catalogue! {
     RefusingRelease("refusing-release", Member, [Warning],
         "The versions or the members in the db, or a request in the log, stop this release. Unless you name one, it is the release that wrote last. No data is lost.",
         "Start a release that the finding names as starting, or recover a new cluster for the release that you need.", [Info, Recover]),
+    /// No input has an intact copy of some records or entries.
+    NoIntactCopy("no-intact-copy", Cluster, [Damage, Warning],
+        "The damaged copies were joined, and all lack the same part. The newest state may miss keys, have old values, or have keys that were deleted.",
+        "Pass more members, backups or archives: even an old or damaged one can fill the hole. Otherwise choose between an older consistent state and the newest one with its holes.", [DiagnoseAll, Recover]),
+    /// The copies do not show which record is right.
+    NotSettled("not-settled", Cluster, [Damage, Warning],
+        "Intact copies differ, and neither a log nor a majority of members decides. Or the only copy of a value looks overwritten. Or only a log has the value, and no log has a key's version and create revision.",
+        "Pass more members. Otherwise check the named keys after the recovery. Kubernetes uses neither the version nor the create revision.", [DiagnoseAll]),
 }

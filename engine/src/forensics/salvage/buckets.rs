@@ -22,6 +22,8 @@ pub(super) struct SmallBucket<'a> {
     pub(super) records: Records,
     pub(super) from: BucketFrom,
     pub(super) gaps: Vec<Gap<'a>>,
+    /// Whether a leaf has a damaged record.
+    pub(super) has_misfits: bool,
 }
 
 /// Returns the names of all buckets other than `key`: etcd's own, and those in `named`, which a root lists.
@@ -56,15 +58,16 @@ impl<'a> SmallBucket<'a> {
                 return Ok(bucket);
             }
         };
-        let mut whole = bucket.gaps.is_empty();
+
         for piece in leaves.into_iter().flat_map(Found::pieces) {
             match piece {
                 Piece::Whole(item) if fits(name, &item) => {
                     bucket.records.insert(item.key.to_vec(), item.value.to_vec());
                 }
-                _ => whole = false,
+                _ => bucket.has_misfits = true,
             }
         }
+        let whole = bucket.gaps.is_empty() && !bucket.has_misfits;
         bucket.from = if whole { BucketFrom::Tree } else { BucketFrom::PartOfTree };
         Ok(bucket)
     }

@@ -19,10 +19,12 @@
 mod adjacent;
 mod buckets;
 mod carve;
+mod commits;
 mod deprecated;
 mod doubtful;
 mod error;
 mod fate;
+mod flaw;
 mod followed;
 mod fragment;
 mod headless;
@@ -38,8 +40,10 @@ mod proof;
 mod record;
 mod report;
 mod root;
+mod rows;
 mod small;
 mod sources;
+mod standing;
 mod survey;
 mod tree_records;
 mod unfinished;
@@ -47,11 +51,13 @@ mod unknown;
 mod write;
 
 pub use carve::{Carved, Carver, Certainty, Origin};
+pub(crate) use commits::{Commit, Table};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::{CutRecord, Salvage};
 pub use doubtful::{Doubtful, doubtful};
 pub use error::Error;
 pub use fate::{Fates, State, Tier};
+pub(crate) use flaw::{Flaw, overwritten};
 pub use judged::{DamagedRecord, damaged_records};
 pub use plan::{Options, Plan, Zeros};
 pub use proof::is_continued_by;
@@ -59,6 +65,7 @@ pub use report::{
     BucketFrom, BucketReport, Doubt, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage,
     PageLosses, RecordCounts, Report, Run, SourceFacts, Tree,
 };
+pub(crate) use rows::{Held, Readable, Row, before};
 pub use survey::{Survey, WithoutKeys};
 
 pub use crate::formats::bolt::salvage::Sizing;

@@ -188,7 +188,7 @@ fn committed_to(pages: &Pages<'_>, tree: Tree, older: Option<&Followed<'_>>) -> 
 }
 
 /// Returns the revision of the compaction mark `name` in the `records` of the bucket `meta`.
-fn compaction_mark(records: &Records, name: &str) -> Option<i64> {
+pub(super) fn compaction_mark(records: &Records, name: &str) -> Option<i64> {
     Some(revision(records.get(name.as_bytes())?)?.revision.main)
 }
 

@@ -46,14 +46,19 @@ pub(super) fn is_bump(item: &Item<'_>) -> bool {
 }
 
 /// The smallest unit that a disk loses, in bytes.
-const SECTOR: usize = 512;
+pub(super) const SECTOR: usize = 512;
 
 /// Returns whether a sector of zeros begins within `part`, which must be a slice of `file`. Values rarely have one, but
 /// holes always do.
 pub(super) fn has_hole(file: &[u8], part: &[u8]) -> bool {
+    first_hole(file, part).is_some()
+}
+
+/// The offset in `file` of the first such sector.
+pub(super) fn first_hole(file: &[u8], part: &[u8]) -> Option<usize> {
     let start = usize::try_from(offset_of(file, part)).unwrap_or(usize::MAX).min(file.len());
     let mut sectors = (start.next_multiple_of(SECTOR)..start + part.len()).step_by(SECTOR);
-    sectors.any(|at| file.iter().skip(at).take(SECTOR).all(|byte| *byte == 0))
+    sectors.find(|at| file.iter().skip(*at).take(SECTOR).all(|byte| *byte == 0))
 }
 
 /// Removes the last byte of `value` if it is the length of an empty protobuf field. Many values end so, and in a large

@@ -315,6 +315,18 @@ impl Opened {
         self.unused.as_ref().map(Source::bytes)
     }
 
+    /// Another view of its db, without the entries of a member's WAL. It is empty if there is no db.
+    pub(crate) fn db_file(&self, access: Access) -> Result<Source, Error> {
+        let file = match self.report().filter(|_| self.located.member.is_some()).map(|it| it.base) {
+            Some(Base::Empty) => {
+                self.unused.as_ref().map_or(Ok(Source::from_bytes(Vec::new())), Source::try_clone)
+            }
+            Some(_) => self.open_beside(&self.located.db, access),
+            None => self.source.try_clone(),
+        };
+        file.map_err(|source| self.moved(source))
+    }
+
     /// The size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
         self.located.db.metadata().map_or(self.plain_bytes(), |file| file.len())

@@ -103,6 +103,15 @@ fn read(files: &[(SegmentName, Source)]) -> Log<'_> {
 pub type Joint = (SegmentName, Option<Metadata>, Option<u32>, Option<u32>);
 
 impl RaftFiles {
+    /// The files of the log, in order.
+    pub(crate) fn segments(&self) -> Vec<Segment<'_>> {
+        self.segments
+            .borrow_owner()
+            .iter()
+            .map(|(name, source)| Segment { name: *name, bytes: source.bytes() })
+            .collect()
+    }
+
     /// The transitions between all segments, in order. Each segment is read up to its first damage.
     pub fn joints(&self) -> Vec<Joint> {
         let mut before = None;

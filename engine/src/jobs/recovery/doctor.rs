@@ -15,7 +15,7 @@ pub use crate::recovery::diagnose::{
     Way,
     cluster::{
         Answer, Choice, DifferenceAnswer, LackingAnswer, LedgerLine, LedgerStatus, LeftOut,
-        MemberAnswer, QuorumAnswer, Recovery, Refusal, Step, Task,
+        MemberAnswer, QuorumAnswer, Recovery, Refusal, Step, Taken, Task,
     },
 };
 
@@ -36,6 +36,8 @@ pub struct Options {
     pub only_data_dirs: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each. Only a diagnosis uses it.
     pub release: Option<Server>,
+    /// Whether to take the newest state even if it has holes: [`Answer::salvage`] becomes the recovery.
+    pub salvage: bool,
 }
 
 #[cfg(feature = "kube")]
@@ -120,8 +122,10 @@ pub fn doctor_with(
     let (paths, readings) = readings(&placed(paths), &options, progress)?;
     let mut examiner =
         Examiner::new(&paths, &readings, progress, words).for_release(options.release).in_place();
-    let mut answer =
-        examiner.recovered((options.restored_with_bump, options.quota_bytes))?.1.answer;
+    let mut answer = examiner
+        .recovered((options.restored_with_bump, options.quota_bytes, options.salvage))?
+        .1
+        .answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
         let why = "leave the data dir: the next commands write to the current directory".to_owned();
         let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);

@@ -16,8 +16,8 @@ use crate::{
     recovery::diagnose::cluster::{Answer, Examined, Given, Recovered, recovered},
 };
 
-/// What no file shows: the bump of an earlier restore, and the quota of the servers.
-pub(crate) type Known = (Option<u64>, Option<u64>);
+/// What no file shows: the bump of an earlier restore, the quota of the servers, and whether holes are acceptable.
+pub(crate) type Known = (Option<u64>, Option<u64>, bool);
 
 /// Examines inputs, as often as a running server changes them. An input that never holds still is refused, and the
 /// others are judged without it.
@@ -157,7 +157,7 @@ impl<'e> Examiner<'e> {
     /// # Errors
     /// If a page turns out to be damaged after the check found it sound, or a file changed.
     pub fn answer(&self, examined: &[Examined]) -> Result<Answer, Error> {
-        Ok(self.compare(examined, (None, None))?.answer)
+        Ok(self.compare(examined, Known::default())?.answer)
     }
 
     /// Outlines can show that a state has all that the inputs have. Building on a backup, settling a difference and describing a
@@ -190,7 +190,7 @@ impl<'e> Examiner<'e> {
     fn compare(
         &self,
         examined: &[Examined],
-        (restored_with_bump, quota_bytes): Known,
+        (restored_with_bump, quota_bytes, salvage): Known,
     ) -> Result<Recovered, Error> {
         let reading = self.readings.first().map(Options::for_file).unwrap_or_default();
         let with_neighbours = self.diagnoses && self.release.is_none();
@@ -199,6 +199,7 @@ impl<'e> Examiner<'e> {
             with_neighbours,
             restored_with_bump,
             quota_bytes,
+            salvage,
             unread: self.unread(),
         };
         Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)

@@ -3,16 +3,18 @@
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
-    align::Fit,
+    align::{Fit, fit},
     line::{LedgerLine, LedgerStatus},
     logs::{HIGHEST, highest_named},
     parts::{Error, Holder, Input},
     proof::{Joint, Proof, Reach},
     remains::Remains,
     stored::Stored,
+    trail::Trail,
 };
 use crate::{
     base::progress::Progress,
+    formats::pb::wire::EntryRef,
     input::datadir::is_empty_dir,
     input::member::{Base, Opened, Options, RunLog},
 };
@@ -26,6 +28,8 @@ pub struct State<'s> {
     pub joints: &'s [Joint],
     /// Whether the caller says that the cluster was restored from that db.
     pub is_vouched: bool,
+    /// If it is joined from parts of several inputs: its entries. It then has no base, so every input needs evidence.
+    pub joined: Option<&'s [EntryRef<'s>]>,
 }
 
 /// What a state has of its inputs.
@@ -55,10 +59,16 @@ impl Ledger {
         let runs: Vec<Option<RunLog>> = inputs.iter().map(run).collect::<Result<_, _>>()?;
         let holders = inputs.iter().zip(&runs).enumerate();
         let holders = holders.map(|(place, (input, run))| Holder::of(place, input, run.as_ref()));
-        let holders: Vec<Holder<'_>> = holders.collect::<Result<_, _>>()?;
+        let mut holders: Vec<Holder<'_>> = holders.collect::<Result<_, _>>()?;
+        holders.extend(state.joined.map(|entries| {
+            let log = Some(Trail { entries: entries.to_vec(), ..Trail::default() });
+            Holder { place: inputs.len(), log, ..Holder::default() }
+        }));
         let stored = Stored::of(state.opened)?;
         let is_from_log = state.opened.report().is_some_and(|report| report.base == Base::Empty)
-            || holders.get(state.base).is_some_and(|base| base.is_from_log);
+            || holders
+                .get(state.base)
+                .is_some_and(|base| base.is_from_log && state.joined.is_none());
         let reaches = vec![None; holders.len()];
         let mut proof = Proof {
             state: &stored,
@@ -89,7 +99,10 @@ impl Ledger {
                 }
             }
             match input.opened {
-                Ok(opened) => ledger.inside(&proof, (opened, is_whole), inputs, options)?,
+                Ok(opened) => {
+                    ledger.lost_commit(&proof, holder, opened, options)?;
+                    ledger.inside(&proof, (opened, is_whole), inputs, options)?;
+                }
                 Err(why) => ledger.unread(input.path, why),
             }
             for line in ledger.lines.iter_mut().skip(from) {
@@ -112,6 +125,14 @@ impl Ledger {
         inputs: &[Input<'_>],
     ) -> Result<BTreeMap<usize, LedgerLine>, Error> {
         const APPLIED: &str = "the state has applied its entries";
+        if let Some(entries) = state.joined {
+            let own = proof.state;
+            let ends_there = entries.last().is_some_and(|last| last.index == own.index);
+            if !ends_there || fit(own, own.revision, entries)? != Fit::No {
+                proof.learn(inputs.len(), Reach::tied(own.index, APPLIED));
+            }
+            return Ok(BTreeMap::new());
+        }
         let holders = proof.holders;
         let base = inputs.get(state.base).and_then(|input| input.opened.ok());
         let own = base.and_then(|base| Joint::of(state.base, base));
@@ -301,6 +322,7 @@ fn dbs(proof: &mut Proof<'_, '_>, state: &State<'_>) -> Result<BTreeMap<usize, L
         let known = reach(proof, holder.place);
         // Another log may have replaced the last entries of its own.
         let is_base = holder.place == state.base
+            && state.joined.is_none()
             && (!holder.is_replayed || known.is_some_and(|reach| reach.index >= db.index));
         let (line, reach) = match is_base {
             true => (LedgerLine::contained("the state begins with it"), known),

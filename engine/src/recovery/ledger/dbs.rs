@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     align::Fit,
+    leaves::is_overwritten,
     line::{LedgerLine, LedgerStatus},
     parts::Holder,
     proof::{Proof, Reach, explain},
@@ -13,6 +14,7 @@ use super::{
 };
 use crate::{
     base::finding::counted,
+    formats::bolt::salvage::Pages,
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{Error, Record, is_readable},
     keyspace::schema::bucket,
@@ -238,6 +240,12 @@ impl Pair<'_> {
     fn is_settled(&self, disputed: &BTreeSet<Subject>) -> Result<bool, Error> {
         for subject in disputed.iter().filter(|_| !(self.proof.is_from_log && self.is_logged())) {
             let other = self.old.value(subject)?;
+            if let (bucket::KEY, Some(file), Some(other), Some(own)) =
+                (subject.0, self.holder.pages, other, self.new.value(subject)?)
+                && is_overwritten(&Pages::open(file), other, own)
+            {
+                continue;
+            }
             let is_logged = |value: Option<&[u8]>| {
                 let kv = value
                     .filter(|_| subject.0 == bucket::KEY)
@@ -260,10 +268,21 @@ impl Pair<'_> {
         is_damage: bool,
     ) -> Result<LedgerLine, Error> {
         if is_damage || (!found.is_forked && found.keys.len() == 1 && first < found.newest) {
-            let reason = format!(
-                "the state has another record at revision {first}, and nothing shows which of them is damaged"
-            );
-            return Ok(LedgerLine::left_out(reason).with_keys(&found.keys));
+            let mut is_likelier =
+                is_damage && self.holder.voice().is_none() && self.at.1 <= self.new.revision;
+            for subject in &found.disputed {
+                is_likelier &= self.proof.outnumbers(subject, self.old.value(subject)?)?;
+            }
+            let differs = format!("the state has another record at revision {first}");
+            let line = match is_likelier {
+                true => LedgerLine::unknown(format!(
+                    "{differs}, which is not settled: most files agree with it, but a backup has no vote"
+                )),
+                false => LedgerLine::left_out(format!(
+                    "{differs}, and nothing shows which of them is damaged"
+                )),
+            };
+            return Ok(LedgerLine { is_disputed: true, ..line.with_keys(&found.keys) });
         }
         let shared = if found.newest < first { found.newest.max(1) } else { first - 1 };
         Ok(LedgerLine {

@@ -11,7 +11,7 @@ use super::{
     trail::Trail,
 };
 use crate::{
-    base::limits::Limits,
+    base::{finding::Code, limits::Limits},
     formats::wal::{Log, Segment, SegmentName},
     input::datadir,
     input::member::{self, Opened, Options, RunLog},
@@ -81,6 +81,32 @@ impl Ledger {
             self.saw(part.last_revision.unwrap_or_default());
             self.is_unbounded |= line.is_open() && part.last_revision.is_none();
             self.add(&part.path, if part.last_revision.is_some() { "delta" } else { "file" }, line);
+        }
+        Ok(())
+    }
+
+    /// A member goes on from the older of its meta pages if the other is lost. If its log has lost its end too, only the pages of
+    /// that commit show its last writes.
+    pub(super) fn lost_commit(
+        &mut self,
+        proof: &Proof<'_, '_>,
+        holder: &Holder<'_>,
+        opened: &Opened,
+        options: &Options,
+    ) -> Result<(), Error> {
+        if holder.remains.is_some() || opened.report().is_none() || holder.is_from_log {
+            return Ok(());
+        }
+        let is_torn = opened.file_findings().iter().any(|it| it.code == Code::TornMeta)
+            || opened.database()?.metas().slots.iter().any(Result::is_err);
+        let Some(file) = is_torn.then(|| opened.db_file(options.access)).transpose()? else {
+            return Ok(());
+        };
+        let remains = Remains::read(proof, file.bytes())?;
+        let line = remains.line(proof, true)?;
+        if line.revisions.is_some() && remains.highest > holder.db.as_ref().map(|db| db.revision) {
+            self.saw(remains.highest.unwrap_or_default());
+            self.add(&holder.path, "db", line);
         }
         Ok(())
     }

@@ -71,6 +71,9 @@ pub struct LedgerLine {
     /// Whether it is contained although some of its records differ.
     #[serde(skip)]
     pub(crate) is_outvoted: bool,
+    /// Whether it is open because one of two copies of a record is damaged.
+    #[serde(skip)]
+    pub(crate) is_disputed: bool,
 }
 
 impl LedgerLine {

@@ -16,6 +16,7 @@ mod account;
 mod align;
 mod dbs;
 mod inside;
+mod leaves;
 mod line;
 mod logs;
 mod parts;

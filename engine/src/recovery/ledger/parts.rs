@@ -43,6 +43,8 @@ pub struct Holder<'a> {
     /// The sound db, with the entries of the log up to its index if `is_replayed`.
     pub db: Option<Stored<'a>>,
     pub is_replayed: bool,
+    /// The file of `db`, if it has no checksum and its records have pages of their own.
+    pub pages: Option<&'a [u8]>,
     /// If `db` has entries that may not be committed, the index and the revision before them.
     pub committed: Option<(u64, i64)>,
     /// A db file that may have more than `db`, or takes its place.
@@ -65,6 +67,10 @@ impl<'a> Holder<'a> {
         let report = opened.report();
         let db = opened.database().ok().filter(|_| input.is_sound);
         holder.db = db.map(|_| Stored::of(opened)).transpose()?;
+        let keys = holder.db.as_ref().and_then(|db| db.space.bucket());
+        let has_pages = keys.is_some_and(|keys| matches!(keys.root(), bolt::bucket::Root::Page(_)))
+            && opened.outline().is_none();
+        holder.pages = (has_pages && !opened.is_snapshot()).then(|| opened.bytes());
         holder.is_replayed = opened.entries_applied().is_some();
         holder.is_from_log = report.is_some_and(|report| report.base == Base::Empty);
         let open = report.filter(|report| report.entries_uncommitted() > 0);
@@ -90,8 +96,8 @@ impl<'a> Holder<'a> {
         Ok(holder)
     }
 
-    /// The member that it belongs to, or else the input. Two copies of one member can have the same flipped bit.
-    pub fn voice(&self) -> Result<MemberId, usize> {
-        self.log.as_ref().and_then(|log| log.owner).ok_or(self.place)
+    /// The member that it belongs to. A backup or a copy can inherit a member's flipped bit, so it has no vote of its own.
+    pub fn voice(&self) -> Option<MemberId> {
+        self.log.as_ref()?.owner
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     align::{Fit, fit},
+    leaves::copies,
     parts::Holder,
     stored::Stored,
     subjects::{self, Subject},
@@ -167,7 +168,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         named.filter_map(request).any(|request| request.writes().any(is_it))
     }
 
-    /// Whether at least two members or backups have the state's copy of a record, and fewer have the `other` one.
+    /// Whether at least two members have the state's copy of a record, and fewer have the `other` one.
     pub fn outvotes(&self, subject: &Subject, other: Option<&[u8]>) -> Result<bool, Error> {
         let own = self.state.value(subject)?;
         let (mut pro, mut contra) = (BTreeSet::new(), BTreeSet::new());
@@ -175,11 +176,32 @@ impl<'p, 'a> Proof<'p, 'a> {
             let value = db.value(subject)?;
             // An earlier db may lack a record for a good reason.
             if value.is_some() || db.index == self.state.index {
-                pro.extend((value == own).then(|| one.voice()));
-                contra.extend((value == other).then(|| one.voice()));
+                pro.extend(one.voice().filter(|_| value == own));
+                contra.extend(one.voice().filter(|_| value == other));
+            }
+        }
+        for (voice, file) in self
+            .holders
+            .iter()
+            .filter_map(|one| one.voice().zip(one.remains))
+            .filter(|_| subject.0 == bucket::KEY)
+        {
+            for value in copies(file, &subject.1, self.progress)? {
+                pro.extend((Some(value) == own).then_some(voice));
+                contra.extend((Some(value) == other).then_some(voice));
             }
         }
         Ok(pro.len() > contra.len().max(1))
+    }
+
+    /// Whether more files have the state's copy of a record than the `other` one. They may all have inherited it.
+    pub fn outnumbers(&self, subject: &Subject, other: Option<&[u8]>) -> Result<bool, Error> {
+        let (own, mut lead) = (self.state.value(subject)?, 0);
+        for db in self.holders.iter().filter_map(|one| one.db.as_ref()) {
+            let value = db.value(subject)?;
+            lead += i64::from(value == own) - i64::from(value == other);
+        }
+        Ok(lead > 0 && own.is_some() && other.is_some())
     }
 
     /// Whether `log` continues the db that it was applied to. `backup` is the first db of the state, and `is_vouched` whether the

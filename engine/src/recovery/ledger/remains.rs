@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    leaves::is_overwritten,
     line::{LedgerLine, NAMED},
     proof::Proof,
     stored::Stored,
@@ -38,6 +39,10 @@ pub struct Remains<'a> {
     disputed: BTreeMap<&'a [u8], (&'a [u8], KeyValueRef<'a>)>,
     /// What the tree says, if its ends and its small buckets can be read.
     tree: Option<Stored<'a>>,
+    /// Raft index and term of its last entry, if they can be read.
+    position: Option<(u64, Option<u64>)>,
+    /// Whether no later commit can be hidden by a lost meta page.
+    has_metas: bool,
 }
 
 impl<'a> Remains<'a> {
@@ -47,6 +52,8 @@ impl<'a> Remains<'a> {
         let has_metas = db.filter(|db| db.metas().slots.iter().all(Result::is_ok));
         let meta = db.and_then(|db| MetaRecords::read(&Store::new(db)).ok());
         let mut found = Self {
+            position: meta.as_ref().and_then(|(meta, _)| Some((meta.consistent_index?, meta.term))),
+            has_metas: has_metas.is_some(),
             highest: meta.map(|(meta, _)| meta.compact_revision()).filter(|mark| *mark > 0),
             tree: has_metas.and_then(|db| Stored::read(db).ok()),
             ..Self::default()
@@ -70,6 +77,9 @@ impl<'a> Remains<'a> {
                     found.later = Some((first.min(main), last.max(main)));
                     found.keys.extend(Some(kv.key).filter(|key| is_readable(key)));
                 } else if let Some(own) = state.item(item.key)? {
+                    if item.value != own.value && is_overwritten(&pages, item.value, own.value) {
+                        continue;
+                    }
                     let own = Record::decode(&own)?.kv;
                     found.foreign.extend((own.key != kv.key).then_some(main));
                     if (own.key, own.lease) == (kv.key, kv.lease)
@@ -110,6 +120,16 @@ impl<'a> Remains<'a> {
                 && tree.revision < proof.state.revision
                 && tree.may_precede((tree.index, tree.revision), proof.state)
         };
+        // etcd 3.4 changes its leases without a new index.
+        let has_subjects = self.tree.as_ref().map_or(proof.state.term.is_some(), |tree| {
+            tree.revision == proof.state.revision
+                && tree.subjects.differing(&proof.state.subjects).is_empty()
+        });
+        let is_level = self.has_metas
+            && has_subjects
+            && self.shared > 0
+            && self.foreign.is_empty()
+            && self.position == Some((proof.state.index, proof.state.term));
         Ok(if !unsettled.is_empty() {
             LedgerLine::unknown(
                 "it is damaged, but nothing shows that the state's other values are the right ones",
@@ -118,6 +138,10 @@ impl<'a> Remains<'a> {
         } else if is_covered {
             LedgerLine::contained(
                 "the state has every entry of its member's log, and none of its pages has a later revision",
+            )
+        } else if is_level {
+            LedgerLine::contained(
+                "it is damaged, but it ends with the same entry as the state, and has no other records",
             )
         } else if self.tree.as_ref().is_some_and(is_earlier) {
             LedgerLine::contained(
@@ -138,6 +162,6 @@ impl<'a> Remains<'a> {
 
     /// Raft index of its last entry, if that can be read.
     pub fn index(&self) -> Option<u64> {
-        self.tree.as_ref().map(|tree| tree.index)
+        self.position.map(|(index, _)| index)
     }
 }

@@ -94,6 +94,21 @@ impl Tree {
         Ok(())
     }
 
+    /// Appends a leaf that exists already, with these `first` and `last` keys. `first` must have been passed to [`Tree::accept`].
+    pub(super) fn adopt<W: Write>(
+        &mut self,
+        out: &mut Output<W>,
+        page: PageId,
+        (first, last): (&[u8], &[u8]),
+    ) -> Result<(), WriteError> {
+        if self.leaf.count() > 0 {
+            let written = self.leaf.write(out)?;
+            self.add_child(out, 0, written)?;
+        }
+        last.clone_into(&mut self.last_key);
+        self.add_child(out, 0, Written { first_key: first.to_vec(), page })
+    }
+
     /// Adds a written page to the unfinished branch at `level`. Writes that branch if it is full, and continues one
     /// level up.
     fn add_child<W: Write>(

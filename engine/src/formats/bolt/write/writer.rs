@@ -60,17 +60,23 @@ impl<W: Write + Seek> Writer<W> {
         // Pages 0 and 1 stay empty until the metas are written.
         out.seek(SeekFrom::Start(2 * u64::from(options.page_size.bytes())))
             .map_err(|source| WriteError::Io { page: PageId(2), source })?;
-        let mut out = Output::new(out, options.page_size, PageId(2));
-        let freelist = match options.freelist {
+        let mut writer = Self::after(out, options, PageId(2));
+        writer.freelist = match options.freelist {
             FreelistKind::Absent => None,
-            FreelistKind::Stored => Some(out.freelist(std::iter::empty())?),
+            FreelistKind::Stored => Some(writer.out.freelist(std::iter::empty())?),
         };
+        Ok(writer)
+    }
+
+    /// Writes only the pages from `first` on to `out`, and no freelist. A bucket can adopt leaves among the earlier pages.
+    pub(crate) fn after(out: W, options: Options, first: PageId) -> Self {
+        let out = Output::new(out, options.page_size, first);
         let root = Open {
             name: BucketName::default(),
             sequence: options.root_sequence,
             tree: tree(&options, options.root_fill),
         };
-        Ok(Self { options, out, freelist, open: vec![root] })
+        Self { options, out, freelist: None, open: vec![root] }
     }
 
     /// Opens the top-level bucket `name`, which must be greater than the previous one.
@@ -164,6 +170,14 @@ impl<W: Write> BucketWriter<'_, W> {
         let bucket = &mut self.writer.open[self.depth];
         bucket.tree.accept(&bucket.name, key, value.len())?;
         bucket.tree.put(&mut self.writer.out, 0, key, value)
+    }
+
+    /// Adds all entries of the existing leaf at `page`. `ends` are its first and last key.
+    pub(crate) fn adopt(&mut self, page: PageId, ends: (&[u8], &[u8])) -> Result<(), WriteError> {
+        self.writer.close_to(self.depth)?;
+        let bucket = &mut self.writer.open[self.depth];
+        bucket.tree.accept(&bucket.name, ends.0, 0)?;
+        bucket.tree.adopt(&mut self.writer.out, page, ends)
     }
 
     /// Opens the nested bucket `name`, which must be greater than the previous key.

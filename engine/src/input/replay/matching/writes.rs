@@ -14,12 +14,12 @@ pub fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
 }
 
 /// Whether `put` keeps the old value or lease, so that the log does not show its record.
-pub(super) fn keeps(put: &PutRequest) -> bool {
+pub fn keeps(put: &PutRequest) -> bool {
     put.ignore_value || put.ignore_lease
 }
 
 /// Whether `put` depends neither on the old record nor on a lease.
-pub(super) fn is_plain(put: &PutRequest) -> bool {
+pub fn is_plain(put: &PutRequest) -> bool {
     put.lease == 0 && !keeps(put)
 }
 

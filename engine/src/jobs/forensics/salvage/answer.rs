@@ -82,9 +82,16 @@ pub struct LogUse {
     /// numbers of records and the lost pages still describe the damaged db.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_db: bool,
+    /// Number of records that the db had lost, and the WAL gave.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub records_supplied: u64,
     /// Why the WAL was not applied; `None` if it was, or if there was none to apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_applied: Option<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 fn output<S: Serializer>(output: &Output, serializer: S) -> Result<S::Ok, S::Error> {
@@ -151,6 +158,9 @@ impl Salvaged {
 
     /// Returns whether nothing is lost or doubtful. Some records may still be as damaged as they are in the source.
     pub fn is_all_there(&self) -> bool {
-        self.report.is_whole() && self.doubtful.is_empty() && self.wal.not_applied.is_none()
+        self.report.is_whole()
+            && self.doubtful.is_empty()
+            && self.wal.not_applied.is_none()
+            && self.wal.records_supplied == 0
     }
 }

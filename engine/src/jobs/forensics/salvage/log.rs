@@ -17,7 +17,7 @@ use crate::{
 /// The WAL of a damaged member.
 pub(super) struct MemberLog {
     files: MemberFiles,
-    raft: RaftFiles,
+    pub(super) raft: RaftFiles,
 }
 
 impl MemberLog {
@@ -144,7 +144,7 @@ impl Saved {
             entries_replayed: report.applied,
             after_index: Some(report.consistent_index),
             replaces_db: report.base == Base::Empty,
-            not_applied: None,
+            ..LogUse::default()
         };
         let committed = Committed {
             entries_uncommitted: report.entries_uncommitted(),

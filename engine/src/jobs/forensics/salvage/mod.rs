@@ -1,9 +1,10 @@
 //! Saves the readable data of a damaged database into a db file, or into data dirs on which a server starts.
 //!
 //! Start reading at [`salvage()`]. `log` applies the member's WAL if it continues from the saved db, and `rebuilt`
-//! uses a complete WAL instead of the db. `place` handles the output location.
+//! uses a complete WAL instead of the db. `filled` takes lost records from any other WAL. `place` handles the output location.
 
 mod answer;
+mod filled;
 mod judged;
 mod log;
 mod named;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     Salvaged,
     answer::Made,
+    filled::Filled,
     judged::Judged,
     log::{Connected, MemberLog, Saved},
     place::{DbFile, Destination, Place},
@@ -130,23 +131,41 @@ impl Salvaging<'_> {
             limits: options.limits,
         };
         let (file, saved, report) = self.save(survey, wanted, place)?;
-        let rebuilt = match log.is_some() && !report.keys_are_whole() && !options.include_freed {
-            true => rebuilt(input, saved.bytes(), &report, options, progress)?,
-            false => None,
+        let lacking = files.as_ref().filter(|_| !report.keys_are_whole() && !options.include_freed);
+        let rebuilt = lacking
+            .map(|_| rebuilt(input, saved.bytes(), &report, options, progress))
+            .transpose()?
+            .flatten();
+        let rebuilt = rebuilt.as_ref().and_then(|it| Some((it, it.report()?)));
+        let filled = lacking
+            .filter(|_| rebuilt.is_none())
+            .map(|log| Filled::of(input, &log.raft, options, progress))
+            .transpose()?
+            .flatten();
+        let instead = |bytes: &[u8]| {
+            let survey = Survey::read(bytes, progress).map_err(|it| self.name(it))?;
+            self.save(survey, salvage::Options { zeros: Zeros::Data, ..wanted }, place)
         };
-        let (file, saved, report) = match rebuilt.as_ref().and_then(|it| Some((it, it.report()?))) {
-            None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
-            Some((opened, replay)) => {
+        let (file, saved, report) = match (rebuilt, &filled) {
+            (None, None) => {
+                (file, Saved::with_log(saved, log, &report, options, progress)?, report)
+            }
+            (Some((opened, replay)), _) => {
                 drop((saved, file));
-                let survey = Survey::read(opened.bytes(), progress).map_err(|it| self.name(it))?;
-                let wanted = salvage::Options { zeros: Zeros::Data, ..wanted };
-                let (file, saved, whole) = self.save(survey, wanted, place)?;
+                let (file, saved, whole) = instead(opened.bytes())?;
                 opened.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
+            }
+            (None, Some(filled)) => {
+                drop((saved, file));
+                let (file, saved, whole) = instead(filled.db.bytes())?;
+                filled.db.check()?;
+                (file, filled.saved(saved), report.replaced_by(&whole))
             }
         };
         files.iter().try_for_each(MemberLog::check)?;
         let mut judged = Judged::new(&saved, report, options, progress)?;
+        filled.iter().try_for_each(|filled| filled.add_doubts(&mut judged, options, progress))?;
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
             judged

@@ -49,11 +49,12 @@ use crate::{
 };
 
 /// What is wrong with a member whose log continues another db. The state does not have that damage.
-const LOST_DB: [Code; 7] = [
+const LOST_DB: [Code; 8] = [
     Code::DbBlank,
     Code::DbDamaged,
     Code::DbMissing,
     Code::DbUnreadable,
+    Code::HotCopy,
     Code::LogOnly,
     Code::RestoredLog,
     Code::WalPurged,
@@ -98,7 +99,7 @@ pub fn find(
         examiner = examiner.in_place();
     }
     let (mut examined, recovered) =
-        examiner.recovered((options.restored_with_bump, options.quota_bytes))?;
+        examiner.recovered((options.restored_with_bump, options.quota_bytes, options.salvage))?;
     if let Some(error) = examiner.into_unread() {
         return Err(error);
     }
@@ -153,13 +154,15 @@ impl Found {
             let is_repaired = it.code == Code::WriteNotInDb && it.severity == Severity::Damage;
             let is_lent = !recovery.logs.is_empty()
                 && self.answer.members.iter().any(|one| one.findings.contains(it))
-                && LOST_DB.contains(&it.code);
+                && (LOST_DB.contains(&it.code)
+                    || matches!(it.place, Place::Page { .. } | Place::Element { .. }));
             let is_left_out = is_loss(it) || (it.code == Code::StrayData && !recovery.is_whole());
             is_repaired
                 || is_lent
                 || is_left_out
                 || recovery.repairs.contains(it)
                 || recovery.unsettled.contains(it)
+                || it.code == Code::NoIntactCopy
                 || OF_OLD_FILES.contains(&it.code)
         };
         // A difference that may be a refused write is only a note, but nothing settles it.
@@ -174,7 +177,10 @@ impl Found {
             .state
             .as_ref()
             .is_some_and(|state| state.located().member.is_some() || state.report().is_some());
+        let has_joined_logs =
+            recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some());
         if !has_log
+            && !has_joined_logs
             && !self.is_at_moment()
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {

@@ -26,6 +26,9 @@ pub struct Answer {
     pub next_step: Option<String>,
     /// The best state that the paths give, or `None` if there is none to recover.
     pub recovery: Option<Recovery>,
+    /// A newer state that has holes. A recovery only writes it on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub salvage: Option<Recovery>,
     /// If there is none because the paths contradict each other: the states to choose from, and what each would lose.
     pub choices: Vec<Choice>,
     /// The path to recover from, or `None` if no choice would be right.

@@ -8,9 +8,9 @@ use super::{
     contents::Held,
     facts::StateFacts,
     inputs::{Inputs, space},
+    proposal::Proposal,
     recovery::{Choice, LeftOut, Recovery},
-    rules::Proposal,
-    survey::Alone,
+    survey::{Alone, Kinship},
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -46,6 +46,8 @@ pub(super) enum Obstacle {
 pub(super) struct Checked {
     /// `None` if no state was chosen, or there is an obstacle.
     pub recovery: Option<Recovery>,
+    /// A newer state with holes.
+    pub salvage: Option<Recovery>,
     pub obstacle: Option<Obstacle>,
     pub origin: Option<Origin>,
     /// The entries that the state lacks or may lack, also those that were never acknowledged.
@@ -59,6 +61,11 @@ pub(super) struct Checked {
 }
 
 impl Checked {
+    /// The state with holes that the steps offer. For the only input, if that gives no other state, a salvage says more.
+    pub fn offered(&self, inputs: usize) -> Option<&Recovery> {
+        self.salvage.as_ref().filter(|_| inputs > 1 || self.recovery.is_some())
+    }
+
     /// Whether the check found no loss.
     pub fn is_whole(&self) -> bool {
         self.recovery.as_ref().is_none_or(Recovery::is_whole)
@@ -71,7 +78,12 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     let unsure = best.unsure.map(|(place, why)| Obstacle::Unsure(place, why));
     let obstacle = unread.map(Obstacle::Unread).or(unsure);
     let (choices, apart) = (best.choices.clone(), best.apart.clone());
-    let checked = Checked { obstacle, choices, apart, ..Checked::default() };
+    let offered =
+        best.salvage.as_ref().filter(|_| obstacle.is_none() && best.survey.kinship == Kinship::One);
+    let salvage = offered
+        .and_then(|one| Some(recovery(inputs, one, one.lead.facts(inputs)?.state.as_ref()?)))
+        .transpose()?;
+    let checked = Checked { salvage, obstacle, choices, apart, ..Checked::default() };
     let chosen = best.chosen.as_ref().and_then(|one| {
         let facts = one.lead.facts(inputs)?;
         Some((one, facts, facts.state.as_ref()?))
@@ -136,7 +148,12 @@ fn recovery(
     let is_unbounded =
         ledger.is_unbounded || lead.origin.is_some_and(|origin| origin.bump.is_none());
     let gap = ledger.highest.abs_diff(state.revision) + if is_unbounded { UNKNOWN_BUMP } else { 0 };
+    let mending = lead.mending.clone().unwrap_or_default();
     let mut recovery = Recovery {
+        taken: mending.taken,
+        records_from_logs: mending.from_logs,
+        holes: mending.holes,
+        doubtful_keys: mending.doubtful_keys,
         rule: lead.rule(inputs),
         base: inputs.path(lead.base),
         logs: lead.joints.iter().map(|joint| inputs.path(joint.place)).collect(),

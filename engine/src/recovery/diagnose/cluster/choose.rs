@@ -10,8 +10,9 @@ use super::{
     file::{FileStanding, beside},
     history::{Relation, relate},
     inputs::Inputs,
+    proposal::Proposal,
     recovery::Choice,
-    rules::{Proposal, Proposals},
+    rules::Proposals,
     states::States,
     survey::{Kinship, Parting, Survey},
 };
@@ -25,6 +26,8 @@ use crate::{
 pub(super) struct Best {
     /// The state, or `None` if none would be right.
     pub chosen: Option<Proposal>,
+    /// A newer state with holes, unless the caller has asked for that.
+    pub salvage: Option<Proposal>,
     /// Without a state: those among which the user must choose.
     pub choices: Vec<Choice>,
     /// The comparison of the logs with the state.
@@ -45,7 +48,11 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
     let repaired = (!states.is_empty()).then(|| states.contents(inputs, &survey)).transpose()?;
     let mut survey = survey.corrected(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
     survey.apply_contents(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
-    let Proposals { mut all, unsure, .. } = Proposals::of(inputs, (&survey, &contents), states)?;
+    let Proposals { mut all, mut salvage, unsure, .. } =
+        Proposals::of(inputs, (&survey, &contents), states)?;
+    if let Some(wanted) = salvage.take_if(|_| inputs.given.salvage) {
+        all = vec![wanted];
+    }
 
     let rivals = rivals(inputs, &all);
     let is_member = |one: &Proposal| {
@@ -74,6 +81,7 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
 
     let mut best = Best {
         chosen: None,
+        salvage,
         choices: Vec::new(),
         survey,
         contents,
@@ -110,7 +118,7 @@ fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Propo
     let mut sorted = Vec::from_iter(all.iter().enumerate());
     sorted.sort_by_key(|(_, one)| {
         let facts = one.lead.facts(inputs);
-        let position = facts.and_then(|it| it.state.as_ref()).map(|it| (it.revision, it.contained));
+        let position = one.position(inputs);
         // Two backups of etcd 3.4 that differ only in leases have the same index.
         let written = one.lead.opened(inputs).and_then(|it| Some(it.database().ok()?.meta().txid));
         (Reverse((position, written)), facts.map(|it| &it.path))

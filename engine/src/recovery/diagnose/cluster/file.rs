@@ -3,7 +3,7 @@
 use super::{
     contents::{Differing, Held},
     inputs::{Inputs, space},
-    rules::Proposal,
+    proposal::Proposal,
 };
 use crate::{keyspace::mvcc::Error, recovery::diagnose::compare, recovery::ledger::LedgerStatus};
 

@@ -22,6 +22,8 @@ pub(crate) struct Given {
     pub restored_with_bump: Option<u64>,
     /// The quota of the new cluster's servers.
     pub quota_bytes: Option<u64>,
+    /// Whether the caller prefers the newest state, even with holes.
+    pub salvage: bool,
     /// Whether the answer names the neighbouring releases that refuse a data dir.
     pub with_neighbours: bool,
     /// The inputs that could not be read, and may hold more than the others.

@@ -108,9 +108,10 @@ pub(super) fn judge_checked(
         summary,
         next_step: next.first,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
+        salvage: checked.salvage.clone(),
         recover_from: gathered.survey.chosen.map(|chosen| gathered.path(chosen)),
         db_from: gathered.survey.pair.map(|pair| gathered.path(pair.db)),
-        reason: reason(gathered),
+        reason: reason(gathered, checked),
         quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
         findings: found,
         next: next.steps,
@@ -187,8 +188,12 @@ fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) 
     found.push(Finding::warning(Code::RestoreUnknown, Place::File, message));
 }
 
-fn reason(gathered: &Gathered<'_>) -> Option<String> {
+fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let chosen = gathered.chosen()?;
+    if let Some(joined) = checked.recovery.as_ref().filter(|it| it.is_joined()) {
+        let paths = Vec::from_iter(joined.taken.iter().map(|it| it.path.clone()));
+        return Some(format!("the state is joined from the intact parts of {}", listed(&paths)));
+    }
     if chosen.is_file {
         let beside = gathered.files.iter().find(|file| Some(file.place) == gathered.survey.chosen);
         let more = beside.and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));

@@ -8,6 +8,7 @@ use super::{
     facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     pair::Pair,
+    recovery::JOINED,
     states::States,
 };
 use crate::{
@@ -21,6 +22,7 @@ use crate::{
     keyspace::mvcc::{self, View},
     keyspace::schema::Store,
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
+    recovery::join::Mending,
     recovery::ledger::Joint,
 };
 
@@ -42,6 +44,8 @@ pub(super) struct Lead {
     pub repairs: Vec<Finding>,
     /// The damage that it still has.
     pub unsettled: Vec<Finding>,
+    /// Set if it is joined from several copies. `base` then only stands for it.
+    pub mending: Option<Mending>,
 }
 
 /// The findings about a db that no longer matter if the log takes its place.
@@ -67,6 +71,7 @@ impl Lead {
             origin: None,
             repairs: Vec::new(),
             unsettled: Vec::new(),
+            mending: None,
         }
     }
 
@@ -82,6 +87,7 @@ impl Lead {
             .opened(inputs)
             .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
         match () {
+            () if self.mending.is_some() => JOINED,
             () if self.origin.is_some() => "restored-log",
             () if !self.joints.is_empty() => "continued-log",
             () if is_member => "newest-member",
@@ -223,6 +229,7 @@ impl Lead {
             built: None,
             repairs: self.repairs.clone(),
             unsettled: self.unsettled.clone(),
+            mending: None,
             ..*self
         };
         let (options, after) = (inputs.options(place), state.contained);

@@ -18,6 +18,19 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
             _ => warning(Code::Unaccounted, format!("unknown: {words}")),
         });
     }
+    if let Some(recovery) = &checked.recovery {
+        let unsettled = recovery.unsettled.iter().filter(|it| it.code == Code::NotSettled);
+        found.extend(recovery.holes.iter().chain(unsettled).cloned());
+    }
+    if let Some(salvage) = checked.offered(gathered.facts.len()) {
+        let told = |hole: &Finding| {
+            format!(
+                "the newest state, at revision {}, has a hole: {}",
+                salvage.revision, hole.message
+            )
+        };
+        found.extend(salvage.holes.iter().map(|hole| warning(hole.code, told(hole))));
+    }
     for choice in &checked.choices {
         for (status, words) in told(&choice.ledger) {
             let loses = if status == LedgerStatus::LeftOut { "loses" } else { "may lose" };

@@ -32,7 +32,9 @@ mod judged;
 mod lead;
 mod lend;
 mod losses;
+mod mend;
 mod pair;
+mod proposal;
 mod recover;
 mod recovery;
 mod rejoin;
@@ -73,4 +75,5 @@ pub use survey::{
 };
 pub use task::Task;
 
+pub use crate::recovery::join::Taken;
 pub use crate::recovery::ledger::{LedgerLine, LedgerStatus};

@@ -81,6 +81,34 @@ pub(super) fn recover(
     Some(format!("if {short}, {what}"))
 }
 
+/// The step that writes the newest state with its holes.
+pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Option<Step> {
+    let salvage = checked.offered(gathered.facts.len())?;
+    let why = format!(
+        "write the state at revision {}{}, {} of them in doubt. It has the holes that the warnings name, so the cluster may never have had it",
+        salvage.revision,
+        with_keys(salvage),
+        salvage.doubtful_keys.len()
+    );
+    let (name, given) =
+        (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
+    let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
+    limit(
+        std::slice::from_mut(&mut step),
+        match checked.recovery {
+            Some(_) => {
+                "only if newer data matters more than a consistent state, in place of the recovery above"
+            }
+            None => "only if there is no other member and no backup to pass too",
+        },
+    );
+    Some(step)
+}
+
+fn with_keys(state: &Recovery) -> String {
+    state.keys.map(|keys| format!(" with {}", counted(keys, "key", "keys"))).unwrap_or_default()
+}
+
 /// The command that recovers all paths. `bump` is that of an earlier restore, or `Some(None)` if the user must fill it in.
 pub(super) fn command(
     gathered: &Gathered<'_>,
@@ -100,6 +128,7 @@ pub(super) fn command(
         wal_dirs: gathered.facts.iter().filter_map(wal_dir).collect(),
         restored_with_bump: bump,
         quota_bytes: given.quota_bytes,
+        salvage: given.salvage,
         // Only root can give files away.
         owner: owner.filter(|(uid, _)| *uid != 0 && os::own_ids().0 == 0 && !is_managed),
         output: if is_managed { format!("{name}.db").into() } else { name.into() },
@@ -165,10 +194,11 @@ fn new_cluster(
         _ => "",
     };
     let base = base(gathered, chosen);
+    let keys = checked.salvage.as_ref().map(|_| with_keys(recovery)).unwrap_or_default();
     let bump = recovery.bump_revision.max(BUMP);
     steps.push(step(
         format!(
-            "write the state at revision {} for a new cluster. {has}. The revision is raised by {bump}, so that clients list \
+            "write the state at revision {}{keys} for a new cluster. {has}. The revision is raised by {bump}, so that clients list \
              again instead of missing changes{quota}",
             recovery.revision
         ),

@@ -6,9 +6,13 @@ use super::words::{key_list, range};
 use crate::{
     base::finding::{self, Finding, counted},
     keyspace::mvcc::KeyName,
+    recovery::join::Taken,
     recovery::ledger::{LedgerLine, LedgerStatus},
     recovery::start_command,
 };
+
+/// The rule for a state that damaged copies give together.
+pub(super) const JOINED: &str = "joined-copies";
 
 /// The best state that the inputs give.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -17,7 +21,7 @@ use crate::{
 pub struct Recovery {
     /// The name of the rule that proposed it.
     pub rule: &'static str,
-    /// The input whose db it begins with.
+    /// The input whose db it begins with; for joined copies, the newest of them.
     pub base: String,
     /// The other inputs whose logs continue it, in order.
     pub logs: Vec<String>,
@@ -35,6 +39,17 @@ pub struct Recovery {
     /// The differences that no input settles.
     #[serde(serialize_with = "finding::alone")]
     pub unsettled: Vec<Finding>,
+    /// If it is joined from damaged copies: what each input gave.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub taken: Vec<Taken>,
+    /// Number of its records that every db had lost, and the logs gave.
+    pub records_from_logs: u64,
+    /// What it lacks because no input has an intact copy. With any of these, the cluster may never have had this state.
+    #[serde(serialize_with = "finding::alone")]
+    pub holes: Vec<Finding>,
+    /// If it is joined: all keys that `holes` and `unsettled` count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub doubtful_keys: Vec<KeyName>,
     /// The writes that an input holds and the state lacks.
     pub left_out: Vec<LeftOut>,
     /// A line for each part of each input. It has those of `left_out`, and also the parts of which nothing is known.
@@ -58,7 +73,13 @@ impl Recovery {
     pub fn is_whole(&self) -> bool {
         self.left_out.is_empty()
             && self.unsettled.is_empty()
+            && self.holes.is_empty()
             && !self.ledger.iter().any(LedgerLine::is_open)
+    }
+
+    /// Whether it is joined from damaged copies.
+    pub fn is_joined(&self) -> bool {
+        self.rule == JOINED
     }
 
     /// Whether a server with the quota has room for writes.

@@ -114,7 +114,11 @@ impl Roster {
 
     /// What all paths say about the members of the chosen state.
     pub(super) fn stored(&self, gathered: &Gathered<'_>, checked: &Checked) -> Stored {
-        let conf = gathered.survey.quorum.as_ref().map(|quorum| &quorum.conf);
+        // Each damaged log shows the voters only up to its first hole.
+        let is_joined =
+            checked.recovery.as_ref().is_some_and(|it| it.is_joined() && it.holes.is_empty());
+        let conf =
+            gathered.survey.quorum.as_ref().filter(|_| !is_joined).map(|quorum| &quorum.conf);
         let by_raft = conf.iter().flat_map(|conf| &conf.voters).map(|id| MemberId(*id));
         let by_raft = self.sorted(by_raft.filter(|id| self.member(*id).is_some()));
         let state = gathered.chosen().and_then(|one| one.state.as_ref());

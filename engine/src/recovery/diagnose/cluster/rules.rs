@@ -7,61 +7,17 @@ use super::{
     facts::Facts,
     inputs::Inputs,
     lead::Lead,
+    mend,
+    proposal::Proposal,
     states::States,
     survey::{Kinship, Survey},
 };
-use crate::{
-    input::replay::restored::Unsure,
-    recovery::diagnose::AgainstError,
-    recovery::ledger::{self, Ledger},
-};
+use crate::{input::replay::restored::Unsure, recovery::diagnose::AgainstError};
 
 type Rule = fn(&mut Proposals<'_>) -> Result<(), AgainstError>;
 
 /// The likeliest come first. Every log that continues a proposed state gives one more.
-const RULES: [Rule; 3] = [newest_logs, other_inputs, restored_logs];
-
-/// A state with its ledger.
-pub(super) struct Proposal {
-    pub lead: Lead,
-    pub ledger: Ledger,
-    /// Whether its own db and log disagree.
-    pub is_doubtful: bool,
-}
-
-impl Proposal {
-    /// Returns `None` if no cluster ever had this state.
-    pub fn judged(inputs: &Inputs<'_>, lead: Lead) -> Result<Option<Self>, AgainstError> {
-        let (Some(opened), Some(facts)) = (lead.opened(inputs), lead.facts(inputs)) else {
-            return Ok(None);
-        };
-        let is_vouched = inputs.given.restored_with_bump.is_some();
-        let state = ledger::State { opened, base: lead.base, joints: &lead.joints, is_vouched };
-        let ledger = Ledger::of(
-            &state,
-            &inputs.for_ledger(),
-            &inputs.given.reading.for_file(),
-            inputs.progress,
-        );
-        // If the files changed, an error may only be a consequence of that.
-        opened.check()?;
-        let ledger = ledger.map_err(|error| match error {
-            ledger::Error::Open(error) => AgainstError::Open(error),
-            ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
-        })?;
-        let is_doubtful = !lead.unsettled.is_empty() || facts.ways().len() > 1;
-        Ok((!ledger.is_misjoined).then_some(Self { lead, ledger, is_doubtful }))
-    }
-
-    pub fn is_clean(&self) -> bool {
-        !self.is_doubtful && self.ledger.open().next().is_none()
-    }
-
-    /// Whether it has everything of the input at `place`.
-    pub fn has(&self, place: usize) -> bool {
-        self.ledger.open().all(|line| line.place != place)
-    }
-}
+const RULES: [Rule; 4] = [newest_logs, other_inputs, restored_logs, joined_copies];
 
 /// The search.
 pub(super) struct Proposals<'p> {
@@ -70,6 +26,8 @@ pub(super) struct Proposals<'p> {
     contents: &'p Contents,
     states: States,
     pub all: Vec<Proposal>,
+    /// The newest joined state, if it has holes and no other state reaches as far.
+    pub salvage: Option<Proposal>,
     /// A restored log that cannot be applied, and why.
     pub unsure: Option<(usize, Unsure)>,
 }
@@ -80,7 +38,8 @@ impl<'p> Proposals<'p> {
         (survey, contents): (&'p Survey, &'p Contents),
         states: States,
     ) -> Result<Self, AgainstError> {
-        let mut found = Self { inputs, survey, contents, states, all: Vec::new(), unsure: None };
+        let mut found =
+            Self { inputs, survey, contents, states, all: Vec::new(), salvage: None, unsure: None };
         let rules = RULES.as_slice();
         #[cfg(test)]
         let rules = if sabotage::IS_ON.get() { &[sabotage::oldest_input as Rule] } else { rules };
@@ -97,7 +56,8 @@ impl<'p> Proposals<'p> {
     }
 
     /// Adds a state, and then that state with each log that continues it. Returns whether the state is possible.
-    fn offer(&mut self, lead: Lead) -> Result<bool, AgainstError> {
+    fn offer(&mut self, mut lead: Lead) -> Result<bool, AgainstError> {
+        lead.unsettled.extend(mend::overwritten_values(self.inputs, &lead)?);
         let Some(mut last) = Proposal::judged(self.inputs, lead)? else { return Ok(false) };
         while let Some(longer) = self.longer(&last)? {
             self.all.push(std::mem::replace(&mut last, longer));
@@ -203,6 +163,35 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
             Some(Ok(lead)) => drop(found.offer(lead)?),
             Some(Err(unsure)) => found.unsure = found.unsure.or(Some((place, unsure))),
             None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Each hole of a damaged input, filled from the others.
+fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let inputs = found.inputs;
+    let is_disputed =
+        |one: &Proposal| one.is_doubtful || one.ledger.open().any(|line| line.is_disputed);
+    let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);
+    let mut joined = mend::proposals(inputs, do_differ)?;
+    joined.sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));
+    for one in joined {
+        let mut others = found.all.iter().chain(&found.salvage);
+        let rank = |it: &Proposal| {
+            (
+                it.position(inputs),
+                !it.has_holes(),
+                !is_disputed(it),
+                Reverse(it.ledger.open().count()),
+            )
+        };
+        let is_newest = others.all(|other| rank(other) < rank(&one));
+        let has_keys = one.position(inputs).is_some_and(|(revision, _)| revision > 1);
+        match one.has_holes() {
+            _ if found.is_done() || !has_keys || !(is_newest || one.is_clean()) => {}
+            true => found.salvage = Some(one),
+            false => found.all.push(one),
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::{
     gathered::Gathered,
     inputs::Given,
     losses::named,
-    recover::{base, command, recover},
+    recover::{base, command, recover, salvage},
     rejoin::Rest,
     replace::{Good, replace, start},
     space::free_space,
@@ -162,6 +162,7 @@ fn of_one_history(
             next.add(|steps| recover(gathered, (checked, given), chosen, majority.is_some(), steps))
         }
     }
+    next.extend("find more copies, or save what is left", salvage(gathered, checked, given));
 }
 
 /// Whether members run, and no step starts others that need space too.
@@ -358,7 +359,10 @@ fn nothing_chosen(
         // An intact path needs no salvage, and salvage cannot read big-endian files.
         let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss)
             && steps.iter().all(|step| step.only_if.is_some());
-        if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way || foreign_host {
+        if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way
+            || foreign_host
+            || checked.offered(gathered.facts.len()).is_some()
+        {
             continue;
         }
         let out = one.path.file_name().map(PathBuf::from).unwrap_or_else(|| "member".into());

@@ -73,7 +73,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         }
         (Some(Obstacle::TwoStates), _) => Some("db and log give different states".to_owned()),
         (Some(Obstacle::Empty), _) => Some("the store has no keys".to_owned()),
-        (None, Some(recovery)) if !recovery.left_out.is_empty() => {
+        (None, Some(recovery)) if !recovery.left_out.is_empty() || !recovery.holes.is_empty() => {
             Some("some writes cannot be recovered".to_owned())
         }
         (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
@@ -87,6 +87,9 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         }
         (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
             Some("later writes may be in none of these files".to_owned())
+        }
+        (None, Some(recovery)) if recovery.is_joined() => {
+            Some("the damaged files repair each other".to_owned())
         }
         (None, Some(recovery)) if !recovery.repairs.is_empty() => {
             Some("the db can be repaired".to_owned())

@@ -65,6 +65,8 @@ pub enum Task {
         output: PathBuf,
         /// For a snapshot, the bump that it must contain; `None` for data dirs.
         snapshot: Option<u64>,
+        /// Whether to write the newest state, although it has holes.
+        salvage: bool,
     },
     /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it: see [`Task::Recover`].
     Restore {

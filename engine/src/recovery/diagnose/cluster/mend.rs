@@ -1,0 +1,149 @@
+//! Proposes the states that damaged inputs give together.
+
+use std::cmp::Reverse;
+
+use rayon::prelude::*;
+
+use super::{
+    examined::state,
+    facts::{Facts, StateFacts},
+    inputs::{Inputs, space},
+    lead::Lead,
+    proposal::Proposal,
+};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, listed},
+    forensics::salvage::overwritten,
+    input::{clock::Clock, datadir::Located, member::Opened},
+    keyspace::{mvcc, schema::Store},
+    recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way},
+    recovery::join::{Copy, Digest, Family, Files, Joined},
+};
+
+/// Maximum number of keys in one sentence.
+const NAMED: usize = 20;
+
+/// The signs that a member may have had later entries than any of its files.
+const LOST_END: [Code; 3] = [Code::NextSegmentMissing, Code::WalBehind, Code::WalMissing];
+
+fn lacks_end(one: &Facts) -> bool {
+    LOST_END.iter().any(|code| one.has(*code))
+}
+
+fn has_damage(one: &Facts) -> bool {
+    one.findings().iter().any(|it| {
+        it.severity == Severity::Damage || matches!(it.code, Code::TornMeta | Code::UnsyncedWal)
+    })
+}
+
+/// If a disk has damaged any input, names the values of `lead` that look overwritten. No check of pages notices that.
+pub(super) fn overwritten_values(
+    inputs: &Inputs<'_>,
+    lead: &Lead,
+) -> Result<Option<Finding>, mvcc::Error> {
+    let has_digest = inputs
+        .opened(lead.base)
+        .is_some_and(|it| it.is_snapshot() || it.outline().is_some() || it.archived.is_some());
+    let opened = lead.opened(inputs).filter(|_| !has_digest && inputs.facts.iter().any(has_damage));
+    let Some((opened, space)) = opened.zip(opened.map(space).transpose()?.flatten()) else {
+        return Ok(None);
+    };
+    let keys = overwritten(opened.bytes(), &space, inputs.progress)?;
+    let named = listed(keys.iter().map(|key| key.escape_ascii()), NAMED);
+    let message = format!(
+        "a sector of {} looks overwritten, in the value of {named}",
+        inputs.path(lead.base)
+    );
+    Ok((!keys.is_empty()).then(|| Finding::damage(Code::NotSettled, Place::File, message)))
+}
+
+/// Joins each history that has a damaged input. `do_differ` is whether inputs that look sound differ, or are in doubt.
+pub(super) fn proposals(
+    inputs: &Inputs<'_>,
+    do_differ: bool,
+) -> Result<Vec<Proposal>, AgainstError> {
+    let is_damaged = |one: &Facts| do_differ || has_damage(one);
+    // A single db has nothing to join, so it is only read this way on request.
+    let has_no_log = |one: &Facts| one.is_file || one.has(Code::WalMissing);
+    let is_idle =
+        |one: &Facts| has_no_log(one) && (!inputs.given.salvage || one.usable().is_some());
+    let is_lone_file = matches!(inputs.facts.as_slice(), [one] if is_idle(one));
+    if is_lone_file
+        || inputs.facts.iter().any(|one| one.running)
+        || !inputs.facts.iter().any(is_damaged)
+    {
+        return Ok(Vec::new());
+    }
+    let (files, progress) = (files(inputs)?, inputs.progress);
+    let (places, copies): (Vec<usize>, Vec<Copy<'_>>) = files
+        .par_iter()
+        .filter_map(|(place, files)| Some((*place, Copy::read(files, progress)?)))
+        .unzip();
+    inputs.progress.go_on().map_err(mvcc::Error::from)?;
+    let mut found = Vec::new();
+    for family in Family::all(&copies) {
+        let tied = || {
+            family.numbers().map(|at| (places[at], &inputs.facts[places[at]], copies[at].reach()))
+        };
+        let newest = tied().max_by_key(|(_, one, reach)| {
+            (!one.is_file, *reach, !lacks_end(one), Reverse(&one.path))
+        });
+        let is_needed =
+            tied().any(|(_, one, _)| is_damaged(one)) && !found.iter().any(Proposal::is_clean);
+        let Some((base, ..)) = newest.filter(|_| is_needed) else { continue };
+        for mut joined in family.join(inputs.progress)? {
+            let entries = std::mem::take(&mut joined.entries);
+            found.extend(Proposal::claiming(inputs, lead(inputs, base, joined)?, Some(&entries))?);
+        }
+    }
+    Ok(found)
+}
+
+/// The inputs that can be joined, with their places. The caller unpacks compressed backups if the others are not enough.
+fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
+    const MISMATCHED: [Code; 3] = [Code::ForeignWal, Code::MixedHistories, Code::RestoredDb];
+    let is_one_state =
+        |one: &Facts| one.ways().len() < 2 && !MISMATCHED.iter().any(|code| one.has(*code));
+    let mut files = Vec::new();
+    for (place, one, opened) in
+        inputs.all().filter(|(_, one, opened)| opened.outline().is_none() && is_one_state(one))
+    {
+        let options = inputs.options(place);
+        let digest = match () {
+            () if one.has(Code::Digest) => Digest::Fails,
+            () if opened.is_snapshot() && one.usable().is_some() => Digest::Matches,
+            () => Digest::Absent,
+        };
+        let (db, archived) = (opened.db_file(options.access)?, opened.run_log(true, &options)?);
+        files.push((
+            place,
+            Files { path: &one.path, db, digest, wal: opened.raft_files(), archived },
+        ));
+    }
+    Ok(files)
+}
+
+/// `base` is the input that stands for the state.
+fn lead(inputs: &Inputs<'_>, base: usize, joined: Joined<'_>) -> Result<Lead, mvcc::Error> {
+    let Joined { db, verification, start, mending, .. } = joined;
+    let own = &inputs.facts[base];
+    let opened = Opened::alone(Located::file(&own.path), db);
+    let state =
+        state(&Store::new(opened.database()?), &opened, verification.live_keys, &Clock::default())?;
+    let applied = state.contained.saturating_sub(start);
+    let stays = |it: &&Finding| it.code == Code::V2Data || LOST_END.contains(&it.code);
+    let findings = own.findings().iter().filter(stays).cloned().collect();
+    let verdict = if lacks_end(own) { Verdict::RecoverableWithLoss } else { Verdict::Recoverable };
+    let facts = Facts {
+        state: Some(StateFacts { applied: Some(state.contained), ..state }),
+        judged: Ok(Diagnosis { verdict, findings, ways: vec![Way::Plain] }),
+        ..own.clone()
+    };
+    Ok(Lead {
+        built: Some((opened, facts)),
+        applied,
+        unsettled: mending.unsettled.clone(),
+        mending: Some(mending),
+        ..Lead::of(inputs, base)
+    })
+}

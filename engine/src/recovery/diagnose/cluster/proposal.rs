@@ -1,0 +1,70 @@
+//! A proposed state, as the ledger has judged it.
+
+use super::{inputs::Inputs, lead::Lead};
+use crate::{
+    formats::pb::wire::EntryRef,
+    recovery::diagnose::AgainstError,
+    recovery::ledger::{self, Ledger},
+};
+
+/// A state with its ledger.
+pub(super) struct Proposal {
+    pub lead: Lead,
+    pub ledger: Ledger,
+    /// Whether its own db and log disagree.
+    pub is_doubtful: bool,
+}
+
+impl Proposal {
+    /// Returns `None` if no cluster ever had this state.
+    pub fn judged(inputs: &Inputs<'_>, lead: Lead) -> Result<Option<Self>, AgainstError> {
+        Self::claiming(inputs, lead, None)
+    }
+
+    /// The same for a state that may be `joined` from several inputs, with these entries.
+    pub fn claiming(
+        inputs: &Inputs<'_>,
+        lead: Lead,
+        joined: Option<&[EntryRef<'_>]>,
+    ) -> Result<Option<Self>, AgainstError> {
+        let (Some(opened), Some(facts)) = (lead.opened(inputs), lead.facts(inputs)) else {
+            return Ok(None);
+        };
+        let is_vouched = inputs.given.restored_with_bump.is_some();
+        let state =
+            ledger::State { opened, base: lead.base, joints: &lead.joints, is_vouched, joined };
+        let ledger = Ledger::of(
+            &state,
+            &inputs.for_ledger(),
+            &inputs.given.reading.for_file(),
+            inputs.progress,
+        );
+        // If the files changed, an error may only be a consequence of that.
+        opened.check()?;
+        let ledger = ledger.map_err(|error| match error {
+            ledger::Error::Open(error) => AgainstError::Open(error),
+            ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
+        })?;
+        let is_doubtful = !lead.unsettled.is_empty() || facts.ways().len() > 1;
+        Ok((!ledger.is_misjoined).then_some(Self { lead, ledger, is_doubtful }))
+    }
+
+    /// Whether it lacks something of which no input has an intact copy.
+    pub fn has_holes(&self) -> bool {
+        self.lead.mending.as_ref().is_some_and(|it| !it.holes.is_empty())
+    }
+
+    /// Its revision and its last entry.
+    pub fn position(&self, inputs: &Inputs<'_>) -> Option<(i64, u64)> {
+        self.lead.facts(inputs)?.state.as_ref().map(|it| (it.revision, it.contained))
+    }
+
+    pub fn is_clean(&self) -> bool {
+        !self.is_doubtful && !self.has_holes() && self.ledger.open().next().is_none()
+    }
+
+    /// Whether it has everything of the input at `place`.
+    pub fn has(&self, place: usize) -> bool {
+        self.ledger.open().all(|line| line.place != place)
+    }
+}
