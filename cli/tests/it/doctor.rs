@@ -548,9 +548,15 @@ fn the_log_of_a_restored_member_continues_only_the_same_backup() {
 
 #[test]
 fn what_was_written_since_a_restore_is_saved_if_the_db_is_damaged() {
-    let (_, found) = of_case("restored-db-damaged", &["n2"]);
+    // Only its meta pages are lost, so its other pages and its log still give everything.
+    let (_, alone) = of_case("restored-db-damaged", &["n2"]);
+    let dir = case("restored-db-damaged");
+    let member = dir.path().join("n2");
+    fs::write(member.join("member/snap/db"), [1; 4 * 4096]).unwrap();
+    let (_, found) = doctor(&[&member]);
     assert!(commands(&found).iter().any(|command| command.contains("--from-wal")), "{found}");
     let (_, found) = of_case("restored-db-damaged", &["n2", "backup.db"]);
+    assert_eq!(alone["recovery"]["keys"], found["recovery"]["keys"]);
     assert_eq!(
         (&found["recovery"]["rule"], &found["recovery"]["leftOut"]),
         (&"restored-log".into(), &Value::Array(Vec::new())),

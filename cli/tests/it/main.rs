@@ -25,6 +25,7 @@ mod hostile;
 mod hostile_logs;
 mod html;
 mod inside;
+mod joining;
 mod judged;
 mod kube;
 mod kube_changes;

@@ -113,7 +113,7 @@ fn damage_wal(data: &Path) {
 }
 
 #[test]
-fn a_wal_is_not_applied_if_its_position_is_unknown() {
+fn a_wal_finds_its_position_by_the_records_if_both_metas_are_lost() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
     let db = data.join("member/snap/db");
@@ -123,8 +123,11 @@ fn a_wal_is_not_applied_if_its_position_is_unknown() {
     damage_wal(&data);
     let (code, said) = salvage(&data, &dir.path().join("saved.db"));
     assert_eq!(code, Some(1), "{said}");
-    assert!(said["wal"]["notApplied"].as_str().unwrap().contains("consistent index"), "{said}");
-    assert_eq!(said["wal"]["entriesReplayed"], 0);
+    assert!(
+        said["wal"]["recordsSupplied"].as_u64() > Some(0)
+            && said["wal"]["entriesReplayed"].as_u64() > Some(0),
+        "{said}"
+    );
     assert!(said["keys"]["live"].as_u64().unwrap() > 200, "{said}");
     // Without a log, only a salvage is possible.
     fs::remove_dir_all(data.join("member/wal")).unwrap();

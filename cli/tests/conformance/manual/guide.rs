@@ -225,7 +225,7 @@ fn salvaged(walk: &mut Walk<'_>) -> Result<()> {
     let said = walk.opening()?;
     ensure!(said.stdout_text().contains(": SALVAGE-ONLY"), "{said}");
     walk.open(SALVAGE)?;
-    for command in walk.read("etcdsnap salvage")? {
+    for command in walk.read("etcdsnap recover")? {
         let ran = walk.estate.run(0, &command)?;
         ensure!(matches!(ran.code, Some(0 | 1)), "{ran}");
     }

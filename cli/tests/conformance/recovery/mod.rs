@@ -5,6 +5,7 @@ pub mod dead_clusters;
 pub mod generated;
 pub mod histories;
 pub mod hot_copies;
+pub mod joined;
 pub mod lent;
 pub mod memberships;
 pub mod mended;
@@ -28,6 +29,7 @@ pub fn trials(suite: &mut Suite) {
     rebuilt::trials(suite);
     partial_logs::trials(suite);
     lent::trials(suite);
+    joined::trials(suite);
     starting::trials(suite);
     troubles::trials(suite);
 }

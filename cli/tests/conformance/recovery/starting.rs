@@ -37,19 +37,20 @@ pub fn trials(suite: &mut Suite) {
 }
 
 /// Unpacks a life, and returns its files and folders.
-fn unpacked(plot: &str, line: Line, dir: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn unpacked(plot: &str, line: Line, dir: &Path) -> Result<Vec<PathBuf>> {
     let name = format!("{plot}-{}", line.tag());
     holes::unpack(&repository().join(format!("testdata/lives/{name}.tar.zst")), &dir.join(&name))?;
-    Ok(entries(&dir.join(name))?.into_iter().map(|(path, _)| path).collect())
+    let paths = Vec::from_iter(entries(&dir.join(name))?.into_iter().map(|(path, _)| path));
+    // The recording has trimmed all zeros, also those that pad the last record.
+    for segment in paths.iter().filter(|path| path.extension().is_some_and(|end| end == "wal")) {
+        let file = std::fs::File::options().write(true).open(segment)?;
+        file.set_len(file.metadata()?.len().next_multiple_of(4096) + 4096)?;
+    }
+    Ok(paths)
 }
 
 fn life(plot: &str, line: Line, dir: &Path) -> Result<()> {
     let mut dirs = unpacked(plot, line, dir)?;
-    // The recording has trimmed all zeros, also those that pad the last record.
-    for segment in dirs.iter().filter(|path| path.extension().is_some_and(|end| end == "wal")) {
-        let file = std::fs::File::options().write(true).open(segment)?;
-        file.set_len(file.metadata()?.len().next_multiple_of(4096) + 4096)?;
-    }
     dirs.retain(|path| path.join("member").is_dir());
     let mut starts = 0;
     for release in Line::ALL.into_iter().filter(|other| (*other as u8).abs_diff(line as u8) <= 1) {

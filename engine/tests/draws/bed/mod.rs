@@ -3,13 +3,13 @@
 //! It uses the engine's readers of pages and messages, and nothing of `replay` or `diagnose`. Start at [`run()`].
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-mod draw;
+pub mod draw;
 mod judge;
-mod life;
-mod outcome;
-mod run;
-mod shown;
-mod state;
+pub mod life;
+pub mod outcome;
+pub mod run;
+pub mod shown;
+pub mod state;
 mod tally;
 
 pub use run::{Checks, run};

@@ -58,26 +58,31 @@ pub fn run(checks: Checks, find: Find<'_>) -> Tally {
             Drawn::sound(input).write(&run.sound.join(&life.name));
         }
     }
-    let seeds = Mutex::new(seeds());
+    each_seed((500, 20_000), &|seed| run.one(seed));
+    run.tally.into_inner().unwrap()
+}
+
+/// Calls `draw` with the seeds that the environment selects. `counts` are those of the gate and of a long run.
+pub fn each_seed(counts: (u64, u64), draw: &(dyn Fn(u64) + Sync)) {
+    let seeds = Mutex::new(seeds(counts));
     let next = || seeds.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..rayon::current_num_threads() {
             // On such small files, the threads of a shared pool would mostly wake each other.
             scope.spawn(|| {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build().unwrap();
-                pool.install(|| std::iter::from_fn(next).for_each(|seed| run.one(seed)));
+                pool.install(|| std::iter::from_fn(next).for_each(draw));
             });
         }
     });
-    run.tally.into_inner().unwrap()
 }
 
-fn seeds() -> Range<u64> {
+fn seeds((short, long): (u64, u64)) -> Range<u64> {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let (first, usual) = match number("ETCDSNAP_DRAW_SEED") {
         Some(seed) => (seed, 1),
-        None if env::var("ETCDSNAP_LONG").is_ok_and(|it| it == "1") => (0, 20_000),
-        None => (0, 500),
+        None if env::var("ETCDSNAP_LONG").is_ok_and(|it| it == "1") => (0, long),
+        None => (0, short),
     };
     first..first + number("ETCDSNAP_DRAWS").unwrap_or(usual)
 }

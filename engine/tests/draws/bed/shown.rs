@@ -37,8 +37,10 @@ impl Shown {
             if input.kind == Kind::Archive {
                 moments.extend(input.parts.get(path.strip_prefix(&input.path).unwrap()));
             } else if is_segment(path) {
-                let entries = intact_requests(&input.files[path], &drawn.files[path]);
-                let moment = |(term, index)| life.by_entry.get(&(input.log, term, index));
+                let entries = intact_entries(&input.files[path], &drawn.files[path]);
+                let moment = |(term, index, is_request)| {
+                    life.by_entry.get(&(input.log, term, index)).filter(|_| is_request)
+                };
                 shown.logged.extend(entries.into_iter().filter_map(moment));
             } else if input.kind != Kind::Dir || path.ends_with("db") {
                 shown.read_db(life, drawn, path);
@@ -88,15 +90,16 @@ impl Shown {
     }
 }
 
-/// The term and the index of each request that a checksum still confirms, which needs the record before it too.
-fn intact_requests(before: &[u8], after: &[u8]) -> Vec<(u64, u64)> {
+/// The term and the index of each entry that a checksum still confirms, which needs the record before it too, and whether it
+/// is a request.
+pub fn intact_entries(before: &[u8], after: &[u8]) -> Vec<(u64, u64, bool)> {
     let is_intact = |range: Range<usize>| {
         let range = range.start..range.end.min(before.len());
         after.get(range.clone()) == before.get(range)
     };
     // The last record may have ended with zeros, which were trimmed.
     let padded = [before, &[0; 64]].concat();
-    let (mut requests, mut previous, mut start) = (Vec::new(), 0, 0);
+    let (mut entries, mut previous, mut start) = (Vec::new(), 0, 0);
     while start < before.len() {
         let length = u32::from_le_bytes(*padded[start..].first_chunk().unwrap()) as usize;
         let end = start + 8 + length.next_multiple_of(8);
@@ -104,11 +107,13 @@ fn intact_requests(before: &[u8], after: &[u8]) -> Vec<(u64, u64)> {
         if record.r#type == ENTRY_RECORD && is_intact(previous..end) {
             let entry = EntryRef::decode(record.data.unwrap()).unwrap();
             // A forced start puts membership changes at the term and index of other members' writes.
-            if entry.r#type.unwrap_or(0) == 0 && !entry.data.is_empty() {
-                requests.push((entry.term, entry.index));
-            }
+            entries.push((
+                entry.term,
+                entry.index,
+                entry.r#type.unwrap_or(0) == 0 && !entry.data.is_empty(),
+            ));
         }
         (previous, start) = (start, end);
     }
-    requests
+    entries
 }

@@ -1,0 +1,132 @@
+//! Compares the files before and after their damage, to tell what survives somewhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use etcdsnap_engine::{
+    bolt::{Db, Item},
+    pb::wire::KeyValueRef,
+    schema::{RecordKey, bucket, meta},
+};
+
+use crate::bed::{
+    draw::{Drawn, PAGE_BYTES, is_segment},
+    life::{Kind, Life, Moment},
+    shown::{Shown, intact_entries},
+};
+
+/// A main revision, and the key that it changed.
+type Record = (i64, String);
+
+#[derive(Default)]
+pub struct Survivors {
+    /// The newest moment of the undamaged inputs, if they have one history.
+    pub newest: Option<usize>,
+    /// The moments of the intact entries and of the intact commits.
+    pub shown: BTreeSet<usize>,
+    entries: BTreeSet<u64>,
+    records: BTreeSet<Record>,
+    /// For each db whose buckets other than `key` are intact: its raft index, and the records that it had.
+    dbs: Vec<(u64, Vec<Record>)>,
+}
+
+impl Survivors {
+    pub fn of(life: &Life, drawn: &[Drawn<'_>]) -> Self {
+        let (mut left, mut tips) = (Self::default(), Vec::new());
+        for one in drawn {
+            let (input, sound) = (one.input, Shown::of(life, &Drawn::sound(one.input)));
+            for (path, before) in input.files.iter().filter(|_| input.kind != Kind::Archive) {
+                let unpacked = (input.kind == Kind::Compressed)
+                    .then(|| zstd::decode_all(&before[..]).unwrap());
+                let files =
+                    unpacked.as_ref().map_or((before, &one.files[path]), |plain| (plain, plain));
+                if is_segment(path) {
+                    for (term, index, is_request) in intact_entries(files.0, files.1) {
+                        left.entries.insert(index);
+                        left.shown.extend(
+                            life.by_entry.get(&(input.log, term, index)).filter(|_| is_request),
+                        );
+                    }
+                } else if (input.kind != Kind::Dir || path.ends_with("db"))
+                    && left.add_db(files.0, files.1)
+                {
+                    left.shown.extend(sound.db.as_ref().map(|(moment, _)| *moment));
+                }
+            }
+            left.shown.extend(sound.tips.iter().filter(|_| input.kind == Kind::Archive));
+            tips.extend(sound.tips);
+        }
+        let history = drawn[0].input.history;
+        left.dbs.extend((history == 0).then_some((0, Vec::new())));
+        left.newest =
+            tips.iter().copied().find(|tip| tips.iter().all(|other| life.contains(*tip, *other)));
+        left.newest.take_if(|it| {
+            drawn.iter().any(|one| one.input.history != history) || life.moments[*it].revision <= 1
+        });
+        left
+    }
+
+    /// Returns whether its meta pages and its small buckets are intact.
+    fn add_db(&mut self, before: &[u8], after: &[u8]) -> bool {
+        let db = Db::from_bytes(before, Default::default()).unwrap();
+        let is_same = |start: usize, len: usize| before[start..][..len] == after[start..][..len];
+        // A record needs the header and the element table of its leaf too.
+        let is_intact = |item: &Item<'_>| {
+            let page = item.page.0 as usize * PAGE_BYTES;
+            let count = usize::from(u16::from_le_bytes([before[page + 10], before[page + 11]]));
+            let start = item.key.as_ptr().addr() - before.as_ptr().addr();
+            is_same(page, 16 + 16 * count) && is_same(start, item.key.len() + item.value.len())
+        };
+        let (mut records, mut has_small, mut index) = (Vec::new(), true, 0);
+        for named in db.root().items().map(Result::unwrap) {
+            has_small &= is_intact(&named);
+            for item in db.root().bucket(named.key).unwrap().unwrap().items().map(Result::unwrap) {
+                if named.key == bucket::KEY.as_bytes() {
+                    let name =
+                        KeyValueRef::decode(item.value).unwrap().key.escape_ascii().to_string();
+                    let key = (RecordKey::parse(item.key).unwrap().revision.main, name);
+                    records.push(key.clone());
+                    self.records.extend(is_intact(&item).then_some(key));
+                    continue;
+                }
+                has_small &= is_intact(&item);
+                if item.key == meta::CONSISTENT_INDEX.as_bytes() {
+                    index = u64::from_be_bytes(item.value.try_into().unwrap());
+                }
+            }
+        }
+        self.dbs.extend(has_small.then_some((index, records)));
+        has_small && is_same(0, 2 * PAGE_BYTES)
+    }
+
+    /// Whether there is a db of which each record, or the entry that wrote it, survives, and every entry from there to `moment`.
+    pub fn lead_to(&self, life: &Life, moment: usize) -> bool {
+        let (log, _, last) = life.moments[moment].entry.unwrap_or_default();
+        // The oldest moment of a revision made it.
+        let made = BTreeMap::from_iter(
+            life.lineage(moment).map(|n| (life.moments[n].revision, &life.moments[n])),
+        );
+        // An entry has no version, so it only stands for a record together with the key's earlier ones.
+        let survives = |(revision, key): &Record| {
+            let version = |it: &Moment| it.state.get(&format!("version {key}")).cloned();
+            let earlier = made.range(..=*revision).rev();
+            for ((at, now), (_, before)) in earlier
+                .clone()
+                .zip(earlier.skip(1))
+                .filter(|((_, now), (_, before))| version(now) != version(before))
+            {
+                if self.records.contains(&(*at, key.clone())) {
+                    return true;
+                }
+                let is_logged =
+                    now.entry.is_some_and(|it| it.0 == log && self.entries.contains(&it.2));
+                if !is_logged || version(now).is_none() || version(before).is_none() {
+                    return is_logged;
+                }
+            }
+            self.records.contains(&(*revision, key.clone()))
+        };
+        self.dbs.iter().any(|(index, records)| {
+            records.iter().all(survives) && (index + 1..=last).all(|it| self.entries.contains(&it))
+        })
+    }
+}
