@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     buckets::{SmallBucket, names},
     plan::compaction_mark,
+    record::HIGHEST,
     report::BucketFrom,
     root::{Named, Root},
 };
@@ -79,7 +80,8 @@ impl Commit {
             Some((name.clone(), Table { records: read.records.clone(), gaps }))
         };
         Some(Self {
-            index: number(meta::CONSISTENT_INDEX).filter(|index| *index > 0)?,
+            index: number(meta::CONSISTENT_INDEX)
+                .filter(|index| (1..HIGHEST.unsigned_abs()).contains(index) && least < HIGHEST)?,
             term: number(meta::TERM).filter(|term| *term > 0),
             revision: None,
             marks: Marks { finished, least, scheduled: Some(least) },

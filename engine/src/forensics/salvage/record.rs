@@ -70,6 +70,9 @@ pub(super) fn without_empty_field(value: &[u8]) -> &[u8] {
     }
 }
 
+/// A higher revision or raft index is noise. Unlike a put, a deletion does not repeat its revision.
+pub(super) const HIGHEST: i64 = 1 << 53;
+
 /// The lowest possible revision.
 pub(super) const START: RecordKey =
     RecordKey { revision: Revision { main: 0, sub: 0 }, tombstone: false };

@@ -11,7 +11,7 @@ use super::{
     flaw::Flaw,
     followed::Followed,
     headless::headless,
-    record::{is_bump, record, revision},
+    record::{HIGHEST, is_bump, record, revision},
     root::recognised,
     standing::Standing,
 };
@@ -186,7 +186,8 @@ impl<'a> Readable<'a> {
     fn start_of(&self, gap: &Gap<'_>) -> Option<Revision> {
         let is_named = self.pages.header(gap.page).is_some_and(|it| it.id == gap.page.0);
         let is_sure = !is_named || matches!(gap.why, Why::NoNode | Why::Elements);
-        let first = revision(gap.from).filter(|_| is_sure && gap.why != Why::Shallow)?;
+        let first = revision(gap.from)
+            .filter(|it| it.revision.main < HIGHEST && is_sure && gap.why != Why::Shallow)?;
         // Nothing would show damage in the last bytes of a branch.
         Some(Revision { sub: 0, ..first.revision })
     }
@@ -199,7 +200,8 @@ impl<'a> Readable<'a> {
                 continue;
             };
             let next = self.open.as_ref().map(|row| row.revisions.end);
-            let key = revision(item.key).filter(|key| next <= Some(key.revision));
+            let key = revision(item.key)
+                .filter(|key| next <= Some(key.revision) && key.revision.main < HIGHEST);
             let flaw = Flaw::of(file, item.value, has_pages);
             let is_readable = piece == Piece::Whole(item)
                 && (record(&item).is_some() || (is_bump(&item) && flaw == Flaw::None));

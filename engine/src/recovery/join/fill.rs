@@ -39,7 +39,16 @@ pub(super) fn filled<'a>(
     let mut points = Vec::new();
     for (at, run) in runs.iter().enumerate() {
         let mut anchors = run.anchors.iter().copied().skip_while(|it| it.revision < fill.done);
-        let (Some(mut last), rest) = (anchors.next(), Vec::from_iter(anchors)) else { continue };
+        // If no db has a later record, the run most likely goes on from here.
+        let next = Anchor { done: 0, revision: fill.done, is_guess: true };
+        let guess = Some(next).filter(|_| {
+            run.anchors.is_empty()
+                && fill.done >= goal.revision
+                && points.last().is_some_and(|it: &Point| it.index < goal.index)
+        });
+        let (Some(mut last), rest) = (anchors.next().or(guess), Vec::from_iter(anchors)) else {
+            continue;
+        };
         fill.pass(last.revision, |_| {});
         for next in rest {
             progress.go_on()?;

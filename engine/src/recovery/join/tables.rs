@@ -90,8 +90,11 @@ impl<'f, 'a> Commits<'f, 'a> {
         };
         let all =
             family.tied().flat_map(|(bit, copy)| copy.db.commits.iter().map(move |it| (bit, it)));
-        let all = all.filter(|(_, commit)| !commit.is_free || is_logged(commit)).collect();
-        Self { family, all, began_empty: family.tied().any(|(_, copy)| copy.began_empty) }
+        // Without a restore, every root belongs to this history.
+        let began_empty = family.tied().any(|(_, copy)| copy.began_empty);
+        let all =
+            all.filter(|(_, commit)| !commit.is_free || began_empty || is_logged(commit)).collect();
+        Self { family, all, began_empty }
     }
 
     /// The newest intact copy of `group` up to the entry `to`, or else what is left of the newest.

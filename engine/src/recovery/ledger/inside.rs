@@ -8,6 +8,7 @@ use super::{
     parts::{Error, Holder, Input},
     proof::Proof,
     remains::Remains,
+    stored::Stored,
     trail::Trail,
 };
 use crate::{
@@ -103,8 +104,11 @@ impl Ledger {
             return Ok(());
         };
         let remains = Remains::read(proof, file.bytes())?;
-        let line = remains.line(proof, true)?;
-        if line.revisions.is_some() && remains.highest > holder.db.as_ref().map(|db| db.revision) {
+        let is_ahead = |db: &Stored<'_>| {
+            remains.highest > Some(db.revision) || remains.index() > Some(db.index)
+        };
+        if is_ahead(proof.state) && holder.db.as_ref().is_some_and(is_ahead) {
+            let line = remains.line(proof, false)?;
             self.saw(remains.highest.unwrap_or_default());
             self.add(&holder.path, "db", line);
         }

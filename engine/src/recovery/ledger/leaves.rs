@@ -6,12 +6,12 @@ use crate::{
         progress::{Interrupted, Progress},
     },
     formats::bolt::{
-        PageId,
+        Item, PageId,
         page_set::PageSet,
-        salvage::{Pages, scan},
+        salvage::{Found, Pages, scan},
     },
     keyspace::{
-        schema::{Store, bucket},
+        schema::{Store, bucket, meta},
         snapshot::Image,
     },
 };
@@ -36,6 +36,14 @@ pub fn copies<'a>(
     let leaves = scan(&pages, &PageSet::new(pages.count()), progress)?;
     let items = leaves.iter().flat_map(|leaf| leaf.open(&pages).items());
     Ok(items.filter(|item| item.key == key).map(|item| item.value).collect())
+}
+
+/// The consistent index, if `item` is the bucket `meta` in a root.
+pub fn index_in(item: &Item<'_>) -> Option<u64> {
+    let settings =
+        Found::inline(item.page, item.value).filter(|_| item.key == bucket::META.as_bytes())?;
+    let index = settings.items().find(|it| it.key == meta::CONSISTENT_INDEX.as_bytes())?;
+    index.value.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// Whether `copy`, a part of the file, first differs from `right` in a sector that is visibly not its own: one of zeros, one that

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    leaves::is_overwritten,
+    leaves::{index_in, is_overwritten},
     line::{LedgerLine, NAMED},
     proof::Proof,
     stored::Stored,
@@ -43,6 +43,8 @@ pub struct Remains<'a> {
     position: Option<(u64, Option<u64>)>,
     /// Whether no later commit can be hidden by a lost meta page.
     has_metas: bool,
+    /// The highest raft index in any root. It may be from before a restore.
+    rooted: Option<u64>,
 }
 
 impl<'a> Remains<'a> {
@@ -62,7 +64,10 @@ impl<'a> Remains<'a> {
             proof.progress.go_on()?;
             let mut before: Option<i64> = None;
             for item in leaf.open(&pages).items() {
-                let Ok(key) = Record::key_of(&item) else { continue };
+                let Ok(key) = Record::key_of(&item) else {
+                    found.rooted = found.rooted.max(index_in(&item));
+                    continue;
+                };
                 let main = key.revision.main;
                 found.highest = found.highest.max(Some(main));
                 let follows = before.replace(main).is_none_or(|before| main - before <= 1);
@@ -162,6 +167,7 @@ impl<'a> Remains<'a> {
 
     /// Raft index of its last entry, if that can be read.
     pub fn index(&self) -> Option<u64> {
-        self.position.map(|(index, _)| index)
+        let own = self.position.map(|(index, _)| index);
+        own.filter(|_| self.has_metas).or(own.max(self.rooted))
     }
 }

@@ -101,9 +101,13 @@ pub(super) fn proposals(
 
 /// The inputs that can be joined, with their places. The caller unpacks compressed backups if the others are not enough.
 fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
-    const MISMATCHED: [Code; 3] = [Code::ForeignWal, Code::MixedHistories, Code::RestoredDb];
-    let is_one_state =
-        |one: &Facts| one.ways().len() < 2 && !MISMATCHED.iter().any(|code| one.has(*code));
+    // A restored log that has lost its first records looks like one from before the restore.
+    let has_two_states = |one: &Facts| {
+        (one.ways().len() > 1 || one.has(Code::RestoredDb)) && !one.has(Code::WalDamaged)
+    };
+    let is_one_state = |one: &Facts| {
+        !has_two_states(one) && !one.has(Code::ForeignWal) && !one.has(Code::MixedHistories)
+    };
     let mut files = Vec::new();
     for (place, one, opened) in
         inputs.all().filter(|(_, one, opened)| opened.outline().is_none() && is_one_state(one))
