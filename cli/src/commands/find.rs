@@ -73,7 +73,8 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     let (found, state) = (answered.answer, answered.state);
     found.unopened.iter().for_each(|unopened| say_unopened("", unopened));
     say_flags(context, args, found.hidden > 0, found.unopened.iter());
-    // A remark above a note names a part of the input that was not read.
+    say_namespace(args, found.lacks_namespace);
+    // A remark above a note names a part of the input that was not read, or is damaged.
     let lacks =
         state.lacking.is_some() || state.remarks.iter().any(|it| it.severity != Severity::Note);
     let exit = Exit::of_search(found.count > 0, found.unopened.is_empty() && !lacks);
@@ -106,6 +107,7 @@ fn on_shelf(context: &Context, args: &Find, shelf: &Shelf, options: &Options) ->
     let versions = found.traces.iter().flat_map(|trace| &trace.versions);
     let hides = versions.flat_map(|it| &it.content.matches).any(|one| one.text.is_none());
     say_flags(context, args, hides, unopened.clone());
+    say_namespace(args, found.backups.iter().all(|it| it.lacks_namespace || it.gap.is_some()));
     let is_whole = !has_gap && unopened.next().is_none();
     Ok(Answer::new(text, Exit::of_search(!found.traces.is_empty(), is_whole)))
 }
@@ -117,6 +119,13 @@ fn say_unopened(input: &str, Unopened { reason, values, first, .. }: &Unopened) 
     let line =
         format!("warning: {input}{values} not searched: {reason}{}", first.unwrap_or_default());
     say(&for_terminal(line.as_bytes()));
+}
+
+/// Also with `--quiet`, because a misspelt namespace has no match either.
+fn say_namespace(args: &Find, is_lacking: bool) {
+    if let Some(name) = args.namespace.as_ref().filter(|_| is_lacking) {
+        say(&format!("warning: no namespace is called {name:?} in the revisions that were read"));
+    }
 }
 
 /// Names the flags that would show more.

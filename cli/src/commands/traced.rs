@@ -10,7 +10,7 @@ use std::{
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
-    jobs::trace::{Backup, Onset, Options, Shelf, Trace, Traced},
+    jobs::trace::{Backup, Onset, Options, Shelf, Trace, Traced, Version},
     member::Moment,
     shell,
 };
@@ -115,6 +115,10 @@ pub fn render<T: Serialize>(
     traced: &Traced<T>,
     words: &Words<'_, T>,
 ) -> Result<String> {
+    let mut versions = traced.traces.iter().filter_map(|trace| restorable(trace, words));
+    if words.encryption_config.is_none() && versions.any(|it| it.is_encrypted) {
+        context.warn("note: the undo of an encrypted object needs the API server's encryption configuration in place of FILE");
+    }
     let undos = traced.traces.iter().map(|trace| undo(context, &traced.backups, trace, words));
     if format == Format::Json {
         let mut json = serde_json::to_value(traced)?;
@@ -199,6 +203,13 @@ fn rows<'r, T>(backups: &'r [Backup], trace: &Trace<T>, words: &Words<'_, T>) ->
         .collect()
 }
 
+/// The version before the last deletion or change.
+fn restorable<'t, T>(trace: &'t Trace<T>, words: &Words<'_, T>) -> Option<&'t Version<T>> {
+    let is_gone = trace.versions.last()?.gone.is_some();
+    let mut earlier = trace.versions.iter().rev().skip(usize::from(!is_gone));
+    earlier.find(|it| (words.is_restorable)(&it.content))
+}
+
 /// The command that takes back the last deletion or change.
 fn undo<T>(
     context: &Context,
@@ -207,8 +218,7 @@ fn undo<T>(
     words: &Words<'_, T>,
 ) -> Option<String> {
     let is_gone = trace.versions.last()?.gone.is_some();
-    let mut earlier = trace.versions.iter().rev().skip(usize::from(!is_gone));
-    let version = earlier.find(|it| (words.is_restorable)(&it.content))?;
+    let version = restorable(trace, words)?;
     let path = shell::operand(&backups[version.last].path).into_owned();
     let flag = |name: &str, value: &OsStr| [OsString::from(name), value.to_owned()];
     let mut flags = context.global.opening();
@@ -223,12 +233,8 @@ fn undo<T>(
     let mut line = vec![path, format!("{}/{}", object.resource, object.name).into()];
     let namespace = Some(&object.namespace).filter(|it| !it.is_empty());
     line.extend(namespace.iter().flat_map(|it| flag("-n", it.as_ref())));
-    line.extend(
-        words
-            .encryption_config
-            .iter()
-            .flat_map(|it| flag("--encryption-config", &shell::operand(it))),
-    );
+    let keys = words.encryption_config.or(version.is_encrypted.then_some(Path::new("FILE")));
+    line.extend(keys.iter().flat_map(|it| flag("--encryption-config", &shell::operand(it))));
     line.extend(words.etcd_prefix.iter().flat_map(|it| flag("--etcd-prefix", it.as_ref())));
     // `apply` would keep the fields that a bad change has added.
     let verb = match (words.may_exist, is_gone) {

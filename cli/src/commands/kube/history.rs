@@ -21,6 +21,7 @@ use crate::{
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
 /// Maximum number of field names in a table row.
 const SHOWN: usize = 3;
+const NOT_COMPARED: &str = "not compared: the version before it is unreadable";
 
 /// Prints the versions of objects.
 pub fn run(context: &Context, args: &History) -> Result<Answer> {
@@ -130,6 +131,7 @@ fn details(change: &ObjectChange) -> Vec<String> {
             .iter()
             .map(|why| format!("cannot be read: {}", for_terminal(why.as_bytes()))),
     );
+    lines.extend(change.previous_unreadable.as_ref().map(|_| NOT_COMPARED.to_owned()));
     lines
 }
 
@@ -168,6 +170,9 @@ fn simple(version: &Version) -> String {
     }
     if let Some(reason) = &version.unreadable {
         text += &format!("{indent}cannot be read: {}\n", for_terminal(reason.as_bytes()));
+    }
+    if version.previous_unreadable.is_some() {
+        text += &format!("{indent}{NOT_COMPARED}\n");
     }
     if !version.owned.is_empty() {
         text +=

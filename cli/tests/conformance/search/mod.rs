@@ -1,5 +1,6 @@
 //! Searching files and shelves that real servers wrote.
 
+mod doubts;
 mod habits;
 mod planted;
 mod shelves;
@@ -22,6 +23,7 @@ pub fn trials(suite: &mut Suite) {
     values::trials(suite);
     shelves::trials(suite);
     habits::trials(suite);
+    doubts::trials(suite);
 }
 
 /// Starts a member on `data`. `$URL` is its address, and `$CTL` an etcdctl for it.

@@ -40,7 +40,8 @@ pub struct Checked {
     pub closed: Vec<Closed>,
 }
 
-/// Reads every object as an API server would that has the encryption configuration of `options`.
+/// Reads every object as an API server would that has the encryption configuration of `options`. If the SHA-256 of a
+/// snapshot fails, the state has a remark.
 ///
 /// # Errors
 /// If the input or the encryption configuration cannot be read, the input has no Kubernetes objects or those of several
@@ -64,8 +65,11 @@ pub fn check(
         pass(store.view, &listed, look, &mut found)?;
         let Gathered { objects, mut flaws, closed } = found;
         judge.add_sound_revisions(store, &mut flaws.broken, progress)?;
-        Ok(Checked { revision: store.view.revision(), objects, flaws, closed: closed.list() })
+        let checked =
+            Checked { revision: store.view.revision(), objects, flaws, closed: closed.list() };
+        Ok((checked, store.input.digest_damage(progress)?))
     })
+    .map(Answered::remarked)
 }
 
 /// Each cluster has its own definitions and keys.

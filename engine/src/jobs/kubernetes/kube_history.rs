@@ -88,6 +88,9 @@ pub struct Version {
     /// The reason why the object could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
+    /// Why the previous version cannot be read, if this one can.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_unreadable: Option<String>,
     /// Whether the change comes from an entry that is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
@@ -236,6 +239,7 @@ impl Reader<'_> {
             more_fields: 0,
             owned: Vec::new(),
             unreadable: None,
+            previous_unreadable: None,
             uncommitted: self.committed.lacks(revision),
             is_named: self.is_named,
         };
@@ -246,7 +250,8 @@ impl Reader<'_> {
         let before = change.object_before(self.by).transpose();
         match (before, object) {
             (Ok(before), Ok(object)) => self.compare(change, before, object, &mut version),
-            (_, Err(reason)) | (Err(reason), _) => version.unreadable = Some(reason.to_string()),
+            (Err(reason), Ok(_)) => version.previous_unreadable = Some(reason.to_string()),
+            (_, Err(reason)) => version.unreadable = Some(reason.to_string()),
         }
         version
     }

@@ -136,6 +136,16 @@ impl<T> Answered<T> {
     }
 }
 
+#[cfg(feature = "kube")]
+impl<T> Answered<(T, Option<Finding>)> {
+    /// Moves what a question has found out about its input to the remarks.
+    pub(crate) fn remarked(self) -> Answered<T> {
+        let Self { answer: (answer, remark), committed, mut state } = self;
+        state.remarks.extend(remark);
+        Answered { answer, committed, state }
+    }
+}
+
 /// Opens `path` and answers `question` about it. Tries again if the files change meanwhile: a running server commits
 /// only now and then, and its files do not change between two commits.
 ///

@@ -181,6 +181,25 @@ impl Input {
             .hint(Hint::CheckAndSalvage))
     }
 
+    /// The finding if this is a snapshot whose SHA-256 fails. That costs a pass over the file, so it is for answers that claim
+    /// absence or soundness. Our compressed snapshots need none, because each chunk has a checksum.
+    #[cfg(feature = "kube")]
+    pub(crate) fn digest_damage(&self, progress: &dyn Progress) -> Result<Option<Finding>, Error> {
+        use crate::base::finding::{Code, Place};
+
+        let file: &Opened = self.whole.as_ref().unwrap_or(&self.0);
+        let image = file.image();
+        if file.located().member.is_some()
+            || file.unpacked().is_some_and(|it| it.manifest.is_some())
+            || snapshot::has_right_digest(&image, progress)?
+        {
+            return Ok(None);
+        }
+        let place = Place::Offset(image.database().len() as u64);
+        let message = "the SHA-256 of the snapshot does not match, so any key or value in it may be wrong; use another copy";
+        Ok(Some(Finding::damage(Code::Digest, place, message)))
+    }
+
     /// Runs `job` on [`Input::sound_db`]. If `job` begins with a scan of all records, the pages are checked during that
     /// scan, and the file is read only once. `job` may run twice, and must have no other effect than its result.
     ///

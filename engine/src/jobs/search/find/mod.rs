@@ -13,7 +13,7 @@ pub(super) use report::Report;
 
 use crate::{
     base::progress::Progress,
-    error::Error,
+    error::{Cause, Error},
     input::member,
     jobs::{Answered, KeyName, Sink, ask, kube_history::ObjectName},
 };
@@ -113,7 +113,8 @@ pub struct Unopened {
     pub first: Option<KeyName>,
 }
 
-/// The result of a search. Without a match, the text is only absent if nothing is unopened.
+/// The result of a search. Without a match, the text is only absent if nothing is unopened, and the state has no
+/// remark above a note, such as that the SHA-256 of a snapshot fails.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Found<S> {
@@ -128,13 +129,16 @@ pub struct Found<S> {
     pub hidden: u64,
     /// What was not searched.
     pub unopened: Vec<Unopened>,
+    /// Whether a search of one namespace met no key of it.
+    #[serde(skip)]
+    pub lacks_namespace: bool,
 }
 
 /// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.
 ///
 /// # Errors
 /// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or record is damaged, the
-/// revision is compacted or in the future, or the sink fails.
+/// revision is compacted or in the future, the sink fails, or the namespace does not exist while the past is not searched.
 pub fn find<T, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -148,7 +152,19 @@ pub fn find<T, S: Sink<T>>(
         let mut push = |found| sink.push(render(found));
         let mut report = Report::new(options, &mut push);
         let revision = finder.run(input, &mut report)?;
+        let lacks_namespace = report.lacks_namespace;
         let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
-        Ok(Found { sink, revision, count, hidden, unopened })
+        let damage = if count == 0 { input.digest_damage(progress)? } else { None };
+        if let Some(name) = &options.namespace
+            && lacks_namespace
+            && !options.past
+            && damage.is_none()
+        {
+            let message =
+                format!("no namespace is called {name:?}; if it was deleted, search the past");
+            return Err(Error::new(Cause::Option(message.into())).at(path));
+        }
+        Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))
     })
+    .map(Answered::remarked)
 }

@@ -1,5 +1,7 @@
 //! Searches the key space: one pass over the stored bytes chooses the few records that are decoded.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use rayon::prelude::*;
 
 use super::{Location, Options, Place, Report, past, report::Outcome};
@@ -61,7 +63,7 @@ impl<'f> Finder<'f> {
     pub fn run(&self, input: &Input, report: &mut Report<'_>) -> Result<i64, Error> {
         let space = input.key_space(self.progress)?;
         let revision = space.readable(Some(self.options.revision))?;
-        let mut candidates = self.candidates(input, &space, revision)?;
+        let mut candidates = self.candidates(input, &space, revision, report)?;
         candidates.par_sort_by_key(|(record, _)| record.kv.key);
         if input.values().are_compressed() {
             self.in_compressed(input, candidates, report)?;
@@ -81,14 +83,22 @@ impl<'f> Finder<'f> {
         input: &Input,
         space: &KeySpace<'a>,
         revision: i64,
+        report: &mut Report<'_>,
     ) -> Result<Vec<Candidate<'a>>, Error> {
         let index = KeyIndex::build(space.bucket(), revision, self.progress)?;
         let has_values = !input.values().are_compressed();
+        let lacks_namespace = AtomicBool::new(report.lacks_namespace);
         let read = |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
             let mut found = Vec::new();
             for record in records {
                 let record = record?;
                 let (key, value) = (record.kv.key, record.kv.value);
+                if lacks_namespace.load(Relaxed)
+                    && self.names_namespace(key)
+                    && (self.options.past || index.get(key)?.is_some())
+                {
+                    lacks_namespace.store(false, Relaxed);
+                }
                 if !self.wants(key) || (has_values && !self.pattern.may_match(key, value)) {
                     continue;
                 }
@@ -105,6 +115,7 @@ impl<'f> Finder<'f> {
             all.extend(found);
             Ok::<_, Error>(())
         })?;
+        report.lacks_namespace = lacks_namespace.into_inner();
         Ok(all)
     }
 
@@ -158,12 +169,20 @@ impl<'f> Finder<'f> {
         is_readable(key) && has_prefix(key, &self.options.prefix)
     }
 
+    /// Whether `key` looks like that of the chosen namespace, or of an object in it.
+    fn names_namespace(&self, key: &[u8]) -> bool {
+        let mut parts = key.rsplit(|byte| *byte == b'/');
+        let (name, parent) = (parts.next(), parts.next());
+        let chosen = self.options.namespace.as_deref().map(str::as_bytes);
+        parent == chosen || (name == chosen && parent == Some(b"namespaces".as_slice()))
+    }
+
     /// Searches one record. Returns `None` if there is nothing to say about it.
     pub(super) fn record(&self, key: &[u8], value: &[u8], location: Location) -> Option<Outcome> {
         let object = ObjectKey::of_record(key, value);
         if let Some(namespace) = &self.options.namespace {
             // Below an unusual prefix, a value that cannot be read leaves only its key to go by.
-            let by_key = || key.rsplit(|byte| *byte == b'/').nth(1) == Some(namespace.as_bytes());
+            let by_key = || self.names_namespace(key);
             object.map_or_else(by_key, |it| it.belongs_to(namespace)).then_some(())?;
         }
         let searched = search(&self.pattern, self.access(), (key, value), object);

@@ -32,17 +32,28 @@ pub(in crate::jobs) struct Report<'r> {
     pub unknown: BTreeSet<KeyName>,
     pub count: u64,
     pub hidden: u64,
+    /// Whether a namespace was chosen, and no key of it has been seen.
+    pub lacks_namespace: bool,
 }
 
 impl<'r> Report<'r> {
     pub fn new(options: &Options, push: &'r mut dyn FnMut(Match) -> io::Result<()>) -> Self {
         let listed = options.first_only.then(BTreeSet::new);
         let (unopened, unknown) = Default::default();
-        Self { push, listed, unopened, unknown, count: 0, hidden: 0 }
+        Self {
+            push,
+            listed,
+            unopened,
+            unknown,
+            count: 0,
+            hidden: 0,
+            lacks_namespace: options.namespace.is_some(),
+        }
     }
 
     pub(super) fn add(&mut self, outcome: Outcome) -> Result<(), Error> {
         let Outcome { key, object, location, searched } = outcome;
+        self.lacks_namespace &= key.is_none();
         if let Some(reason) = searched.unopened {
             self.unknown.extend(key.clone());
             self.leave(&reason, 1, key.clone());

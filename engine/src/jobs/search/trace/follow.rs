@@ -7,11 +7,12 @@ use std::{
 
 use super::{Backup, Onset, Shelf, Trace, Traced, Version};
 use crate::{
-    base::{finding::Severity, ids::MemberId, time::Time},
-    error::{Error, ErrorKind},
+    base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
+    error::{Cause, Error, ErrorKind},
     input::member,
     jobs::{Answered, Input, KeyName, find::Unopened, kube_history::ObjectName},
     keyspace::schema::{Store, members::members},
+    keyspace::snapshot,
 };
 
 /// What one backup has. `V` is the content of a key.
@@ -22,6 +23,17 @@ pub(super) struct State<V> {
     /// Keys that it may have, although `keys` lacks them.
     pub unknown: BTreeSet<KeyName>,
     pub unopened: Vec<Unopened>,
+    pub lacks_namespace: bool,
+    /// The backup, unless only its index was read.
+    input: Option<Input>,
+}
+
+/// The content of a key.
+pub(super) trait Content {
+    /// Whether it is known that an API server encrypted it.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
 }
 
 /// One key in one backup.
@@ -34,12 +46,13 @@ pub(super) struct Seen<V> {
 impl<V> State<V> {
     pub fn new(revision: i64, members: BTreeSet<MemberId>) -> Self {
         let (keys, unknown, unopened) = Default::default();
-        Self { revision, members, keys, unknown, unopened }
+        Self { revision, members, keys, unknown, unopened, lacks_namespace: false, input: None }
     }
 
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
         let members = members(&Store::new(input.db()?))?;
-        Ok(Self::new(revision, members.records.iter().map(|member| member.id).collect()))
+        let members = members.records.iter().map(|member| member.id).collect();
+        Ok(Self { input: Some(Input(input.0.clone())), ..Self::new(revision, members) })
     }
 }
 
@@ -47,8 +60,9 @@ impl<V> State<V> {
 type Describe<'d, V, T> = &'d dyn Fn(&KeyName, Option<&V>, &V) -> Option<T>;
 
 /// Reads each backup of `shelf`. One that fails is a gap.
-pub(super) fn follow<V, T>(
+pub(super) fn follow<V: Content, T>(
     shelf: &Shelf,
+    progress: &dyn Progress,
     read: impl Fn(&Path, &member::Options) -> Result<Answered<State<V>>, Error>,
     describe: Describe<'_, V, T>,
 ) -> Result<Traced<T>, Error> {
@@ -56,7 +70,8 @@ pub(super) fn follow<V, T>(
     for (at, (time, item)) in shelf.items.iter().enumerate() {
         let path = &item.deltas().last().unwrap_or(&item.file).path;
         let mut backup = Backup::unread(path.clone(), Some(*time));
-        match whole(read(&item.file.path, &item.reading(&shelf.options.reading)))? {
+        let answered = read(&item.file.path, &item.reading(&shelf.options.reading));
+        match whole(answered.and_then(|it| checked(it, &clusters, describe, progress)))? {
             Ok(mut state) => {
                 let place = clusters.iter().position(|it| it.has(&state)).unwrap_or(clusters.len());
                 clusters.extend((place == clusters.len()).then(|| Cluster::new(place + 1)));
@@ -64,6 +79,7 @@ pub(super) fn follow<V, T>(
                 (backup.revision, backup.cluster) = (Some(state.revision), Some(cluster.number));
                 backup.goes_back = state.revision < cluster.revision;
                 backup.unopened = std::mem::take(&mut state.unopened);
+                backup.lacks_namespace = state.lacks_namespace;
                 cluster.add(at, state, describe);
             }
             Err(why) => {
@@ -83,11 +99,37 @@ pub(super) fn follow<V, T>(
     Ok(Traced { final_states_only: !shelf.options.past, backups, companions, traces })
 }
 
+/// Checks the SHA-256 of a backup in which keys are absent, gone or changed, because damage looks the same.
+fn checked<V: Content, T>(
+    mut read: Answered<State<V>>,
+    clusters: &[Cluster<V, T>],
+    describe: Describe<'_, V, T>,
+    progress: &dyn Progress,
+) -> Result<Answered<State<V>>, Error> {
+    let Some(input) = read.answer.input.take() else { return Ok(read) };
+    let state = &read.answer;
+    let cluster = clusters.iter().find(|it| it.has(state));
+    if state.keys.is_empty() || cluster.is_some_and(|it| it.loses_version(state, describe)) {
+        read.state.remarks.extend(input.digest_damage(progress)?);
+        input.settle()?;
+    }
+    Ok(read)
+}
+
+/// The text of an error. That of damage only counts its findings, so the first one is added.
+fn reason(error: &Error) -> String {
+    let first = match error.cause() {
+        Cause::Snapshot(snapshot::Error::Damaged { findings }) => findings.first(),
+        _ => None,
+    };
+    first.map_or_else(|| format!("{error:?}"), |first| format!("{error:?}: {}", first.message))
+}
+
 /// Returns the state, or why the backup is a gap. A state that lacks its end could lack any key.
 fn whole<S>(read: Result<Answered<S>, Error>) -> Result<Result<S, String>, Error> {
     match read {
         Err(error) if error.kind() == ErrorKind::Interrupted => Err(error),
-        Err(error) => Ok(Err(format!("{error:?}"))),
+        Err(error) => Ok(Err(reason(&error))),
         Ok(Answered { answer, state, .. }) => {
             let damage = state.remarks.into_iter().find(|it| it.severity == Severity::Damage);
             let why = state.lacking.map(|it| it.to_string()).or(damage.map(|it| it.message));
@@ -99,7 +141,16 @@ fn whole<S>(read: Result<Answered<S>, Error>) -> Result<Result<S, String>, Error
 impl Backup {
     fn unread(path: PathBuf, time: Option<Time>) -> Self {
         let (revision, cluster, gap, unopened) = Default::default();
-        Self { path, time, revision, cluster, goes_back: false, gap, unopened }
+        Self {
+            path,
+            time,
+            revision,
+            cluster,
+            goes_back: false,
+            gap,
+            unopened,
+            lacks_namespace: false,
+        }
     }
 }
 
@@ -119,7 +170,7 @@ struct Life<V, T> {
     content: Option<V>,
 }
 
-impl<V, T> Cluster<V, T> {
+impl<V: Content, T> Cluster<V, T> {
     fn new(number: usize) -> Self {
         Self {
             number,
@@ -133,6 +184,14 @@ impl<V, T> Cluster<V, T> {
     fn has(&self, state: &State<V>) -> bool {
         let (ours, theirs) = (&self.members, &state.members);
         ours.is_empty() || theirs.is_empty() || !ours.is_disjoint(theirs)
+    }
+
+    /// Whether a key is gone or changed in `state`.
+    fn loses_version(&self, state: &State<V>, describe: Describe<'_, V, T>) -> bool {
+        self.lives.iter().filter(|(_, life)| life.content.is_some()).any(|(key, life)| {
+            let now = state.keys.get(key).and_then(|seen| seen.writes.last()?.1.as_ref());
+            now.is_none_or(|now| describe(key, life.content.as_ref(), now).is_some())
+        })
     }
 
     fn add(&mut self, backup: usize, state: State<V>, describe: Describe<'_, V, T>) {
@@ -166,7 +225,7 @@ impl<V, T> Cluster<V, T> {
     }
 }
 
-impl<V, T> Life<V, T> {
+impl<V: Content, T> Life<V, T> {
     fn see(
         &mut self,
         (last, last_revision): (usize, Option<i64>),
@@ -187,10 +246,12 @@ impl<V, T> Life<V, T> {
                 last,
                 last_revision,
                 gone: None,
+                is_encrypted: now.is_encrypted(),
                 content,
             });
         } else if let Some(same) = versions.last_mut() {
             (same.last, same.last_revision) = (last, last_revision);
+            same.is_encrypted = now.is_encrypted();
         }
         self.content = Some(now);
     }

@@ -30,6 +30,7 @@ pub fn keys(
     };
     follow(
         shelf,
+        progress,
         |path, reading| {
             let mut read = reader.read(path, reading)?;
             for (key, seen) in &mut read.answer.keys {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     Shelf, Traced,
-    follow::{Seen, State, follow},
+    follow::{Content, Seen, State, follow},
 };
 use crate::{
     base::progress::Progress,
@@ -46,6 +46,7 @@ pub fn matches(
         };
         let mut report = Report::new(&options, &mut push);
         let mut state = State::of(input, finder.run(input, &mut report)?)?;
+        state.lacks_namespace = report.lacks_namespace;
         (state.unknown, state.unopened) = (mem::take(&mut report.unknown), report.unopened());
         for (key, matches) in found {
             let object = matches.iter().find_map(|one| one.object.clone());
@@ -55,6 +56,7 @@ pub fn matches(
     };
     follow(
         shelf,
+        progress,
         |path, reading| ask(path, &finder.reading(reading), progress, search),
         &|_, before, now: &Vec<Match>| {
             let is_same = before.is_some_and(|it| it.iter().map(gist).eq(now.iter().map(gist)));
@@ -62,6 +64,8 @@ pub fn matches(
         },
     )
 }
+
+impl Content for Vec<Match> {}
 
 /// A match stays the same if its key is written again.
 fn gist(one: &Match) -> (&str, Option<&str>, find::Place) {

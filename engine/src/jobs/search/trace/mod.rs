@@ -74,6 +74,9 @@ pub struct Backup {
     pub gap: Option<String>,
     /// The values that a search could not open. It says nothing about their keys.
     pub unopened: Vec<Unopened>,
+    /// Whether a search of one namespace met no key of it.
+    #[serde(skip)]
+    pub lacks_namespace: bool,
 }
 
 /// One key in the backups of one cluster.
@@ -107,6 +110,9 @@ pub struct Version<T> {
     pub last_revision: Option<i64>,
     /// The backup that shows that the key was gone afterwards.
     pub gone: Option<usize>,
+    /// Whether an API server encrypted the value in the last backup. A search does not tell.
+    #[serde(skip)]
+    pub is_encrypted: bool,
     /// The content.
     #[serde(flatten)]
     pub content: T,

@@ -45,9 +45,12 @@ pub struct ObjectChange {
     /// Number of differing fields that `fields` leaves out.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_fields: u64,
-    /// Why it could not be compared.
+    /// Why it cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
+    /// Why the previous version cannot be read, if this one can.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_unreadable: Option<String>,
 }
 
 /// Follows the objects that `options` select. One that never changes is left out, unless it is requested by name. Also returns
@@ -65,10 +68,12 @@ pub fn objects(
     let objects = Objects { options, by, prefixes: RefCell::default(), asked: RefCell::default() };
     let (which, past) = (&Which::default(), shelf.options.past);
     let reader = Reader { which, choose: &|keys| objects.choose(keys), past, progress };
-    let mut traced =
-        follow(shelf, |path, reading| reader.read(path, reading), &|key, before, now| {
-            objects.describe(&key.0, before, now)
-        })?;
+    let mut traced = follow(
+        shelf,
+        progress,
+        |path, reading| reader.read(path, reading),
+        &|key, before, now| objects.describe(&key.0, before, now),
+    )?;
     let asked = objects.asked.into_inner().transpose()?.unwrap_or_default();
     let named = Vec::from_iter(
         asked.iter().filter_map(|it| Some((it.resource.full_name(), it.name.as_ref()?))),
@@ -170,7 +175,11 @@ impl Objects<'_> {
         let (before, now) =
             match (before.map(|it| self.decode(key, it)).transpose(), self.decode(key, now)) {
                 (Ok(before), Ok(now)) => (before.map(Object::into_json), now),
-                (_, Err(reason)) | (Err(reason), _) => {
+                (Err(reason), Ok(_)) => {
+                    let previous_unreadable = Some(reason.to_string());
+                    return Some(ObjectChange { previous_unreadable, ..change });
+                }
+                (_, Err(reason)) => {
                     return Some(ObjectChange { unreadable: Some(reason.to_string()), ..change });
                 }
             };

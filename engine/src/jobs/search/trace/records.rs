@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, path::Path};
 
-use super::follow::{Seen, State};
+use super::follow::{Content, Seen, State};
 use crate::{
     base::progress::Progress,
     error::Error,
@@ -14,6 +14,7 @@ use crate::{
         self, is_readable,
         log::{Span, changes},
     },
+    kubernetes::kube::Encrypted,
 };
 
 /// An index is only trusted for so many bytes of keys, and as many of values.
@@ -148,6 +149,12 @@ fn indexed(
     });
     let found = found.ok()??.into_iter().zip(keys);
     found.map(|((own, record), key)| (own == *key).then_some(record)).collect()
+}
+
+impl Content for Record {
+    fn is_encrypted(&self) -> bool {
+        Encrypted::parse(value(self)).is_some()
+    }
 }
 
 /// The value of a record that a [`Reader`] has read.
