@@ -123,11 +123,9 @@ fn a_wal_finds_its_position_by_the_records_if_both_metas_are_lost() {
     damage_wal(&data);
     let (code, said) = salvage(&data, &dir.path().join("saved.db"));
     assert_eq!(code, Some(1), "{said}");
-    assert!(
-        said["wal"]["recordsSupplied"].as_u64() > Some(0)
-            && said["wal"]["entriesReplayed"].as_u64() > Some(0),
-        "{said}"
-    );
+    // The server had revision 5316, and the damage takes one write.
+    assert_eq!(said["revision"], 5315, "{}", said["wal"]);
+    assert!(said["findings"].to_string().contains("no log has entry 5973"), "{}", said["findings"]);
     assert!(said["keys"]["live"].as_u64().unwrap() > 200, "{said}");
     // Without a log, only a salvage is possible.
     fs::remove_dir_all(data.join("member/wal")).unwrap();

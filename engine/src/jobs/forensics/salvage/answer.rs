@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 
 use super::judged::Judged;
 use crate::{
-    base::finding::{Finding, Severity, by_cause},
+    base::finding::{Code, Finding, Severity, by_cause},
     base::ids::ClusterId,
     forensics::salvage::{DamagedRecord, Doubtful, Report},
     input::member::Committed,
@@ -162,5 +162,9 @@ impl Salvaged {
             && self.doubtful.is_empty()
             && self.wal.not_applied.is_none()
             && self.wal.records_supplied == 0
+            && !self
+                .findings
+                .iter()
+                .any(|it| matches!(it.code, Code::NoIntactCopy | Code::NotSettled))
     }
 }

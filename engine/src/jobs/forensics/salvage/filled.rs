@@ -24,10 +24,10 @@ pub(super) struct Filled {
 }
 
 impl Filled {
-    /// Returns `None` if the WAL has none of the lost records.
+    /// Returns `None` if the WAL has none of the lost records, and no later entry unless it `is_connected` without this.
     pub fn of(
         input: &Input,
-        wal: &RaftFiles,
+        (wal, is_connected): (&RaftFiles, bool),
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
@@ -47,7 +47,12 @@ impl Filled {
             .filter(|_| options.commit == Commit::Known)
             .for_each(|copy| copy.end_at(known));
         let joined = Family::all(&copies).pop().map(|family| family.join(progress)).transpose()?;
-        let newest = joined.into_iter().flatten().next_back().filter(|it| it.mending.from_logs > 0);
+        let goes_on = |it: &Joined<'_>| it.entries.last().is_some_and(|last| last.index > it.start);
+        let newest = joined
+            .into_iter()
+            .flatten()
+            .next_back()
+            .filter(|it| it.mending.from_logs > 0 || (!is_connected && goes_on(it)));
         Ok(newest.map(|Joined { db, entries, start, mending, .. }| {
             let after =
                 |index: u64| entries.iter().filter(|entry| entry.index > index).count() as u64;

@@ -139,7 +139,7 @@ impl Salvaging<'_> {
         let rebuilt = rebuilt.as_ref().and_then(|it| Some((it, it.report()?)));
         let filled = lacking
             .filter(|_| rebuilt.is_none())
-            .map(|log| Filled::of(input, &log.raft, options, progress))
+            .map(|log| Filled::of(input, (&log.raft, wanted.log_follows), options, progress))
             .transpose()?
             .flatten();
         let instead = |bytes: &[u8]| {
