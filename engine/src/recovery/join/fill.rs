@@ -31,7 +31,7 @@ pub(super) fn filled<'a>(
     family: &Family<'a>,
     stored: &[Slot<'a>],
     runs: &[Run<'_, 'a>],
-    goal: Point,
+    (commits, goal): (&[Point], Point),
     progress: &dyn Progress,
 ) -> Result<Filled<'a>, Interrupted> {
     let mut fill = Fill { family, stored, known: Known::default(), done: 1, rough: Vec::new() };
@@ -40,11 +40,13 @@ pub(super) fn filled<'a>(
     for (at, run) in runs.iter().enumerate() {
         let mut anchors = run.anchors.iter().copied().skip_while(|it| it.revision < fill.done);
         // If no db has a later record, the run most likely goes on from here.
-        let next = Anchor { done: 0, revision: fill.done, is_guess: true };
+        let next = Anchor { done: 0, revision: fill.done.max(goal.revision), is_guess: true };
+        let is_last =
+            |it: &Point| it.revision >= goal.revision && it.index <= run.point(next).index;
         let guess = Some(next).filter(|_| {
             run.anchors.is_empty()
-                && fill.done >= goal.revision
-                && points.last().is_some_and(|it: &Point| it.index < goal.index)
+                && (fill.done >= goal.revision || commits.iter().any(is_last))
+                && points.last().is_none_or(|it: &Point| it.index < goal.index)
         });
         let (Some(mut last), rest) = (anchors.next().or(guess), Vec::from_iter(anchors)) else {
             continue;

@@ -140,7 +140,9 @@ impl<'a> Union<'a> {
             slot.doubt = doubt(&own);
             let Some(mut all) = self.others.remove(&number) else { continue };
             all.insert(0, own);
-            all.sort_by_key(|it| (doubt(it).is_some(), Reverse(family.votes(it.copies)), it.flaw));
+            all.sort_by_key(|it| {
+                (doubt(it).map(|_| it.flaw), Reverse(family.votes(it.copies)), it.flaw)
+            });
             let [best, second, ..] = all.as_slice() else { continue };
             slot.is_contested = doubt(second).is_none();
             let is_settled = !slot.is_contested
@@ -153,11 +155,18 @@ impl<'a> Union<'a> {
     }
 }
 
-/// Puts the records that prove nothing into the holes that are left. The holes stay.
+/// Puts the records that prove nothing into the holes that are left, and in place of torn ones. The doubts stay.
 pub(super) fn add_guesses<'a>(slots: &mut Vec<Slot<'a>>, family: &Family<'a>) {
     let mut guesses = Vec::new();
     for (at, one) in family.0.iter().enumerate().filter(|(_, one)| !one.is_forked) {
         let unproven = one.copy.db.records.iter().filter(|it| it.at().main > one.limit());
+        for record in unproven.clone().filter(|it| it.flaw == Flaw::None) {
+            let Ok(at) = slots.binary_search_by_key(&record.at(), |slot| slot.at) else { continue };
+            let slot = &mut slots[at];
+            if slot.doubt == Some(Doubt::Torn) && slot.message().len() == record.message.len() {
+                slot.body = Body::Stored(record.message);
+            }
+        }
         let found = unproven.chain(&one.copy.db.fragments);
         let missing = found.filter(|it| it.at().main >= 2 && missing_at(slots, it.at()) == NEVER);
         guesses.extend(missing.map(|record| Slot {

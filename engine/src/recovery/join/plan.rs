@@ -107,7 +107,7 @@ impl<'f, 'a> Stock<'f, 'a> {
     /// Adds what the log proves, and then what is only likely.
     pub fn fill(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
         let runs = runs(&self.chain, &self.slots, &self.points, self.refusing());
-        let found = filled(self.family, &self.slots, &runs, self.top, progress)?;
+        let found = filled(self.family, &self.slots, &runs, (&self.points, self.top), progress)?;
         (self.slots, self.rough) = (found.slots, found.rough);
         self.points.extend(found.points);
         self.points.sort_unstable();

@@ -69,10 +69,16 @@ fn judge(seed: u64, lives: &[Life], options: &Options) -> Vec<&'static str> {
     let (left, state) = (Survivors::of(life, &drawn), outcome.state());
     let moments = state.as_ref().map_or(Vec::new(), |state| life.with_state(state));
     let has_shown = |moment: &usize| left.shown.iter().all(|shown| life.contains(*moment, *shown));
-    let newest = left.newest.filter(|newest| left.lead_to(life, *newest));
+    let mut newest = left.newest.filter(|newest| left.lead_to(life, *newest));
+    let nearly = newest.take_if(|newest| left.lack_a_deletion(life, *newest));
     let results = [
         ("draws", true),
         (["exit 0", "exit 1", "no state"][outcome.exit()], true),
+        ("all but a deletion survives", nearly.is_some()),
+        (
+            "all but a deletion survives, and the state differs",
+            nearly.is_some_and(|it| !moments.contains(&it)),
+        ),
         (SURVIVES, newest.is_some()),
         ("all survives, with exit 0", newest.is_some() && outcome.exit() == 0),
         (MISSED, newest.is_some_and(|newest| !moments.contains(&newest))),

@@ -25,6 +25,10 @@ pub struct Survivors {
     pub shown: BTreeSet<usize>,
     entries: BTreeSet<u64>,
     records: BTreeSet<Record>,
+    /// The revisions of which any page has a record, also a free one.
+    traces: BTreeSet<i64>,
+    /// The revisions of intact neighbours in a tree. They show that no live record lies between them.
+    neighbours: Vec<(i64, i64)>,
     /// For each db whose buckets other than `key` are intact: its raft index, and the records that it had.
     dbs: Vec<(u64, Vec<Record>)>,
 }
@@ -77,6 +81,10 @@ impl Survivors {
             is_same(page, 16 + 16 * count) && is_same(start, item.key.len() + item.value.len())
         };
         let (mut records, mut has_small, mut index) = (Vec::new(), true, 0);
+        let revisions =
+            after.windows(17).filter(|it| it[8] == b'_').filter_map(|it| RecordKey::parse(it).ok());
+        self.traces.extend(revisions.map(|it| it.revision.main));
+        let mut previous = Some(0);
         for named in db.root().items().map(Result::unwrap) {
             has_small &= is_intact(&named);
             for item in db.root().bucket(named.key).unwrap().unwrap().items().map(Result::unwrap) {
@@ -84,6 +92,8 @@ impl Survivors {
                     let name =
                         KeyValueRef::decode(item.value).unwrap().key.escape_ascii().to_string();
                     let key = (RecordKey::parse(item.key).unwrap().revision.main, name);
+                    let own = is_intact(&item).then_some(key.0);
+                    self.neighbours.extend(std::mem::replace(&mut previous, own).zip(own));
                     records.push(key.clone());
                     self.records.extend(is_intact(&item).then_some(key));
                     continue;
@@ -96,6 +106,43 @@ impl Survivors {
         }
         self.dbs.extend(has_small.then_some((index, records)));
         has_small && is_same(0, 2 * PAGE_BYTES)
+    }
+
+    /// Whether the last put of a deleted key survives, but nothing that shows its deletion.
+    pub fn lack_a_deletion(&self, life: &Life, moment: usize) -> bool {
+        let (line, mut seen) =
+            (Vec::from_iter(life.lineage(moment).map(|n| &life.moments[n])), BTreeSet::new());
+        let log = line[0].entry.map(|it| it.0);
+        let is_logged = |it: &Moment| {
+            it.entry.is_some_and(|it| Some(it.0) == log && self.entries.contains(&it.2))
+        };
+        for (at, before) in line.iter().enumerate().skip(1) {
+            let gone = before
+                .state
+                .iter()
+                .filter(|(item, _)| !line[0].state.contains_key(*item) && seen.insert(*item));
+            for (item, version) in gone {
+                let Some(key) = item.strip_prefix("version ") else { continue };
+                let put = line[at..]
+                    .iter()
+                    .take_while(|it| it.state.get(item) == Some(version))
+                    .last()
+                    .unwrap();
+                let is_refuted = !self
+                    .neighbours
+                    .iter()
+                    .all(|(from, to)| put.revision <= *from || *to <= put.revision);
+                let is_deleted = is_logged(line[at - 1])
+                    || self.records.contains(&(line[at - 1].revision, key.to_owned()));
+                if (is_logged(put) || self.traces.contains(&put.revision))
+                    && !is_refuted
+                    && !is_deleted
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Whether there is a db of which each record, or the entry that wrote it, survives, and every entry from there to `moment`.
