@@ -320,15 +320,23 @@ pub(crate) fn prefetch_all(bytes: &[u8]) {
 pub(crate) fn prefetch_value<T>(value: &T) {
     /// Two cache lines are enough for a page's header and its first elements.
     const OFFSETS: [usize; 2] = [0, 64];
-    #[cfg(target_arch = "x86_64")]
     for offset in OFFSETS {
+        prefetch_beyond(value, offset);
+    }
+}
+
+/// Like [`prefetch`], for one cache line at `offset` bytes from `value`, which may be outside of it.
+#[inline]
+pub(crate) fn prefetch_beyond<T>(value: &T, offset: usize) {
+    #[cfg(target_arch = "x86_64")]
+    {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         let line = std::ptr::from_ref(value).cast::<i8>().wrapping_add(offset);
         // SAFETY: a prefetch neither reads nor faults, whatever the address, and every x86-64 processor supports it.
         unsafe { _mm_prefetch::<_MM_HINT_T0>(line) }
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = (value, OFFSETS);
+    let _ = (value, offset);
 }
 
 /// Copies each of `writes` to its offset. All of them must be within `bytes`.

@@ -11,6 +11,8 @@ use base64::{
 };
 use memchr::memmem::Finder;
 
+use crate::base::source::prefetch_beyond;
+
 /// So many characters hardly ever decode to text by chance.
 pub(super) const USUAL: usize = 16;
 /// In a Secret, a short password matters more than a word that is taken for base64.
@@ -97,7 +99,10 @@ fn text_group(bytes: &[u8], least: usize) -> Option<usize> {
 fn next_sample(table: &Places, bytes: &[u8], mut at: usize, stride: usize) -> Option<(usize, u8)> {
     let mut rest = bytes.get(at..)?;
     loop {
-        if let possible @ 1.. = sample(table, rest.first_chunk()?) {
+        let window = rest.first_chunk()?;
+        // The processor does not read ahead across the end of a page by itself.
+        prefetch_beyond(window, 2048);
+        if let possible @ 1.. = sample(table, window) {
             return Some((at, possible));
         }
         (rest, at) = (rest.get(stride..)?, at + stride);

@@ -88,8 +88,11 @@ impl<'f> Finder<'f> {
         let index = KeyIndex::build(space.bucket(), revision, self.progress)?;
         let has_values = !input.values().are_compressed();
         let lacks_namespace = AtomicBool::new(report.lacks_namespace);
+        // Threads that share a pattern take a lock for each search.
+        let patterns = vec![self.pattern.clone(); rayon::current_num_threads()];
         let read = |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
-            let mut found = Vec::new();
+            let own = rayon::current_thread_index().and_then(|thread| patterns.get(thread));
+            let (mut found, pattern) = (Vec::new(), own.unwrap_or(&self.pattern));
             for record in records {
                 let record = record?;
                 let (key, value) = (record.kv.key, record.kv.value);
@@ -99,7 +102,7 @@ impl<'f> Finder<'f> {
                 {
                     lacks_namespace.store(false, Relaxed);
                 }
-                if !self.wants(key) || (has_values && !self.pattern.may_match(key, value)) {
+                if !self.wants(key) || (has_values && !pattern.may_match(key, value)) {
                     continue;
                 }
                 if index.get(key)?.is_some_and(|newest| newest.key == record.key) {
