@@ -60,7 +60,7 @@ fn every_list_of_changes_keeps_to_its_period() {
     assert_eq!((deleted(since), deleted(until)), (vec![627, 625, 623, 624, 622], vec![568]));
     assert!(
         shown(dir, &format!("history a {key} --since 2026-12-28T04:24:40Z"), 0)
-            .contains("--rev 622")
+            .contains("undo: etcdsnap kube deleted a configmaps cfg -n team --clean")
     );
     assert!(shown(dir, &format!("log a --since 2026-12-29T00:00:00Z {until}"), 2).contains("swap"));
 
