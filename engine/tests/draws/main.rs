@@ -3,6 +3,7 @@
 //! `testdata/lives/README.md` has the rules, and the variables that select draws.
 
 mod bed;
+mod packed;
 mod ruins;
 
 use etcdsnap_engine::{

@@ -105,7 +105,7 @@ fn alone(dir: &Path) -> Result<()> {
 }
 
 fn with_member(dir: &Path) -> Result<()> {
-    let (desk, peer) = (Desk::new(dir), free_url()?);
+    let desk = Desk::new(dir);
     let member = Member::start(Spec::single(Line::V36, &dir.join("data"), &free_url()?))?;
     for name in ["old", "middle", "new"] {
         for number in 0..30 {
@@ -143,19 +143,42 @@ fn with_member(dir: &Path) -> Result<()> {
             cmp {{plain,zst}}/d/member/snap/db; cmp {{plain,zst}}/o.db; rm -r {{plain,zst}}/{{d,o.db}}"
         ))?;
     }
-    // A restored member has lost its db, and its log needs a value of the backup.
-    desk.ok(&format!("etcdsnap restore plain/new --data-dir next --name m1 --initial-cluster m1={peer} --initial-advertise-peer-urls {peer}"))?;
-    let member = Member::start(Spec::single(Line::V36, &dir.join("next"), &peer))?;
-    member.gateway().call("kv/put", &json!({"key": key(b"k20"), "ignore_value": true}))?;
-    member.sigkill()?;
-    desk.ok("rm next/member/snap/db
-        for others in '' data; do
-            for form in plain zst; do etcdsnap recover next $others $form/new --restored-with-bump 0 --data-dir $form/d; done
-            cmp {plain,zst}/d/member/snap/db; etcdsnap get zst/d k20 | grep '<middle-20>'; rm -r {plain,zst}/d
-        done")?;
+    restored_log(&desk, dir)?;
     for inputs in ["../data other", "middle other", "other new"] {
         let answer = same(&desk, "true", &format!("doctor {inputs}"))?;
         ensure!(answer.contains("k20"), "{inputs}: the key that differs is not named: {answer}");
+    }
+    Ok(())
+}
+
+/// A member that was restored from `new` writes `k20`, and loses its db. Only a log that needs an old value may unpack the backup.
+fn restored_log(desk: &Desk, dir: &Path) -> Result<()> {
+    let put = |value: &[u8]| json!({"key": key(b"k20"), "value": key(value)});
+    let old = key("<middle-20>".repeat(180).as_bytes());
+    let compare = json!([{"key": key(b"k20"), "target": "VALUE", "value": old}]);
+    for (call, request, limit, wanted) in [
+        ("kv/put", put(b"\0\0zeros"), NO_FILES, "zeros"),
+        ("kv/put", json!({"key": key(b"k20"), "ignore_value": true}), "true", "middle-20"),
+        (
+            "kv/txn",
+            json!({"compare": compare, "success": [{"request_put": put(b"equal")}]}),
+            "true",
+            "equal",
+        ),
+    ] {
+        let peer = free_url()?;
+        desk.ok(&format!("rm -rf next; etcdsnap restore plain/new --data-dir next --name m1 --initial-cluster m1={peer} --initial-advertise-peer-urls {peer}"))?;
+        let member = Member::start(Spec::single(Line::V36, &dir.join("next"), &peer))?;
+        member.gateway().call(call, &request)?;
+        member.sigkill()?;
+        desk.ok(&format!(
+            "rm next/member/snap/db
+            ({limit}; etcdsnap recover next zst/new --restored-with-bump 0 --data-dir d --dry-run)
+            for others in '' data; do
+                for form in plain zst; do etcdsnap recover next $others $form/new --restored-with-bump 0 --data-dir $form/d; done
+                cmp {{plain,zst}}/d/member/snap/db; etcdsnap get zst/d k20 | grep -a {wanted}; rm -r {{plain,zst}}/d
+            done"
+        ))?;
     }
     Ok(())
 }

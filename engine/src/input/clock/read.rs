@@ -157,8 +157,10 @@ fn each_found<'a>(
     mut take: impl FnMut(&Found<'a>),
 ) -> Result<(), Error> {
     let values = opened.values();
-    // An outline has no log, so no record is newer than `floor`.
-    let has_notes = opened.outline().is_some_and(|outline| outline.wanted.note.is_some());
+    // Without a log, no record is newer than `floor`.
+    let has_notes = opened
+        .outline()
+        .is_some_and(|it| it.wanted.note.is_some() && it.added_bytes(opened.bytes()) == 0);
     let read = |one: Record<'a>| match has_notes.then(|| Locator::decode(one.kv.value)).flatten() {
         Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
         None => Found::of(&one, one.kv.value, floor),

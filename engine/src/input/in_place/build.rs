@@ -35,6 +35,8 @@ pub(crate) struct Outline {
     /// The meta page of the snapshot.
     pub meta: Meta,
     pub shape: Shape,
+    /// The length of its own database, before any log was applied.
+    len_bytes: usize,
     /// The digest that follows the snapshot's database.
     digest: Option<Digest>,
     /// The SHA-256 of the whole snapshot, if it was computed. Then `digest` is right.
@@ -81,9 +83,20 @@ impl Outline {
         let (written, shape) = write(summaries, meta, wanted, buffer(), progress)?;
         Stop::unless((shape.sum.crc.value(), shape.sum.entries) == (facts.hash, facts.entries))?;
         let (source, _) = written.into_source(label, access)?;
+        let len_bytes = source.len();
         Ok((
             source,
-            Self { container, wanted, meta, shape, digest, file_digest, access, plaintext },
+            Self {
+                container,
+                wanted,
+                meta,
+                shape,
+                len_bytes,
+                digest,
+                file_digest,
+                access,
+                plaintext,
+            },
         ))
     }
 
@@ -97,9 +110,16 @@ impl Outline {
         self.meta.size_bytes() - self.shape.totals.pages.free * u64::from(self.meta.page_size)
     }
 
-    /// The snapshot as far as it is verified. A digest that was not confirmed counts as none.
-    pub fn original(&self) -> Original<'_> {
-        let Self { meta, file_digest, .. } = *self;
+    /// How many bytes a log has added to its `database`.
+    pub fn added_bytes(&self, database: &[u8]) -> u64 {
+        database.len().saturating_sub(self.len_bytes) as u64
+    }
+
+    /// What its `database` stands for. A digest counts only if it was confirmed, and no log was applied since.
+    pub fn original(&self, database: &[u8]) -> Original<'_> {
+        let (mut meta, added) = (self.meta, self.added_bytes(database));
+        meta.high_water_mark.0 += added / u64::from(meta.page_size);
+        let file_digest = self.file_digest.filter(|_| added == 0);
         Original {
             meta,
             digest: file_digest.and(self.digest),

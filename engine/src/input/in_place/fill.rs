@@ -9,7 +9,7 @@ use crate::{
     base::{os::FileExt as _, progress::Progress, source::begin_writeback},
     formats::bolt::Db,
     input::archive,
-    keyspace::mvcc::{self, Record, abridged::Locator},
+    keyspace::mvcc::{self, Record, ValueForm, abridged::Value},
     keyspace::schema::{Store, bucket},
 };
 
@@ -70,11 +70,14 @@ impl<'f> Blanks<'f> {
                 }
                 let original = originals.find(|it| !it.as_ref().is_ok_and(|it| it.key != item.key));
                 let original = original.transpose()?.as_ref().map(Record::decode).transpose()?;
-                let locator = original
-                    .filter(|it| it.kv.key == kv.key)
-                    .and_then(|it| Locator::decode(it.kv.value));
-                let from =
-                    locator.filter(|it| it.len_bytes() == kv.value.len()).map(|it| it.place.start);
+                let original = original.filter(|it| it.kv.key == kv.key);
+                let from = match original.map(|it| ValueForm::Locator.value(it.kv.value)) {
+                    Some(Value::Bytes(added)) if added == kv.value => continue,
+                    Some(Value::Located(it)) if it.len_bytes() == kv.value.len() => {
+                        Some(it.place.start)
+                    }
+                    _ => None,
+                };
                 let Some((from, to)) = from.zip(new.offset_of(kv.value)) else { return Ok(None) };
                 let gap = to.wrapping_sub(end).min(u32::MAX.into()) as u32;
                 values.push(Blank { from, to, len: kv.value.len() as u32, gap });

@@ -7,7 +7,7 @@ use crate::{
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     input::{archive, container::Container},
-    keyspace::mvcc::{Error, abridged::Locator},
+    keyspace::mvcc::{Error, ValueForm, abridged::Value},
 };
 
 /// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
@@ -34,16 +34,19 @@ impl<'o> Values<'o> {
         self.outlined.is_some()
     }
 
-    /// The locator in `field`, or `None` if `field` is the value. This goes by the address, so no
-    /// value that a client writes can pass for a locator.
-    fn locator(self, field: &[u8]) -> Option<Locator<'_>> {
-        self.outlined.filter(|(_, database)| database.as_ptr_range().contains(&field.as_ptr()))?;
-        Locator::decode(field)
+    /// What `field` holds. This goes by the address, so no value that a client writes can pass for a locator.
+    fn value(self, field: &[u8]) -> Value<'_> {
+        match self.outlined {
+            Some((_, database)) if database.as_ptr_range().contains(&field.as_ptr()) => {
+                ValueForm::Locator.value(field)
+            }
+            _ => Value::Bytes(field),
+        }
     }
 
     /// The length of a value in bytes. This reads nothing.
     pub fn len_bytes(self, field: &[u8]) -> usize {
-        self.locator(field).map_or(field.len(), |locator| locator.len_bytes())
+        self.value(field).len_bytes()
     }
 
     /// Divides `items` into batches for [`Values::map`]. The caller keeps about `kept_bytes` of each item's value.
@@ -81,14 +84,16 @@ impl<'o> Values<'o> {
             return Ok(items.iter().map(|item| each(item, field(item))).collect());
         };
         // Values that are in memory go with the first chunk.
-        let offsets =
-            items.iter().map(|item| self.locator(field(item)).unwrap_or_default().place.start);
+        let offsets = items.iter().map(|item| match self.value(field(item)) {
+            Value::Located(locator) => locator.place.start,
+            Value::Bytes(_) => 0,
+        });
         let results = container.visit(offsets, |at, window| {
             progress.go_on().map_err(io::Error::other)?;
             let item = &items[at];
-            Ok(match self.locator(field(item)) {
-                Some(Locator { place, .. }) => window.get(&place)?.map(|value| each(item, &value)),
-                None => Some(each(item, field(item))),
+            Ok(match self.value(field(item)) {
+                Value::Located(it) => window.get(&it.place)?.map(|value| each(item, &value)),
+                Value::Bytes(value) => Some(each(item, value)),
             })
         });
         match results.map_err(archive::Error::from) {
@@ -124,8 +129,8 @@ impl<'o> Values<'o> {
     /// # Errors
     /// Those of [`Values::map`].
     pub fn get(self, field: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
-        if self.locator(field).is_none() {
-            return Ok(field.into());
+        if let Value::Bytes(value) = self.value(field) {
+            return Ok(value.into());
         }
         let mut values = self.map(&[field], |field| field, &Silent, |_, value| value.to_vec())?;
         Ok(values.pop().unwrap_or_default().into())

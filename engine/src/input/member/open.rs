@@ -209,7 +209,7 @@ pub(super) fn open_member(
         return Ok(Opened::alone(located, file));
     };
     let file = file.map(|file| with_values(file, &options.values)).transpose()?;
-    with_log(located, (member, false), file, options, progress)
+    with_log(located, (member, false), (file, None), options, progress)
 }
 
 /// Opens a member in an archive.
@@ -289,7 +289,7 @@ fn open_archive(
         }
         if let Some((source, outline)) = Outline::read(&archive, *access, wanted, progress)? {
             let unpacked = Unpacked::in_place(archive, &outline.container);
-            return Ok(Some(opened(source, unpacked, Some(Box::new(outline)))));
+            return Ok(Some(opened(source, unpacked, Some(outline.into()))));
         }
     }
     let unpacked = archive.unpack(unpacking, directory, *access, progress)?;
@@ -305,7 +305,7 @@ fn on_file(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let files = options.unpacking.log_files(&located.db, wal_dir)?;
-    with_log(located, (files, true), Some(file), options, progress)
+    with_log(located, (files, true), (Some(file), None), options, progress)
 }
 
 /// Removes the digest from a file. If there is one, it must match, because a log is only applied to an intact database.
@@ -355,11 +355,11 @@ impl Opened {
     }
 }
 
-/// Opens a log and applies it to the db `file`. A foreign db is not that of the log's member.
+/// Opens a log and applies it to the db `file`, which may be that of an `outline`. A foreign db is not that of the log's member.
 pub(super) fn with_log(
     mut located: Located,
     (member, db_is_foreign): (MemberFiles, bool),
-    file: Option<Source>,
+    (file, outline): (Option<Source>, Option<Arc<Outline>>),
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
@@ -374,17 +374,25 @@ pub(super) fn with_log(
         let snapfiles = files.snapfiles();
         let facts = facts(&member, file.is_some(), &files, log, &snapfiles);
 
-        let builder =
-            StateBuilder { member: &member, log, facts: &facts, snapfiles, options, db_is_foreign };
+        let builder = StateBuilder {
+            member: &member,
+            log,
+            facts: &facts,
+            snapfiles,
+            options,
+            db_is_foreign,
+            outline: outline.as_deref(),
+        };
         let built = builder.build(file, pages, progress)?;
         (facts, built)
     };
     let Built { source, unused, db_check, state, taken } = built;
+    let outline = outline.filter(|_| unused.is_none() && taken.is_none());
     if let Some(taken) = taken {
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { unused, raft: Some(raft), ..Opened::alone(located, source) })
+    Ok(Opened { unused, outline, raft: Some(raft), ..Opened::alone(located, source) })
 }
 
 fn db_of(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
@@ -496,6 +504,7 @@ struct StateBuilder<'l, 'a> {
     /// Whether the db does not belong to the log's member. If so, the contents must show that the log continues from
     /// it.
     db_is_foreign: bool,
+    outline: Option<&'l Outline>,
 }
 
 impl<'a> StateBuilder<'_, 'a> {
@@ -519,7 +528,11 @@ impl<'a> StateBuilder<'_, 'a> {
         };
         let until = Until { commit: self.options.commit, to: self.options.to };
         let replayed = {
-            let db = Image::of_member(base.bytes()).db(Limits::default());
+            let image = match self.outline.filter(|_| boot.base == Base::Db) {
+                Some(outline) => Image::abridged(base.bytes(), outline.original(base.bytes())),
+                None => Image::of_member(base.bytes()),
+            };
+            let db = image.db(Limits::default());
             let db = unless_moved(Some(&base), db.map_err(Error::from))?;
             let kin = match (self.db_is_foreign, boot.base) {
                 (true, Base::Db) => replay::require_kin(&db, self.log, progress),

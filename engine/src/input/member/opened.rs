@@ -38,8 +38,8 @@ pub struct Opened {
     pub(super) raft: Option<Raft>,
     /// The archive that held the file, if any.
     pub(super) unpacked: Option<Unpacked>,
-    /// Set if `source` is only the outline of a compressed snapshot.
-    pub(super) outline: Option<Box<Outline>>,
+    /// Set if `source` is only the outline of a compressed snapshot, perhaps with a log applied.
+    pub(super) outline: Option<Arc<Outline>>,
     pub(super) revisions: OnceLock<Option<(i64, i64)>>,
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
@@ -255,7 +255,8 @@ impl Opened {
     /// Whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
         let of_file = || self.located.member.is_none() && self.image().is_snapshot();
-        self.outline().map_or_else(of_file, Outline::has_digest)
+        self.outline()
+            .map_or_else(of_file, |it| it.has_digest() && it.added_bytes(self.bytes()) == 0)
     }
 
     /// The archive that held the file, and its damage.
@@ -277,6 +278,9 @@ impl Opened {
     pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
         let path = &self.located.db;
         let unpack = |outline: &Outline| {
+            if outline.added_bytes(self.bytes()) > 0 {
+                return Err(archive::Error::Undecodable("unpacking would drop its log".into()));
+            }
             let (spool, checked, _) =
                 archive::decompress(&outline.container, &outline.plaintext, None, progress)?;
             match checked.findings.into_iter().next() {
@@ -300,7 +304,9 @@ impl Opened {
     pub fn image(&self) -> Image<'_> {
         match (&self.located.member, self.outline()) {
             (Some(_), _) => Image::of_member(self.source.bytes()),
-            (None, Some(outline)) => Image::abridged(self.source.bytes(), outline.original()),
+            (None, Some(outline)) => {
+                Image::abridged(self.source.bytes(), outline.original(self.bytes()))
+            }
             (None, None) => Image::split(self.source.bytes()),
         }
     }
@@ -334,7 +340,9 @@ impl Opened {
 
     /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
     pub(crate) fn plain_bytes(&self) -> u64 {
-        self.outline().map_or(self.bytes().len() as u64, |outline| outline.container.plain_bytes())
+        self.outline().map_or(self.bytes().len() as u64, |it| {
+            it.container.plain_bytes() + it.added_bytes(self.bytes())
+        })
     }
 
     /// The database, whatever happened to the log.

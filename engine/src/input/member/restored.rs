@@ -47,8 +47,8 @@ impl Opened {
             return Ok(None);
         };
         let located = Located { member: None, ..self.located.clone() };
-        with_log(located, (files, false), Some(self.changed(&patched)?), options, progress)
-            .map(Some)
+        let db = (Some(self.changed(&patched)?), self.outline.clone());
+        with_log(located, (files, false), db, options, progress).map(Some)
     }
 
     /// A copy of this state with the log in `wal_dir` applied, which must continue from it.
@@ -61,6 +61,6 @@ impl Opened {
         let files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let copy = self.source.try_clone().map_err(|source| self.moved(source))?;
         let located = Located { member: None, ..self.located.clone() };
-        with_log(located, (files, true), Some(copy), options, progress)
+        with_log(located, (files, true), (Some(copy), self.outline.clone()), options, progress)
     }
 }

@@ -9,6 +9,7 @@ use crate::{
         patch::{Patch, Patched},
         write::BucketOptions,
     },
+    keyspace::mvcc::ValueForm,
     keyspace::schema::{Revision, Store, bucket, meta},
 };
 
@@ -64,7 +65,8 @@ pub(crate) fn patch_with(db: &Db<'_>, content: Content) -> Result<Patched, Error
         }
     }
     for written in content.written {
-        patch.append(bucket::KEY.as_bytes(), &written.key.encode(), &written.value)?;
+        let record = ValueForm::of(db).stored(written.value);
+        patch.append(bucket::KEY.as_bytes(), &written.key.encode(), &record)?;
     }
     Ok(patch.finish()?)
 }

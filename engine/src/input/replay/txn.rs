@@ -271,6 +271,9 @@ pub fn put(write: &mut Write<'_, '_>, put: &PutRequest) -> Result<Result<(), Ref
     }
     let Some(old) = write.view().get(&put.key)? else { return Ok(Err(Refusal::KeyNotFound)) };
     let lease = if put.ignore_lease { old.lease } else { put.lease };
+    if put.ignore_value {
+        write.view().require_values(Interval::new(&put.key, &[]))?;
+    }
     let kept = if put.ignore_value { old.value.len() } else { 0 };
     // An entry of sixty bytes can copy a value of any length.
     copies(write.copy(kept))?;

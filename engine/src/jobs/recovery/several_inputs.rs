@@ -35,6 +35,8 @@ pub(crate) struct Examiner<'e> {
     release: Option<Server>,
     /// Whether compressed snapshots stay packed as long as possible.
     is_in_place: bool,
+    /// Whether the caller needs the pages of the state. A log then cannot be applied to an outline.
+    needs_pages: bool,
 }
 
 impl<'e> Examiner<'e> {
@@ -54,6 +56,7 @@ impl<'e> Examiner<'e> {
             diagnoses: true,
             release: None,
             is_in_place: false,
+            needs_pages: false,
         }
     }
 
@@ -65,6 +68,11 @@ impl<'e> Examiner<'e> {
     /// Reads only the outlines of compressed snapshots. [`Examiner::recovered`] unpacks them if it must.
     pub fn in_place(self) -> Self {
         Self { is_in_place: true, ..self }
+    }
+
+    /// Like [`Examiner::in_place`], for a caller that will unpack the state itself. A single input is that state.
+    pub fn for_pages(self) -> Self {
+        Self { is_in_place: self.paths.len() > 1, needs_pages: true, ..self }
     }
 
     /// Spares the passes that find the times of the revisions, and the releases that start.
@@ -160,14 +168,15 @@ impl<'e> Examiner<'e> {
         Ok(self.compare(examined, Known::default())?.answer)
     }
 
-    /// Outlines can show that a state has all that the inputs have. Building on a backup, settling a difference and describing a
-    /// loss need the values themselves.
+    /// Outlines can show that a state has all that the inputs have. Filling a hole, settling a difference and describing a loss
+    /// need the values themselves.
     fn compare_packed(&self, examined: &mut [Examined], known: Known) -> Result<Recovered, Error> {
-        let is_sound = |one: &Examined| one.facts.state.is_some();
-        let has_member = examined.iter().any(|one| is_sound(one) && !one.facts.is_file);
-        if examined.iter().any(is_packed) && (has_member || examined.iter().all(is_sound)) {
+        let lacks_pages = |it: &Recovered| {
+            self.needs_pages && it.built.as_ref().is_some_and(|it| it.outline().is_some())
+        };
+        if examined.iter().any(is_packed) {
             match self.compare(examined, known) {
-                Ok(recovered) if is_undisputed(&recovered, examined) => return Ok(recovered),
+                Ok(it) if is_undisputed(&it, examined) && !lacks_pages(&it) => return Ok(it),
                 // An error that is not due to an outline comes again.
                 _ => self.progress.go_on()?,
             }
@@ -259,16 +268,13 @@ fn is_packed(input: &Examined) -> bool {
     input.opened.as_ref().is_some_and(|opened| opened.outline().is_some())
 }
 
-/// Whether the state is whole, and no outline was built upon or differs from another input.
+/// Whether the state is whole, and no outline differs from another input.
 fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
     let mut outvoted = recovery.ledger.iter().filter(|line| line.is_outvoted);
     recovery.is_whole()
-        && match is_packed_at(recovered.base) {
-            true => recovered.built.is_none() && outvoted.next().is_none(),
-            false => !outvoted.any(|line| is_packed_at(line.place)),
-        }
+        && !outvoted.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
 }
 
 /// Unpacks `opened` if it is an outline.

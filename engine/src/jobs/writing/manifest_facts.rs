@@ -140,7 +140,9 @@ pub(crate) fn compare(
     };
     let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
     let (has_sums, sha256) = match input.outline() {
-        Some(it) => (it.wanted.confirm >= Confirm::PageSums, it.original().file_digest),
+        Some(it) => {
+            (it.wanted.confirm >= Confirm::PageSums, it.original(input.bytes()).file_digest)
+        }
         None => (container.has_sums_of(input.bytes()).map_err(of_archive(path))?, sha256),
     };
     unpacked.archive.check().map_err(of_archive(path))?;

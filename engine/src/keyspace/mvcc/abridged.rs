@@ -14,6 +14,8 @@ use crate::{
 
 /// A put of an empty value has no locator. It ends with its offset in this field instead, which decoders skip.
 const OFFSET_FIELD: u32 = 15;
+/// Precedes a value that a log has added, and that the original lacks. No locator begins so: a meta page is at offset 0.
+const ADDED: u8 = 0;
 
 /// Describes a value that is not empty.
 #[derive(Clone, Default)]
@@ -50,9 +52,9 @@ impl<'a> Locator<'a> {
         }
     }
 
-    /// Returns `None` for an empty `field`.
+    /// Returns `None` if `field` is empty, or has an added value.
     pub fn decode(mut field: &'a [u8]) -> Option<Self> {
-        field.first()?;
+        field.first().filter(|first| **first != ADDED)?;
         let start = decode_varint(&mut field).ok()?;
         let place = start..start.checked_add(decode_varint(&mut field).ok()?)?;
         let Some((short, rest)) = field.split_first_chunk() else {
@@ -102,10 +104,15 @@ pub(crate) fn abridge(
     Some(())
 }
 
+/// The value in a `field` that is no locator.
+fn added(field: &[u8]) -> &[u8] {
+    field.strip_prefix(&[ADDED]).unwrap_or(field)
+}
+
 /// An abridged record in parts.
 enum Parts<'r> {
     Around(&'r [u8], Locator<'r>, &'r [u8]),
-    /// The original record, which has no value.
+    /// The original record, which has no value or an added one.
     Bare(Vec<u8>),
 }
 
@@ -114,7 +121,7 @@ impl<'r> Parts<'r> {
         let Ok(kv) = KeyValueRef::decode(record) else { return Self::Bare(record.to_vec()) };
         match Locator::decode(kv.value).zip(around(record, kv.value)) {
             Some((locator, (head, tail))) => Self::Around(head, locator, tail),
-            None => Self::Bare(kv.encode()),
+            None => Self::Bare(KeyValueRef { value: added(kv.value), ..kv }.encode()),
         }
     }
 
@@ -129,7 +136,7 @@ impl<'r> Parts<'r> {
     }
 }
 
-/// Replaces `out` with the original of an abridged `record`, with zeros in place of the value.
+/// Replaces `out` with the original of an abridged `record`, with zeros in place of a located value.
 pub(crate) fn expand(record: &[u8], out: &mut Vec<u8>) {
     out.clear();
     match Parts::of(record) {
@@ -187,8 +194,22 @@ impl ValueForm {
 
     #[inline]
     pub fn value(self, field: &[u8]) -> Value<'_> {
-        let locator = (self == Self::Locator).then(|| Locator::decode(field)).flatten();
-        locator.map_or(Value::Bytes(field), Value::Located)
+        match self {
+            Self::Bytes => Value::Bytes(field),
+            Self::Locator => {
+                Locator::decode(field).map_or_else(|| Value::Bytes(added(field)), Value::Located)
+            }
+        }
+    }
+
+    /// A new `record` as a database of this form stores it.
+    pub fn stored(self, record: Vec<u8>) -> Vec<u8> {
+        match (self == Self::Locator).then(|| KeyValueRef::decode(&record)) {
+            Some(Ok(kv)) if !kv.value.is_empty() => {
+                KeyValueRef { value: &[&[ADDED], kv.value].concat(), ..kv }.encode()
+            }
+            _ => record,
+        }
     }
 
     /// The length that an encoded `record` has in the original.

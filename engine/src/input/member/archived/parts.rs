@@ -108,7 +108,9 @@ impl RunLog {
         });
         progress.go_on()?;
         let located = Located { member: None, ..state.located.clone() };
-        patched.ok().map(|patched| Ok(Opened::alone(located, state.changed(&patched)?))).transpose()
+        let changed = patched.ok().map(|patched| state.changed(&patched)).transpose()?;
+        Ok(changed
+            .map(|db| Opened { outline: state.outline.clone(), ..Opened::alone(located, db) }))
     }
 }
 

@@ -28,7 +28,7 @@ use sorted::Sorted;
 use crate::{
     base::progress::Progress,
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, KeyIndex, KeySpace},
+    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm},
     keyspace::schema::{RecordError, RecordKey},
 };
 
@@ -65,6 +65,7 @@ type Leased = HashMap<i64, LeaseKeys>;
 #[derive(Debug)]
 pub struct KeyValues<'a> {
     index: KeyIndex<'a>,
+    form: ValueForm,
     /// The unchanged keys of the db, in order. Created when a range is first needed.
     unchanged: OnceCell<Sorted<'a>>,
     /// The keys attached to each lease. Created when a lease is first revoked or checked.
@@ -95,12 +96,13 @@ impl<'a> KeyValues<'a> {
     /// If a page or record is damaged.
     pub fn open(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-        Ok(Self::of(index, space.current_revision(), space.compact_revision()))
+        Ok(Self::of(index, space.form(), space.current_revision(), space.compact_revision()))
     }
 
-    fn of(index: KeyIndex<'a>, revision: i64, compact_revision: i64) -> Self {
+    fn of(index: KeyIndex<'a>, form: ValueForm, revision: i64, compact_revision: i64) -> Self {
         Self {
             index,
+            form,
             unchanged: OnceCell::new(),
             leased: OnceCell::new(),
             extremes: RefCell::new(None),
@@ -118,7 +120,7 @@ impl<'a> KeyValues<'a> {
 
     /// The key space of the same db without any change, at these revisions.
     pub(super) fn restarted(self, revision: i64, compact_revision: i64) -> Self {
-        Self::of(self.index, revision, compact_revision)
+        Self::of(self.index, self.form, revision, compact_revision)
     }
 
     /// The new records so far, in revision order.
@@ -171,6 +173,15 @@ impl<'a> KeyValues<'a> {
             Some(at) => self.at(*at).map(Some),
             None if self.deleted.contains(key) => Ok(None),
             None => Ok(self.index.get(key)?.map(|record| record.kv)),
+        }
+    }
+
+    /// Fails if the db is abridged, and has no value for a key in `interval`.
+    pub(super) fn require_values(&self, interval: Interval<'_>) -> Result<(), Error> {
+        match interval.single() {
+            _ if self.form == ValueForm::Bytes => Ok(()),
+            Some(key) if self.is_changed(key) || !self.exists(key)? => Ok(()),
+            _ => Err(Error::Value { reason: "the log needs it unpacked".into() }),
         }
     }
 
@@ -237,6 +248,9 @@ impl<'a> KeyValues<'a> {
     /// # Errors
     /// If a page or record of the db is damaged.
     pub fn all(&self, interval: Interval<'_>, condition: &Condition<'_>) -> Result<bool, Error> {
+        if condition.compares_values() {
+            self.require_values(interval)?;
+        }
         if let Some(key) = interval.single() {
             let found = self.get(key)?;
             return Ok(

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use super::writes::{digest, is_plain, may_refuse};
+use super::writes::{is_plain, may_refuse};
 use crate::{
-    base::progress::Progress,
+    base::{crc32c::crc32c, progress::Progress},
     formats::bolt::{self, Db},
     formats::pb::{
         kvpb::{DeleteRangeRequest, PutRequest},
@@ -17,7 +17,7 @@ use crate::{
     },
     formats::wal::{Log, LoggedEntry},
     input::replay::{BootError, Error, kv::Interval},
-    keyspace::mvcc::{KeySpace, Record, View},
+    keyspace::mvcc::{KeySpace, Record, ValueForm, View},
     keyspace::schema::{MetaRecords, Store, bucket},
 };
 
@@ -36,7 +36,7 @@ const ENOUGH: usize = 4;
 /// # Errors
 /// [`BootError::OtherTerm`] and [`BootError::NotKin`]. Also if the db is damaged or the work was interrupted.
 pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Result<(), Error> {
-    let store = Store::new(*db);
+    let (store, form) = (Store::new(*db), ValueForm::of(db));
     let (meta, _) = MetaRecords::read(&store)?;
     let index = meta.consistent_index.unwrap_or_default();
     let entries = log.effective();
@@ -66,10 +66,15 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
         // may put old values again, but only a db from after the restore ends with what these entries wrote last.
         let newest = store.bucket(bucket::KEY)?.map(|it| it.last_items(WINDOW)).transpose()?;
         let mut newest = newest.iter().flatten().filter_map(|item| Record::decode(item).ok());
-        let known = newest.find(|record| !record.key.tombstone).is_some_and(|Record { kv, .. }| {
-let mut writes = requests.iter().flat_map(InternalRaftRequest::writes);
-writes.any(|it| matches!(it, KeyWrite::Put(put) if put.key == kv.key && (put.ignore_value || put.value == kv.value)))
-});
+        let known =
+            newest.find(|record| !record.key.tombstone).is_some_and(|Record { kv, .. }| {
+                let has_value =
+                    |put: &PutRequest| put.ignore_value || form.value(kv.value).is(&put.value);
+                let mut writes = requests.iter().flat_map(InternalRaftRequest::writes);
+                writes.any(
+                    |it| matches!(it, KeyWrite::Put(put) if put.key == kv.key && has_value(put)),
+                )
+            });
         if !known {
             return Err(BootError::RestoredLog { index: restored }.into());
         }
@@ -79,10 +84,8 @@ writes.any(|it| matches!(it, KeyWrite::Put(put) if put.key == kv.key && (put.ign
     }
     let mut found = 0;
     for (key, values) in &written {
-        let record = view.get(key)?;
-        found += usize::from(
-            record.is_some_and(|record| values.contains(&digest(&[], 0, record.kv.value))),
-        );
+        let sum = view.get(key)?.and_then(|record| form.value(record.kv.value).crc32c());
+        found += usize::from(sum.is_some_and(|sum| values.contains(&sum)));
     }
     if found.saturating_mul(4) < written.len() {
         let (found, keys) = (found as u64, written.len() as u64);
@@ -158,9 +161,9 @@ fn must_have_written(store: &Store<'_>, log: &Log<'_>, index: u64) -> Result<boo
     Ok(certain.0.len() >= ENOUGH || likely.0.len() >= LIKELY)
 }
 
-/// Hashes of the values that the entries may have given to each key.
+/// Checksums of the values that the entries may have given to each key.
 #[derive(Default)]
-struct Written(BTreeMap<Vec<u8>, Vec<u64>>);
+struct Written(BTreeMap<Vec<u8>, Vec<u32>>);
 
 impl Written {
     /// Adds a key that is written, or removes keys that may be deleted.
@@ -176,7 +179,7 @@ impl Written {
         if !is_plain(put) {
             self.0.remove(&put.key);
         } else {
-            self.0.entry(put.key.clone()).or_default().push(digest(&[], 0, &put.value));
+            self.0.entry(put.key.clone()).or_default().push(crc32c(&put.value));
         }
     }
 

@@ -93,11 +93,9 @@ pub fn find(
     words: &dyn Words,
 ) -> Result<Found, Error> {
     let (paths, readings) = readings(paths, options, progress)?;
-    let mut examiner = Examiner::new(&paths, &readings, progress, words).only_for_state();
-    // A snapshot needs the pages of its state, but not those of the other inputs.
-    if options.only_data_dirs || paths.len() > 1 {
-        examiner = examiner.in_place();
-    }
+    let examiner = Examiner::new(&paths, &readings, progress, words).only_for_state();
+    let mut examiner =
+        if options.only_data_dirs { examiner.in_place() } else { examiner.for_pages() };
     let (mut examined, recovered) =
         examiner.recovered((options.restored_with_bump, options.quota_bytes, options.salvage))?;
     if let Some(error) = examiner.into_unread() {

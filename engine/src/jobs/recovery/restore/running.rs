@@ -155,7 +155,7 @@ impl<'r> Restoring<'r> {
 
     /// Describes in one sentence what was verified.
     pub fn covered(&self) -> String {
-        let confirmed = self.input.outline().and_then(|outline| outline.original().digest);
+        let confirmed = self.input.outline().and_then(|it| it.original(self.input.bytes()).digest);
         let trailer = confirmed.map_or_else(|| self.image().trailer(), Trailer::Present);
         match (trailer, self.options.skip_hash_check) {
             (Trailer::Present(digest), _) => {

@@ -68,7 +68,10 @@ pub(super) fn proposals(
     let is_idle =
         |one: &Facts| has_no_log(one) && (!inputs.given.salvage || one.usable().is_some());
     let is_lone_file = matches!(inputs.facts.as_slice(), [one] if is_idle(one));
+    // An outline has no values to give. The caller unpacks it, and asks again.
+    let is_packed = inputs.all().any(|(.., opened)| opened.outline().is_some());
     if is_lone_file
+        || is_packed
         || inputs.facts.iter().any(|one| one.running)
         || !inputs.facts.iter().any(is_damaged)
     {
@@ -99,7 +102,7 @@ pub(super) fn proposals(
     Ok(found)
 }
 
-/// The inputs that can be joined, with their places. The caller unpacks compressed backups if the others are not enough.
+/// The inputs that can be joined, with their places.
 fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
     // A restored log that has lost its first records looks like one from before the restore.
     let has_two_states = |one: &Facts| {
@@ -109,9 +112,7 @@ fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstE
         !has_two_states(one) && !one.has(Code::ForeignWal) && !one.has(Code::MixedHistories)
     };
     let mut files = Vec::new();
-    for (place, one, opened) in
-        inputs.all().filter(|(_, one, opened)| opened.outline().is_none() && is_one_state(one))
-    {
+    for (place, one, opened) in inputs.all().filter(|(_, one, _)| is_one_state(one)) {
         let options = inputs.options(place);
         let digest = match () {
             () if one.has(Code::Digest) => Digest::Fails,
