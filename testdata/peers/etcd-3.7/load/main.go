@@ -1,6 +1,6 @@
 // Loads a server on loopback as a busy cluster would: keys appear, change and go, and history is compacted on the way.
 //
-//	load -endpoint URL -revisions N -keys N -values MIN-MAX -seed N
+//	load -endpoint URL -revisions N -keys N -values MIN-MAX -seed N [-only-puts]
 //
 // Each operation is a revision of its own. The same words draw the same operations; clients work side by side, so the
 // order in which neighbours arrive is the server's.
@@ -38,12 +38,16 @@ func main() {
 	keys := flag.Int("keys", 1_000_000, "keys that are made")
 	values := flag.String("values", "100-3000", "bytes of a value, least and most")
 	seed := flag.Uint64("seed", 1, "of the random numbers")
+	onlyPuts := flag.Bool("only-puts", false, "neither delete nor compact")
 	flag.Parse()
 	var least, most int
 	if _, err := fmt.Sscanf(*values, "%d-%d", &least, &most); err != nil || least < 1 || most < least {
 		log.Fatalf("values %q, expected MIN-MAX", *values)
 	}
 	deletions := *keys / 5
+	if *onlyPuts {
+		deletions = 0
+	}
 	if *revisions < *keys+deletions {
 		log.Fatalf("%d revisions, expected %d or more for %d keys", *revisions, *keys+deletions, *keys)
 	}
@@ -98,7 +102,7 @@ func main() {
 		default:
 			operations <- operation{key: alive[random.IntN(len(alive))], size: least + random.IntN(most-least+1), start: random.IntN(len(text) - most)}
 		}
-		if done == *revisions*6/10 {
+		if done == *revisions*6/10 && !*onlyPuts {
 			// Behind what may still be under way: the server refuses a revision it has not reached.
 			if _, err := client.Compact(context.Background(), int64(max(done-2048, 1))); err != nil {
 				log.Fatal(err)
