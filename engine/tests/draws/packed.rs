@@ -31,35 +31,40 @@ fn a_log_continues_a_compressed_backup_without_unpacking_it() {
     each_seed((100, 2000), &|seed| {
         let (mut rng, root) = (fastrand::Rng::with_seed(seed), tempfile::tempdir().unwrap());
         let Some(paths) = draw(rng.choice(&lives).unwrap(), &mut rng, root.path()) else { return };
-        let unpacked = Unpacked::default();
+        let [unpacked, of_archives] = <[Unpacked; 2]>::default();
         let packed = recovered(&paths, &options, seed, &unpacked);
         fs::write(&paths[0], zstd::decode_all(fs::File::open(&paths[0]).unwrap()).unwrap())
             .unwrap();
-        let plain = recovered(&paths, &options, seed, &Silent);
+        let plain = recovered(&paths, &options, seed, &of_archives);
         // An archive can give the same state, so the two may begin with different inputs.
         let state = |it: &Recovered| (it.is_whole, it.cluster_id, it.content);
         assert_eq!(packed.as_ref().map(state), plain.as_ref().map(state), "seed {seed}: {paths:?}");
         if packed.is_some_and(|it| it.is_whole && it.is_continued) {
             continued.fetch_add(1, Relaxed);
-            in_place.fetch_add(usize::from(unpacked.0.into_inner() == 0), Relaxed);
+            in_place.fetch_add(
+                usize::from(unpacked.0.into_inner() == of_archives.0.into_inner()),
+                Relaxed,
+            );
         }
     });
     let (continued, in_place) = (continued.into_inner(), in_place.into_inner());
     println!("{continued} backups were continued, {in_place} of them in place");
-    assert!(in_place > 0, "only a log that needs an old value may unpack its backup");
+    assert!(in_place * 2 > continued, "most backups were unpacked");
 }
 
-/// A compressed backup, and later logs: of archives, and of dirs whose dbs are lost or cut.
+/// A late compressed backup, since early logs are complete and need none. And later logs:
+/// of archives, and of dirs whose dbs are lost or cut.
 fn draw(life: &Life, rng: &mut fastrand::Rng, root: &Path) -> Option<Vec<PathBuf>> {
-    let backup =
-        rng.choice(Vec::from_iter(life.inputs.iter().filter(|it| it.kind == Kind::Compressed)))?;
+    let backup = rng.choice(Vec::from_iter(
+        life.inputs.iter().filter(|it| it.kind == Kind::Compressed).rev().take(2),
+    ))?;
     let logs = life.inputs.iter().filter(|it| matches!(it.kind, Kind::Dir | Kind::Archive));
-    let (later, count) = (logs.filter(|it| it.moment > backup.moment).take(6), rng.usize(1..=2));
+    let (later, count) = (logs.filter(|it| it.moment > backup.moment).take(3), rng.usize(1..=2));
     let mut paths = vec![Drawn::sound(backup).write(root)];
     for input in rng.choose_multiple(later, count) {
         let path = Drawn::sound(input).write(root);
         let db = path.join("member/snap/db");
-        match (input.kind, rng.bool()) {
+        match (input.kind, rng.u8(..4) > 0) {
             (Kind::Dir, true) => fs::remove_file(db).unwrap(),
             (Kind::Dir, false) => fs::write(&db, &fs::read(&db).unwrap()[..3 * 4096]).unwrap(),
             _ => {}

@@ -110,7 +110,7 @@ pub fn unwritten(
     consistent_index: u64,
 ) -> Result<Option<u64>, bolt::Error> {
     let Some(bucket) = store.bucket(bucket::KEY)? else { return Ok(None) };
-    let mut newest = Vec::new();
+    let (mut newest, form) = (Vec::new(), ValueForm::of(store.db()));
     for item in bucket.last_items(NEWEST)? {
         // Other checks report records that cannot be decoded.
         let Ok(record) = Record::decode(&item) else { return Ok(None) };
@@ -125,7 +125,8 @@ pub fn unwritten(
         for write in logged.request().iter().flat_map(InternalRaftRequest::writes) {
             let KeyWrite::Put(put) = write else { continue };
             for (kv, unwritten) in &mut newest {
-                let same = put.key == kv.key && (put.ignore_value || put.value == kv.value);
+                let same =
+                    put.key == kv.key && (put.ignore_value || form.value(kv.value).is(&put.value));
                 *unwritten &= !same;
             }
         }
