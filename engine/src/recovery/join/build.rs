@@ -117,13 +117,14 @@ fn put_keys<'a>(
     Ok(())
 }
 
-/// Brings each part of `base` to the end of `plan`. Also returns whether the keys held still while the other parts caught up.
+/// Brings each part of `base` to the end of `plan`. Also returns whether the keys held still while the other parts caught up,
+/// and the last revision that is known to be committed.
 pub(super) fn replayed(
     base: &Source,
     stock: &Stock<'_, '_>,
     plan: &Plan<'_>,
     progress: &dyn Progress,
-) -> Result<(crate::formats::bolt::patch::Patched, bool), replay::Error> {
+) -> Result<(crate::formats::bolt::patch::Patched, bool, i64), replay::Error> {
     let db = Db::from_bytes(base.bytes(), Limits::default())?;
     let newest = stock.family.tied().max_by_key(|(_, copy)| (copy.reach(), copy.line));
     let mut state =
@@ -146,6 +147,8 @@ pub(super) fn replayed(
         .filter(|(_, it)| it.index <= plan.end)
         .filter_map(|(_, it)| it.term);
     let (mut term, mut held_still) = (terms.fold(0, u64::max), true);
+    let known = stock.family.tied().map(|(_, copy)| copy.known()).fold(0, u64::max);
+    let mut committed = state.keys().revision();
     for entry in stock.chain.between(first, plan.end) {
         progress.go_on()?;
         let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
@@ -155,8 +158,11 @@ pub(super) fn replayed(
         }
         held_still &=
             entry.index > plan.start.index || state.keys().revision() == plan.start.revision;
+        if entry.index <= known {
+            committed = state.keys().revision();
+        }
         term = term.max(entry.term);
     }
     state.apply(plan.end, term, &Decoded::Empty)?;
-    Ok((replay::patch(&db, state)?, held_still))
+    Ok((replay::patch(&db, state)?, held_still, committed))
 }

@@ -45,6 +45,7 @@ pub(crate) struct Mending {
     pub from_logs: u64,
     /// The later revisions come from a replay.
     pub replayed_after: i64,
+    pub revision_committed: i64,
     /// What no input has. With any of these, the cluster may never have had this state.
     pub holes: Vec<Finding>,
     pub unsettled: Vec<Finding>,
@@ -102,7 +103,8 @@ fn built<'a>(
         let base = build::base(stock, &plan)?;
         let replayed = build::replayed(&base, stock, &plan, progress);
         progress.go_on()?;
-        let Ok((patched, held_still)) = replayed else { return Ok(None) };
+        let Ok((patched, held_still, committed)) = replayed else { return Ok(None) };
+        mending.revision_committed = committed;
         let db = base.overlaid(patched.offset, &patched.writes()).map_err(Error::Apply)?;
         let verification =
             verify(&Image::without_trailer(db.bytes()), Limits::default(), progress)?;

@@ -24,10 +24,10 @@ pub(super) struct Filled {
 }
 
 impl Filled {
-    /// Returns `None` if the WAL has none of the lost records, and no later entry unless it `is_connected` without this.
+    /// Returns `None` if the WAL has none of the lost records. For a db that `lacks_index`, a later entry is enough.
     pub fn of(
         input: &Input,
-        (wal, is_connected): (&RaftFiles, bool),
+        (wal, lacks_index): (&RaftFiles, bool),
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
@@ -52,7 +52,7 @@ impl Filled {
             .into_iter()
             .flatten()
             .next_back()
-            .filter(|it| it.mending.from_logs > 0 || (!is_connected && goes_on(it)));
+            .filter(|it| it.mending.from_logs > 0 || (lacks_index && goes_on(it)));
         Ok(newest.map(|Joined { db, entries, start, mending, .. }| {
             let after =
                 |index: u64| entries.iter().filter(|entry| entry.index > index).count() as u64;
@@ -62,8 +62,10 @@ impl Filled {
                 records_supplied: mending.from_logs,
                 ..LogUse::default()
             };
-            let committed =
-                Committed { entries_uncommitted: after(known), revision_committed: None };
+            let committed = Committed {
+                entries_uncommitted: after(known),
+                revision_committed: Some(mending.revision_committed),
+            };
             Self { db, log, committed, mending }
         }))
     }

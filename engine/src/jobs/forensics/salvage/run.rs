@@ -130,6 +130,7 @@ impl Salvaging<'_> {
             zeros: zeros(input),
             limits: options.limits,
         };
+        let lacks_index = matches!(log, Some(Err(_))) && survey.without_keys()?.is_none();
         let (file, saved, report) = self.save(survey, wanted, place)?;
         let lacking = files.as_ref().filter(|_| !report.keys_are_whole() && !options.include_freed);
         let rebuilt = lacking
@@ -139,7 +140,7 @@ impl Salvaging<'_> {
         let rebuilt = rebuilt.as_ref().and_then(|it| Some((it, it.report()?)));
         let filled = lacking
             .filter(|_| rebuilt.is_none())
-            .map(|log| Filled::of(input, (&log.raft, wanted.log_follows), options, progress))
+            .map(|log| Filled::of(input, (&log.raft, lacks_index), options, progress))
             .transpose()?
             .flatten();
         let instead = |bytes: &[u8]| {
