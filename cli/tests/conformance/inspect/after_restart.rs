@@ -22,6 +22,7 @@ use crate::support::{
     peers::{Line, Needs},
     server::{Member, Spec, free_url},
     suite::{Suite, is_long},
+    workdir::Desk,
 };
 
 pub fn trials(suite: &mut Suite) {
@@ -66,6 +67,11 @@ pub fn trials(suite: &mut Suite) {
         "crashed::a_member_upgraded_from_34_to_37_with_a_crash_in_every_step",
         Needs::lines(&Line::ALL),
         upgraded,
+    );
+    suite.add(
+        "crashed::requests_before_an_upgrade_count_as_the_old_server_answered",
+        Needs::lines(&[Line::V34, Line::V35]),
+        old_rules,
     );
 }
 
@@ -170,5 +176,41 @@ fn upgraded(dir: &Path) -> Result<()> {
             restored_serves(&data_dir, &verdict, dir, &[]).with_context(what)?;
         }
     }
+    Ok(())
+}
+
+/// Under the alarm NOSPACE, 3.4 accepts a put in a nested transaction, and 3.5 refuses it. If a crash keeps the put from the db,
+/// 3.5 applies it again. Neither db is damaged, and the log alone gives what the client was told.
+fn old_rules(dir: &Path) -> Result<()> {
+    for (name, is_in_db) in [("stopped", true), ("crashed", false)] {
+        let (data_dir, peer_url, desk) = (dir.join(name), free_url()?, Desk::new(dir));
+        let spec = |line| Spec::single(line, &data_dir, &peer_url);
+        let alarm = |action| json!({"action": action, "memberID": 1, "alarm": "NOSPACE"});
+        let nested =
+            json!({"success": [{"request_put": {"key": key(b"k"), "value": key(b"answered")}}]});
+        let old = Member::start(Spec { extra: LAZY.map(Into::into).into(), ..spec(Line::V34) })?;
+        old.gateway().call("maintenance/alarm", &alarm("ACTIVATE"))?;
+        old.gateway().call("kv/txn", &json!({"success": [{"request_txn": nested}]}))?;
+        old.gateway().call("maintenance/alarm", &alarm("DEACTIVATE"))?;
+        if is_in_db {
+            old.sigterm()?;
+        } else {
+            old.sigkill()?;
+        }
+        let new = Member::start(spec(Line::V35))?;
+        new.gateway().call("kv/put", &json!({"key": key(b"later"), "value": key(b"<later>")}))?;
+        let served = new.gateway().call("kv/range", &json!({"key": key(b"k")}))?;
+        ensure!(served["kvs"].is_array() == is_in_db, "{name}: {served}");
+        new.sigterm()?;
+        desk.ok(&format!(
+            "etcdsnap save {name} {name}.db; etcdsnap get {name} k --from-wal | grep answered"
+        ))?;
+        let ran = desk.run(&format!("etcdsnap verify {name} -w json"))?;
+        let is_unknown = ran.stdout_text().contains("do not show whether that is damage");
+        ensure!(ran.code == Some(0) && is_unknown != is_in_db, "{ran}");
+    }
+    let ran = Desk::new(dir)
+        .run("sed -i 's/<later>/<other>/g' stopped/member/snap/db; etcdsnap verify stopped")?;
+    ensure!(ran.code == Some(1), "the upgrade hides a changed value: {ran}");
     Ok(())
 }

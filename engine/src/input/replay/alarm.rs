@@ -67,7 +67,7 @@ impl Alarms {
         self.gate
     }
 
-    fn gate_at_boot(&self) -> Gate {
+    pub(super) fn gate_at_boot(&self) -> Gate {
         Gate {
             no_space: self.count(AlarmType::Nospace as i32) > 0,
             corrupt: self.count(AlarmType::Corrupt as i32) > 0,

@@ -11,7 +11,7 @@ use crate::{
     keyspace::schema::{MetaRecords, meta::Version},
 };
 
-/// A release line. A log is applied by the rules of the server that wrote its end.
+/// A release line. A db continues by the rules of the server that wrote the end of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Line {
     /// etcd 3.4.
@@ -78,6 +78,27 @@ impl Line {
         }
     }
 
+    /// The servers that have run this member one after the other, if the last is of this line: the index of the entry with
+    /// which each published its name, and its line. An earlier one has the cluster version that it left behind.
+    pub(super) fn starts(self, log: &Log<'_>) -> Vec<(u64, Line)> {
+        let (mut starts, mut version) = (Vec::<(u64, Line, Published)>::new(), Line::V3_4);
+        for (index, hint) in hints(log) {
+            match hint {
+                Hint::Published(published) => starts.push((index, version, published)),
+                Hint::Version(line) => {
+                    version = line;
+                    starts.last_mut().into_iter().for_each(|(_, own, _)| *own = line.max(*own));
+                }
+            }
+        }
+        let last = starts.pop().map(|(index, ..)| (index, self));
+        let earlier = starts.into_iter().map(|(index, line, published)| match published {
+            Published::V2 => (index, line.min(Line::V3_5)),
+            Published::V3 => (index, line.max(Line::V3_6)),
+        });
+        earlier.chain(last).collect()
+    }
+
     pub(crate) fn of(version: &str) -> Option<Line> {
         let version = Version::parse(version)?;
         Some(match (version.major, version.minor) {
@@ -109,45 +130,48 @@ struct VersionHints {
 
 impl VersionHints {
     fn of(log: &Log<'_>) -> Self {
-        let own = log.metadata.map(|metadata| metadata.node_id());
-        let mut hints = Self::default();
-        let few: Vec<_> = log.entries.par_iter().filter(|it| it.may_concern_cluster()).collect();
-        for LoggedEntry { entry, .. } in few.into_iter().rev() {
-            match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
-                Decoded::V2(request) => match v2::effect(&request) {
-                    Some(v2::Effect::Version(version)) => hints.set_version(&version),
-                    Some(v2::Effect::Attributes(id, ..)) if Some(id.0) == own => {
-                        hints.set_published(Published::V2);
-                    }
-                    Some(v2::Effect::Attributes(..)) | None => {}
-                },
-                Decoded::Request(request) => {
-                    if let Some(set) = &request.cluster_version_set {
-                        hints.set_version(&set.ver);
-                    }
-                    let set = request.cluster_member_attr_set.as_ref();
-                    if set.is_some_and(|set| Some(set.member_id) == own) {
-                        hints.set_published(Published::V3);
-                    }
-                }
-                Decoded::Empty | Decoded::ConfChange(_) | Decoded::Unknown => {}
+        let mut last = Self::default();
+        for (_, hint) in hints(log).rev() {
+            match hint {
+                Hint::Published(published) => last.published = last.published.or(Some(published)),
+                Hint::Version(line) => last.version = last.version.or(Some(line)),
             }
-            if hints.published.is_some() && hints.version.is_some() {
+            if last.published.is_some() && last.version.is_some() {
                 break;
             }
         }
-        hints
+        last
     }
+}
 
-    /// Entries are read from the end, so the first call has the last value.
-    fn set_published(&mut self, published: Published) {
-        self.published = self.published.or(Some(published));
-    }
+/// What an entry says about the release of the log's member.
+enum Hint {
+    Published(Published),
+    /// The cluster version.
+    Version(Line),
+}
 
-    /// The first call has the last value.
-    fn set_version(&mut self, version: &str) {
-        self.version = self.version.or_else(|| Line::of(version));
-    }
+/// The hints in `log`, each with the index of its entry.
+fn hints(log: &Log<'_>) -> impl DoubleEndedIterator<Item = (u64, Hint)> {
+    let own = log.metadata.map(|metadata| metadata.node_id());
+    let published = move |id, how| (Some(id) == own).then_some(Hint::Published(how));
+    let few: Vec<_> = log.entries.par_iter().filter(|it| it.may_concern_cluster()).collect();
+    few.into_iter().filter_map(move |LoggedEntry { entry, .. }| {
+        let hint = match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+            Decoded::V2(request) => match v2::effect(&request)? {
+                v2::Effect::Version(version) => Hint::Version(Line::of(&version)?),
+                v2::Effect::Attributes(id, ..) => published(id.0, Published::V2)?,
+            },
+            Decoded::Request(request) => match &request.cluster_version_set {
+                Some(set) => Hint::Version(Line::of(&set.ver)?),
+                None => {
+                    published(request.cluster_member_attr_set.as_ref()?.member_id, Published::V3)?
+                }
+            },
+            Decoded::Empty | Decoded::ConfChange(_) | Decoded::Unknown => return None,
+        };
+        Some((entry.index, hint))
+    })
 }
 
 /// Whether the term in the db belongs to its last entry. Returns `None` if the files do not show this, or if only a

@@ -8,7 +8,7 @@ use super::{
     image,
     matching::kin,
     password,
-    state::Divergent,
+    state::{Divergent, Undecided},
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
@@ -98,6 +98,8 @@ pub struct Report {
     pub notable: Vec<Notable>,
     /// The first applied transactions that change keys on some members only.
     pub(crate) divergent: Vec<Divergent>,
+    /// The first applied request on which two servers of this member disagree.
+    pub(crate) undecided: Option<Undecided>,
 }
 
 /// The result of a replay.
@@ -149,6 +151,7 @@ pub fn replay(
         revision_committed: revision,
         notable: Vec::new(),
         divergent: Vec::new(),
+        undecided: None,
     };
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
@@ -162,6 +165,9 @@ pub fn replay(
     }
     let log_bytes = boot.entries.iter().map(|logged| logged.entry.data.len() as u64).sum();
     progress.begin("replay", log_bytes);
+    // The last server would continue a db. Without one, each request counts as the server of its time answered it.
+    let starts = if boot.base == Base::Empty { boot.line.starts(log) } else { Vec::new() };
+    let mut starts = starts.into_iter().peekable();
     for logged in &boot.entries {
         let entry = &logged.entry;
         if entry.index > report.target.index {
@@ -176,6 +182,11 @@ pub fn replay(
         if entry.index <= consistent_index {
             state.membership_mut().note(boot.line, &decoded);
             continue;
+        }
+        // A member that joins applies the entries before its first start too.
+        if let Some((_, line)) = starts.next_if(|(at, _)| *at <= entry.index || report.applied == 0)
+        {
+            state.start(line, starts.peek().map(|(_, next)| *next));
         }
         report.applied += 1;
         let outcome = state.apply(entry.index, entry.term, &decoded)?;
@@ -198,6 +209,7 @@ pub fn replay(
     report.resalted = state.auth().resalted();
     report.password_cost = password::cost(report.resalted.len());
     report.divergent = state.divergent().to_vec();
+    report.undecided = state.undecided();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }

@@ -44,6 +44,19 @@ pub struct State<'a> {
     term: u64,
     compacted: bool,
     divergent: Vec<Divergent>,
+    /// While the requests of an earlier server are applied: its line, and that of the next one.
+    earlier: Option<(Line, Line)>,
+    undecided: Option<Undecided>,
+}
+
+/// A request that one server of the member accepts and the next refuses, or the reverse. The next applies it again if a crash
+/// kept it from the db, and no file says whether that happened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Undecided {
+    /// Raft index of its entry.
+    pub index: u64,
+    /// The revision before it.
+    pub revision: i64,
 }
 
 /// A transaction that changes keys on some members only. See [`Reads`].
@@ -87,6 +100,8 @@ impl<'a> State<'a> {
             meta,
             compacted: false,
             divergent: Vec::new(),
+            earlier: None,
+            undecided: None,
         })
     }
 
@@ -105,6 +120,22 @@ impl<'a> State<'a> {
         if std::mem::replace(&mut self.line, line) != line {
             self.alarms.restart_as(line);
         }
+    }
+
+    /// Decides the following requests as a server of `line` that has just started. Unless it is the last, a `next` one follows.
+    pub(super) fn start(&mut self, line: Line, next: Option<Line>) {
+        self.earlier = next.map(|next| (line, next));
+        self.alarms.restart_as(line);
+    }
+
+    /// The line of the server that answered the current request.
+    fn answering(&self) -> Line {
+        self.earlier.map_or(self.line, |(line, _)| line)
+    }
+
+    /// The first request on which two servers of the member disagree.
+    pub(super) fn undecided(&self) -> Option<Undecided> {
+        self.undecided
     }
 
     /// The release line whose rules apply.
@@ -146,7 +177,7 @@ impl<'a> State<'a> {
             Decoded::Empty => Outcome::Applied,
             // Decoding fails, and the server stops.
             Decoded::Request(request)
-                if self.line >= Line::V3_7
+                if self.answering() >= Line::V3_7
                     && request
                         .txn
                         .as_ref()
@@ -194,15 +225,17 @@ impl<'a> State<'a> {
         }
         let gate = self.alarms.gate();
         self.note_divergent(index, gate, request)?;
-        let reads = Reads::of(self.line);
-        if gate.auth
-            && let Err(refusal) = self.auth.permits(self.line, reads, request, &self.keys)?
+        let line = self.answering();
+        let admitted = self.admits((line, gate), request)?;
+        if let (Some((_, next)), None) = (self.earlier, self.undecided)
+            && let next = (next, self.alarms.gate_at_boot())
+            && next != (line, gate)
+            && self.admits(next, request)?.is_ok() != admitted.is_ok()
         {
-            // etcd checks alarms before permissions. Both refuse the request, and the order makes no other difference.
-            return Ok(Err(refusal));
+            self.undecided = Some(Undecided { index, revision: self.keys.revision() });
         }
-        if let Err(refusal) = refused_by_alarm(self.line, gate, request) {
-            return Ok(Err(refusal));
+        if admitted.is_err() {
+            return Ok(admitted);
         }
         if request.range.is_some() {
             Ok(Ok(()))
@@ -212,7 +245,7 @@ impl<'a> State<'a> {
             self.keys.write().delete(Interval::new(&delete.key, &delete.range_end))?;
             Ok(Ok(()))
         } else if let Some(txn) = &request.txn {
-            txn::apply(&mut self.keys, &self.leases, txn, reads)
+            txn::apply(&mut self.keys, &self.leases, txn, Reads::of(line))
         } else if let Some(compaction) = &request.compaction {
             Ok(self.compact(compaction.revision))
         } else if let Some(grant) = &request.lease_grant {
@@ -229,11 +262,25 @@ impl<'a> State<'a> {
         } else if let Some(alarm) = &request.alarm {
             self.alarms.apply(alarm);
             Ok(Ok(()))
-        } else if let Some(done) = self.auth.apply(self.line, request) {
+        } else if let Some(done) = self.auth.apply(line, request) {
             Ok(done)
         } else {
             Err(Error::ServerEnds { index, line: self.line, what: "an unknown request" })
         }
+    }
+
+    /// Checks permissions and alarms. etcd checks alarms first, but the order only changes the reason.
+    fn admits(
+        &self,
+        (line, gate): (Line, Gate),
+        request: &InternalRaftRequest,
+    ) -> Result<Result<(), Refusal>, Error> {
+        if gate.auth
+            && let Err(refusal) = self.auth.permits(line, Reads::of(line), request, &self.keys)?
+        {
+            return Ok(Err(refusal));
+        }
+        Ok(refused_by_alarm(line, gate, request))
     }
 
     /// Records a transaction that is refused only by the member that received it.
@@ -251,7 +298,8 @@ impl<'a> State<'a> {
             return Ok(());
         };
         let is_refused = |reads: Reads| -> Result<bool, Error> {
-            let denied = auth && self.auth.permits(self.line, reads, request, &self.keys)?.is_err();
+            let denied =
+                auth && self.auth.permits(self.answering(), reads, request, &self.keys)?.is_err();
             Ok(denied || txn::check_all(&self.keys, &self.leases, txn, reads)?.is_err())
         };
         if is_refused(Reads::Checked)? && !is_refused(Reads::Dropped)? {

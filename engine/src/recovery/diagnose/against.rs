@@ -84,7 +84,6 @@ fn whole(
     let compared = both(opened, &made, progress);
     made.check()?;
     let compared = compared?;
-    let revision = |one: &Opened| one.known_revisions().map(|(revision, _)| revision);
     let has_more = revision(opened) > revision(&made)
         || compared.as_ref().and_then(|it| it.ways.as_ref()).is_some_and(|ways| ways.len() > 1);
     let is_forced = || {
@@ -94,6 +93,10 @@ fn whole(
             .is_some()
     };
     if has_more && is_forced() { rest(opened, report) } else { Ok(compared) }
+}
+
+fn revision(opened: &Opened) -> Option<i64> {
+    opened.known_revisions().map(|(revision, _)| revision)
 }
 
 fn both(
@@ -108,16 +111,31 @@ fn both(
     };
     let (ours, theirs) = (Store::new(ours), Store::new(theirs));
     let found = keys(&ours, &theirs, progress)?;
-    let found = found.map(|found| found.explained(&replayed.divergent).unwrap_or(found.finding));
+    // One request more or less shifts the revisions. It cannot change a value alone.
+    let is_shift =
+        |it: &Finding| it.code != Code::ValueChanged || revision(opened) != revision(made);
+    let by_restart = |finding: Finding, from| {
+        undecided(replayed, from).filter(|_| is_shift(&finding)).unwrap_or(finding)
+    };
+    let found = found.map(|found| {
+        found
+            .explained(&replayed.divergent)
+            .unwrap_or_else(|| by_restart(found.finding, found.from))
+    });
     let mut findings: Vec<Finding> = found.into_iter().collect();
     let is_end = opened
         .report()
         .is_some_and(|it| it.left_out() == 0 && it.broken.is_none() && it.unsynced == 0);
-    if is_end && findings.is_empty() && replayed.divergent.is_empty() {
+    if is_end
+        && findings.is_empty()
+        && replayed.divergent.is_empty()
+        && replayed.undecided.is_none()
+    {
         findings.extend(raised_mark(&ours, &theirs).map_err(mvcc::Error::from)?);
     }
     let records = records::against_log(&ours, &theirs, &replayed.resalted);
-    findings.extend(records.map_err(mvcc::Error::from)?);
+    findings.extend(records.map_err(mvcc::Error::from)?.into_iter().map(|it| by_restart(it, None)));
+    findings.dedup();
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage);
     let codes: Vec<Code> = damage.map(|finding| finding.code).collect();
     let ways = match codes.as_slice() {
@@ -164,6 +182,17 @@ impl Found {
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
     }
+}
+
+/// The finding for a difference `from` a revision on, if a restart or an upgrade of the member can have caused it.
+fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
+    let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
+    let message = format!(
+        "the db differs from the state that its log produces, and the files do not show whether that is damage: the servers \
+         before and after a restart of this member apply entry {} differently; servers use the db",
+        first.index
+    );
+    Some(Finding::note(Code::LogDiffers, Place::File, message))
 }
 
 /// Compares the key space in `ours` with the key space that the log produces.
