@@ -52,14 +52,12 @@ impl MemberLog {
         &'r self,
         survey: &Survey<'_>,
         options: &Options,
-    ) -> Result<Result<Connected<'r>, String>, Error> {
+    ) -> Result<Result<Connected<'r>, Apart>, Error> {
         if self.files.segments.is_empty() {
-            return Ok(Err("there is none".to_owned()));
+            return Ok(Err(Apart::NoLog));
         }
         let Some(rest) = survey.without_keys()? else {
-            let why =
-                "the db's consistent index is lost, so it is unknown which WAL entry comes next";
-            return Ok(Err(why.to_owned()));
+            return Ok(Err(Apart::IndexLost));
         };
         let store = Store::new(Db::from_bytes(&rest.db, options.limits)?);
         let (meta, _) = MetaRecords::read(&store)?;
@@ -67,19 +65,28 @@ impl MemberLog {
         let log = self.raft.log();
         let boot = match Boot::new(&self.files, &log, Some(&meta), &self.raft.snapfiles()) {
             Ok(boot) if boot.base == Base::Db => boot,
-            Ok(_) => {
-                return Ok(Err(format!(
-                    "it lacks the entries that follow entry {after}, the last one in the db"
-                )));
-            }
-            Err(error) => return Ok(Err(error.to_string())),
+            Ok(_) => return Ok(Err(Apart::Gap(after))),
+            Err(error) => return Ok(Err(Apart::Refused(error.to_string()))),
         };
         let until = Until { commit: options.commit, to: None };
         if let Err(error) = replay::target(&store, rest.revision, &log, &boot, until) {
-            return Ok(Err(error.to_string()));
+            return Ok(Err(Apart::Refused(error.to_string())));
         }
         Ok(Ok(Connected { raft: &self.raft, log, boot, until, after }))
     }
+}
+
+/// Why a WAL does not continue the db.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Apart {
+    #[error("there is none")]
+    NoLog,
+    #[error("the db's consistent index is lost, so it is unknown which WAL entry comes next")]
+    IndexLost,
+    #[error("it lacks the entries that follow entry {0}, the last one in the db")]
+    Gap(u64),
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// A WAL that continues from a db.
@@ -108,14 +115,14 @@ impl Saved {
     /// Applies `log` to the saved db `source`. If that is not possible, records why.
     pub(super) fn with_log(
         source: Source,
-        log: Option<Result<Connected<'_>, String>>,
+        log: Option<Result<Connected<'_>, Apart>>,
         report: &Report,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let replayed = match log {
             None => None,
-            Some(Err(why)) => Some(Err(why)),
+            Some(Err(why)) => Some(Err(why.to_string())),
             Some(Ok(log)) => {
                 let db = Db::from_bytes(source.bytes(), options.limits)?;
                 let replayed = log.apply(&db, report, progress)?;

@@ -7,7 +7,7 @@ use super::{
     answer::Made,
     filled::Filled,
     judged::Judged,
-    log::{Connected, MemberLog, Saved},
+    log::{Apart, Connected, MemberLog, Saved},
     place::{DbFile, Destination, Place},
     rebuilt::rebuilt,
 };
@@ -130,7 +130,7 @@ impl Salvaging<'_> {
             zeros: zeros(input),
             limits: options.limits,
         };
-        let lacks_index = matches!(log, Some(Err(_))) && survey.without_keys()?.is_none();
+        let lacks_index = matches!(log, Some(Err(Apart::IndexLost)));
         let (file, saved, report) = self.save(survey, wanted, place)?;
         let lacking = files.as_ref().filter(|_| !report.keys_are_whole() && !options.include_freed);
         let rebuilt = lacking
