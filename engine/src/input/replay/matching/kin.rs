@@ -14,6 +14,7 @@ use crate::{
         kvpb::{DeleteRangeRequest, PutRequest},
         requestpb::{InternalRaftRequest, KeyWrite},
         txnpb::TxnRequest,
+        wire::KeyValueRef,
     },
     formats::wal::{Log, LoggedEntry},
     input::replay::{BootError, Error, kv::Interval},
@@ -68,12 +69,9 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
         let mut newest = newest.iter().flatten().filter_map(|item| Record::decode(item).ok());
         let known =
             newest.find(|record| !record.key.tombstone).is_some_and(|Record { kv, .. }| {
-                let has_value =
-                    |put: &PutRequest| put.ignore_value || form.value(kv.value).is(&put.value);
                 let mut writes = requests.iter().flat_map(InternalRaftRequest::writes);
-                writes.any(
-                    |it| matches!(it, KeyWrite::Put(put) if put.key == kv.key && has_value(put)),
-                )
+                writes
+                    .any(|it| matches!(it, KeyWrite::Put(put) if may_have_written(put, &kv, form)))
             });
         if !known {
             return Err(BootError::RestoredLog { index: restored }.into());
@@ -92,6 +90,10 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
         return Err(BootError::NotKin { index, keys, found }.into());
     }
     Ok(())
+}
+
+fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueForm) -> bool {
+    put.key == kv.key && (put.ignore_value || form.value(kv.value).is(&put.value))
 }
 
 /// How many of the newest records in a db are looked for in its log.
@@ -125,9 +127,7 @@ pub fn unwritten(
         for write in logged.request().iter().flat_map(InternalRaftRequest::writes) {
             let KeyWrite::Put(put) = write else { continue };
             for (kv, unwritten) in &mut newest {
-                let same =
-                    put.key == kv.key && (put.ignore_value || form.value(kv.value).is(&put.value));
-                *unwritten &= !same;
+                *unwritten &= !may_have_written(put, kv, form);
             }
         }
     }
