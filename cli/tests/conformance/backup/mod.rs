@@ -11,6 +11,7 @@ pub mod layouts;
 pub mod live;
 pub mod live_flags;
 pub mod one_pass;
+pub mod one_pass_restore;
 pub mod packings;
 pub mod plaintext;
 pub mod proven;
@@ -32,6 +33,7 @@ pub fn trials(suite: &mut Suite) {
     layouts::trials(suite);
     in_place::trials(suite);
     one_pass::trials(suite);
+    one_pass_restore::trials(suite);
     shelf::trials(suite);
     live::trials(suite);
     proven::trials(suite);

@@ -158,7 +158,7 @@ fn restored_log(desk: &Desk, dir: &Path) -> Result<()> {
     let compare = json!([{"key": key(b"k20"), "target": "VALUE", "value": old}]);
     for (call, request, limit, wanted) in [
         ("kv/put", put(b"\0\0zeros"), NO_FILES, "zeros"),
-        ("kv/put", json!({"key": key(b"k20"), "ignore_value": true}), "true", "middle-20"),
+        ("kv/put", json!({"key": key(b"k20"), "ignore_value": true}), "true", "<middle-20>"),
         (
             "kv/txn",
             json!({"compare": compare, "success": [{"request_put": put(b"equal")}]}),
@@ -176,7 +176,7 @@ fn restored_log(desk: &Desk, dir: &Path) -> Result<()> {
             ({limit}; etcdsnap recover next zst/new --restored-with-bump 0 --data-dir d --dry-run)
             for others in '' data; do
                 for form in plain zst; do etcdsnap recover next $others $form/new --restored-with-bump 0 --data-dir $form/d; done
-                cmp {{plain,zst}}/d/member/snap/db; etcdsnap get zst/d k20 | grep -a {wanted}; rm -r {{plain,zst}}/d
+                cmp {{plain,zst}}/d/member/snap/db; etcdsnap get zst/d k20 | grep -a '{wanted}'; rm -r {{plain,zst}}/d
             done"
         ))?;
     }
@@ -191,7 +191,7 @@ fn seal(snapshot: &mut [u8]) {
 
 /// Notes whether a job has unpacked its input.
 #[derive(Default)]
-struct Unpacked(AtomicBool);
+pub(super) struct Unpacked(pub AtomicBool);
 
 impl Progress for Unpacked {
     fn begin(&self, stage: &'static str, _: u64) {

@@ -160,7 +160,7 @@ fn each_found<'a>(
     // Without a log, no record is newer than `floor`.
     let has_notes = opened
         .outline()
-        .is_some_and(|it| it.wanted.note.is_some() && it.added_bytes(opened.bytes()) == 0);
+        .is_some_and(|it| it.wanted.note.is_some() && !it.is_continued(opened.bytes()));
     let read = |one: Record<'a>| match has_notes.then(|| Locator::decode(one.kv.value)).flatten() {
         Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
         None => Found::of(&one, one.kv.value, floor),

@@ -10,6 +10,7 @@ mod frames;
 mod index;
 mod layout;
 mod manifest;
+mod order;
 mod pass;
 mod read;
 mod window;

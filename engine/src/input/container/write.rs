@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::{
     Entry, Facts, Manifest, frames, index,
     layout::{CHUNK_BYTES, FORMAT, HEADER, Section},
-    zstd,
+    order, zstd,
 };
 use crate::{base::progress::Progress, keyspace::snapshot::Digest};
 
@@ -118,7 +118,7 @@ impl Writer {
     ) -> io::Result<Written> {
         HEADER.iter().try_for_each(|frame| self.frame(frame.to_vec(), 0))?;
         let written = self.snapshot(contents, progress)?;
-        self.index(keys)?;
+        self.index(keys, contents)?;
         let manifest = Manifest {
             format: FORMAT,
             tool: concat!("etcdsnap ", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -180,10 +180,14 @@ impl Writer {
         Ok(())
     }
 
-    fn index(&mut self, keys: &[Entry<'_>]) -> io::Result<()> {
+    fn index(&mut self, keys: &[Entry<'_>], contents: Contents<'_>) -> io::Result<()> {
         let (blocks, level) = (index::blocks(keys), self.level);
         for wave in blocks.chunks(self.wave) {
-            let frame = |block: &&[Entry<'_>]| Section::Keys.frame(&index::compress(block, level)?);
+            let frame = |block: &&[Entry<'_>]| {
+                let mut payload = index::compress(block, level)?;
+                payload.extend(order::frame(block, contents).into_iter().flatten());
+                Section::Keys.frame(&payload)
+            };
             let frames: io::Result<Vec<_>> = wave.par_iter().map(frame).collect();
             frames?.into_iter().try_for_each(|frame| self.frame(frame, 0))?;
         }

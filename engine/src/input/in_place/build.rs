@@ -1,8 +1,11 @@
 //! Creates the outline of a compressed snapshot.
 
+use std::path::Path;
+
 use super::{
     Wanted,
     buffer::Buffer,
+    fill::Ahead,
     scan::{Scan, Scanned},
     stop::Stop,
     summaries::{Collecting, Summaries},
@@ -45,11 +48,13 @@ pub(crate) struct Outline {
     pub access: Access,
     /// Where the pages go if they are unpacked later.
     pub plaintext: archive::Plaintext,
+    /// The beginning of a restored db.
+    pub ahead: Option<Ahead>,
 }
 
 impl Outline {
     /// Reads `archive` once, and returns the database of its outline. Returns `None` unless it is a compressed snapshot
-    /// in which everything is right that is `wanted` to be confirmed.
+    /// in which everything is right that is `wanted` to be confirmed. A restore of the live records names the `directory` for its db.
     ///
     /// # Errors
     /// If the file cannot be read or decrypted, a temporary file cannot be written, or the work was interrupted.
@@ -57,10 +62,11 @@ impl Outline {
         archive: &Archive,
         access: Access,
         wanted: Wanted,
+        directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
         let Some(container) = archive.container()? else { return Ok(None) };
-        Stop::optional(Self::of(container, archive, access, wanted, progress))
+        Stop::optional(Self::of(container, archive, access, wanted, directory, progress))
     }
 
     fn of(
@@ -68,6 +74,7 @@ impl Outline {
         archive: &Archive,
         access: Access,
         wanted: Wanted,
+        directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
         let (label, plaintext) = (archive.path(), archive.plaintext.clone());
@@ -77,7 +84,9 @@ impl Outline {
         let (page_size, size_bytes) = (facts.page_size as usize, facts.total_size);
         let mut summaries = Collecting::new(buffer());
         let scan = Scan { container: &container, page_size, size_bytes, wanted, progress };
-        let scanned = scan.run(&mut summaries)?;
+        let (scanned, ahead) = Ahead::during(&container, facts.page_size, directory, |filling| {
+            scan.run(&mut summaries, filling)
+        })?;
         let (meta, (digest, file_digest)) = (meta(&scanned.metas, facts)?, digests(scanned)?);
         let summaries = summaries.finish(label, access)?;
         let (written, shape) = write(summaries, meta, wanted, buffer(), progress)?;
@@ -96,6 +105,7 @@ impl Outline {
                 file_digest,
                 access,
                 plaintext,
+                ahead,
             },
         ))
     }
@@ -115,11 +125,16 @@ impl Outline {
         database.len().saturating_sub(self.len_bytes) as u64
     }
 
+    /// Whether a log was applied to its `database`.
+    pub fn is_continued(&self, database: &[u8]) -> bool {
+        self.added_bytes(database) > 0
+    }
+
     /// What its `database` stands for. A digest counts only if it was confirmed, and no log was applied since.
     pub fn original(&self, database: &[u8]) -> Original<'_> {
         let (mut meta, added) = (self.meta, self.added_bytes(database));
         meta.high_water_mark.0 += added / u64::from(meta.page_size);
-        let file_digest = self.file_digest.filter(|_| added == 0);
+        let file_digest = self.file_digest.filter(|_| !self.is_continued(database));
         Original {
             meta,
             digest: file_digest.and(self.digest),

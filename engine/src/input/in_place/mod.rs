@@ -22,6 +22,5 @@ mod values;
 mod wanted;
 
 pub(crate) use build::Outline;
-pub(crate) use fill::Blanks;
 pub(crate) use values::Values;
 pub(crate) use wanted::{Confirm, Note, Wanted};

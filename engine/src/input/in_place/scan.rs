@@ -13,7 +13,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{PageId, page::Page},
     input::container::Container,
-    keyspace::snapshot::Hashed,
+    keyspace::{rewrite::Filling, snapshot::Hashed},
 };
 
 /// No longer page is read into memory. With etcd's default limit for requests, a leaf has less than 8 MiB.
@@ -56,7 +56,11 @@ struct Cut {
 }
 
 impl Scan<'_> {
-    pub fn run(&self, summaries: &mut Collecting) -> Result<Scanned, Stop> {
+    pub fn run(
+        &self,
+        summaries: &mut Collecting,
+        filling: Option<&Filling<'_>>,
+    ) -> Result<Scanned, Stop> {
         self.progress.begin("read", self.container.plain_bytes());
         let hashed = (self.wanted.confirm >= Confirm::Digest).then(Hashed::default);
         let (mut scanned, mut cut) = (Scanned { hashed, ..Scanned::default() }, None);
@@ -68,10 +72,14 @@ impl Scan<'_> {
             let longer = cut.take().and_then(|cut| self.resume(cut, database, &mut pages));
             cut = pages.cut.or(longer);
             summaries.add(pages.whole)?;
+            filling.inspect(|it| it.passed(start..start + bytes.len() as u64));
             self.progress.advance(bytes.len() as u64);
             Ok(self.progress.go_on()?)
         };
-        let at_once = |start, bytes: &[u8]| self.pages(start, bytes);
+        let at_once = |start, bytes: &[u8]| {
+            filling.inspect(|it| it.copy(start, bytes));
+            self.pages(start, bytes)
+        };
         Stop::unless(self.container.pass(|_| true, at_once, in_order)?).map(|()| scanned)
     }
 

@@ -7,7 +7,10 @@ use crate::{
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     input::{archive, container::Container},
-    keyspace::mvcc::{Error, ValueForm, abridged::Value},
+    keyspace::mvcc::{
+        Error, ValueForm,
+        abridged::{self, Value},
+    },
 };
 
 /// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
@@ -96,19 +99,7 @@ impl<'o> Values<'o> {
                 Value::Bytes(value) => Some(each(item, value)),
             })
         });
-        match results.map_err(archive::Error::from) {
-            Ok(Some(results)) => Ok(results),
-            Ok(None) => {
-                Err(Error::Value { reason: "a chunk no longer matches its checksum".into() })
-            }
-            Err(archive::Error::Interrupted(interrupted)) => Err(interrupted.into()),
-            Err(error) => {
-                let causes = successors(Some(&error as &dyn std::error::Error), |it| it.source());
-                Err(Error::Value {
-                    reason: Vec::from_iter(causes.map(ToString::to_string)).join(": "),
-                })
-            }
-        }
+        visited(results)
     }
 
     /// Calls `each` with every one of `records`, completed with its value.
@@ -136,11 +127,38 @@ impl<'o> Values<'o> {
         Ok(values.pop().unwrap_or_default().into())
     }
 
+    /// Completes an encoded `record` of the database, or a changed copy of one.
+    ///
+    /// # Errors
+    /// Those of [`Values::map`].
+    pub fn complete(self, record: &[u8]) -> Result<Vec<u8>, Error> {
+        let Some((container, _)) = self.outlined else { return Ok(record.to_vec()) };
+        abridged::expand(record, |place| {
+            let values = container.visit([place.start].into_iter(), |_, window| {
+                Ok(window.get(place)?.map(|value| value.to_vec()))
+            });
+            Ok(visited(values)?.concat())
+        })
+    }
+
     /// Encodes one record with its value.
     ///
     /// # Errors
     /// Those of [`Values::map`].
     pub fn encode(self, kv: KeyValueRef<'_>) -> Result<Vec<u8>, Error> {
         Ok(KeyValueRef { value: &self.get(kv.value)?, ..kv }.encode())
+    }
+}
+
+/// Explains why [`Container::visit`] has failed.
+fn visited<T>(results: io::Result<Option<T>>) -> Result<T, Error> {
+    match results.map_err(archive::Error::from) {
+        Ok(Some(results)) => Ok(results),
+        Ok(None) => Err(Error::Value { reason: "a chunk no longer matches its checksum".into() }),
+        Err(archive::Error::Interrupted(interrupted)) => Err(interrupted.into()),
+        Err(error) => {
+            let causes = successors(Some(&error as &dyn std::error::Error), |it| it.source());
+            Err(Error::Value { reason: Vec::from_iter(causes.map(ToString::to_string)).join(": ") })
+        }
     }
 }

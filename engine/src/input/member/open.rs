@@ -82,7 +82,8 @@ pub(crate) enum Unpack {
     Pages(Option<PathBuf>),
     /// Only its records. The job must read every value of the key space through [`Opened::values`].
     Records,
-    /// This outline of a sound compressed snapshot, and the pages of any other archive, in this directory.
+    /// This outline of a sound compressed snapshot, and the pages of any other archive. The pages, or the live records, go to
+    /// this directory.
     Outline(Wanted, Option<PathBuf>),
 }
 
@@ -287,7 +288,9 @@ fn open_archive(
         if wanted.values {
             archive = archive.downloaded(unpacking, progress)?;
         }
-        if let Some((source, outline)) = Outline::read(&archive, *access, wanted, progress)? {
+        if let Some((source, outline)) =
+            Outline::read(&archive, *access, wanted, directory, progress)?
+        {
             let unpacked = Unpacked::in_place(archive, &outline.container);
             return Ok(Some(opened(source, unpacked, Some(outline.into()))));
         }

@@ -255,8 +255,7 @@ impl Opened {
     /// Whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
         let of_file = || self.located.member.is_none() && self.image().is_snapshot();
-        self.outline()
-            .map_or_else(of_file, |it| it.has_digest() && it.added_bytes(self.bytes()) == 0)
+        self.outline().map_or_else(of_file, |it| it.has_digest() && !it.is_continued(self.bytes()))
     }
 
     /// The archive that held the file, and its damage.
@@ -278,7 +277,7 @@ impl Opened {
     pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
         let path = &self.located.db;
         let unpack = |outline: &Outline| {
-            if outline.added_bytes(self.bytes()) > 0 {
+            if outline.is_continued(self.bytes()) {
                 return Err(archive::Error::Undecodable("unpacking would drop its log".into()));
             }
             let (spool, checked, _) =

@@ -1,5 +1,6 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
+mod outlined;
 mod running;
 
 use std::path::{Path, PathBuf};

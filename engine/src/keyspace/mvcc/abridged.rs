@@ -136,18 +136,19 @@ impl<'r> Parts<'r> {
     }
 }
 
-/// Replaces `out` with the original of an abridged `record`, with zeros in place of a located value.
-pub(crate) fn expand(record: &[u8], out: &mut Vec<u8>) {
-    out.clear();
-    match Parts::of(record) {
+/// The original of an abridged `record`. `read` gets the bytes of a located value.
+pub(crate) fn expand<E>(
+    record: &[u8],
+    read: impl FnOnce(&Range<u64>) -> Result<Vec<u8>, E>,
+) -> Result<Vec<u8>, E> {
+    Ok(match Parts::of(record) {
         Parts::Around(head, locator, tail) => {
-            out.extend_from_slice(head);
-            encode_varint(locator.len_bytes() as u64, out);
-            out.resize(out.len() + locator.len_bytes(), 0);
-            out.extend_from_slice(tail);
+            let mut head = head.to_vec();
+            encode_varint(locator.len_bytes() as u64, &mut head);
+            [&head, &read(&locator.place)?, tail].concat()
         }
-        Parts::Bare(record) => out.extend(record),
-    }
+        Parts::Bare(record) => record,
+    })
 }
 
 /// The bytes of the original that hold the abridged `record` of a put.

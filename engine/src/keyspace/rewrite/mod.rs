@@ -5,8 +5,9 @@
 //! is read back from disk for this. To change only a few records, use [`Patch`](crate::bolt::patch::Patch), which
 //! copies the existing pages.
 
+mod filling;
 mod follow;
-mod relay;
+mod layout;
 
 use std::{
     borrow::Cow,
@@ -18,7 +19,11 @@ use std::{
 };
 
 pub use self::follow::FollowError;
-use self::follow::Follower;
+pub(crate) use self::{
+    filling::Filling,
+    layout::{Complete, Layout},
+};
+use self::{follow::Follower, layout::Placing};
 use crate::{
     base::large_file::{Bulk, ReadBack, Route},
     base::progress::{Interrupted, Progress},
@@ -29,7 +34,7 @@ use crate::{
             WriteError, Writer,
         },
     },
-    keyspace::mvcc::{self, Cut, Decision, abridged},
+    keyspace::mvcc::{self, Cut, Decision, ValueForm},
     keyspace::schema::{Store, bucket, meta},
     keyspace::status_hash::Sum,
 };
@@ -146,7 +151,7 @@ impl<'a> Rewrite<'a> {
         Self { is_for_server: true, ..self }
     }
 
-    /// Whether the source is abridged. The new file then has zeros in place of its values.
+    /// Whether the source is abridged. Only [`Rewrite::write_around`] can then write the new file.
     pub(crate) fn expands(&self) -> bool {
         self.db.original_bytes().is_some()
     }
@@ -211,7 +216,7 @@ impl<'a> Rewrite<'a> {
     /// # Errors
     /// If the database cannot be read.
     pub fn measure(&self, progress: &dyn Progress) -> Result<Rewritten, Error> {
-        let (unsealed, Written { removed, .. }) = self.pass(Discard, true, progress)?;
+        let (unsealed, Written { removed, .. }) = self.pass(Discard, true, None, progress)?;
         Ok(Rewritten { size_bytes: unsealed.summary().size_bytes, records_removed: removed })
     }
 
@@ -226,7 +231,7 @@ impl<'a> Rewrite<'a> {
     /// # Errors
     /// If the database cannot be read.
     pub fn metas(&self, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
-        let (unsealed, _) = self.pass(Discard, true, progress)?;
+        let (unsealed, _) = self.pass(Discard, true, None, progress)?;
         Ok(unsealed.metas(self.txid())?.concat())
     }
 
@@ -286,20 +291,6 @@ impl<'a> Rewrite<'a> {
         Ok(Rewritten { size_bytes, records_removed: removed })
     }
 
-    /// Writes the database to an empty `file` that the caller will check, change and sync.
-    pub(crate) fn write_unsynced(
-        &self,
-        file: &File,
-        progress: &dyn Progress,
-    ) -> Result<Rewritten, Error> {
-        let written = relay::relayed(file, |out| {
-            let (unsealed, Written { removed, .. }) = self.write(out, progress)?;
-            let (_, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
-            Ok(Rewritten { size_bytes, records_removed: removed })
-        });
-        written.map_err(Error::Sync)?
-    }
-
     /// The transaction id of the new file. It is that of the source, limited to valid values.
     pub fn txid(&self) -> TxId {
         TxId(self.db.meta().txid.0.clamp(1, u64::MAX - 1))
@@ -325,13 +316,14 @@ impl<'a> Rewrite<'a> {
         out: W,
         progress: &dyn Progress,
     ) -> Result<(Unsealed<W>, Written), Error> {
-        self.pass(out, false, progress)
+        self.pass(out, false, None, progress)
     }
 
     fn pass<W: Write + Seek>(
         &self,
         out: W,
         sizes_only: bool,
+        mut placing: Option<&mut Placing<'_>>,
         progress: &dyn Progress,
     ) -> Result<(Unsealed<W>, Written), Error> {
         let stage = if sizes_only { "measure" } else { "write" };
@@ -357,15 +349,22 @@ impl<'a> Rewrite<'a> {
             match (self.replaced.get(name.as_ref()), &old, &self.cut) {
                 (Some(records), ..) => written.put_all(&mut new, records)?,
                 (None, Some(old), cut) if is_key(&name) && (cut.is_some() || self.expands()) => {
-                    written.put_kept(&mut new, old, self, progress)?;
+                    written.put_kept(&mut new, old, self, placing.as_deref_mut(), progress)?;
                 }
                 (None, Some(old), _) => copy(&mut new, old, Some(&mut written), 0, progress)?,
                 (None, None, _) => {}
             }
-            if is_key(&name) {
-                written.put_all(&mut new, &self.appended)?;
+            match (is_key(&name), &mut placing) {
+                (true, Some(placing)) => {
+                    self.appended.iter().try_for_each(|(key, it)| placing.put(&mut new, key, it))?
+                }
+                (true, None) => written.put_all(&mut new, &self.appended)?,
+                (false, _) => {}
             }
             new.close()?;
+        }
+        if let Some(placing) = placing {
+            placing.layout.leaves = writer.take_reserved();
         }
         Ok((writer.finish()?, written))
     }
@@ -400,14 +399,14 @@ impl Written {
         })
     }
 
-    fn put_kept<W: Write>(
+    fn put_kept<W: Write + Seek>(
         &mut self,
         new: &mut BucketWriter<'_, W>,
         old: &Bucket<'_>,
         rewrite: &Rewrite<'_>,
+        mut placing: Option<&mut Placing<'_>>,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let mut expanded = Vec::new();
         for leaf in old.leaves() {
             let leaf = leaf?;
             progress.go_on()?;
@@ -415,16 +414,19 @@ impl Written {
             for item in leaf.items() {
                 let item = item?;
                 let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
-                match decision.unwrap_or(Decision::Keep(item.value.into())) {
-                    Decision::Keep(record) if rewrite.expands() => {
-                        abridged::expand(&record, &mut expanded);
-                        new.put(item.key, &expanded)?;
+                match (decision.unwrap_or(Decision::Keep(item.value.into())), &mut placing) {
+                    (Decision::Keep(record), Some(placing)) => {
+                        placing.put_abridged(new, &item, &record)?
                     }
-                    Decision::Keep(value) => {
+                    // Only the length is wanted.
+                    (Decision::Keep(record), None) if rewrite.expands() => {
+                        new.put(item.key, &vec![0; ValueForm::Locator.record_bytes(&record)])?
+                    }
+                    (Decision::Keep(value), None) => {
                         self.add(item.key, &value);
                         new.put(item.key, &value)?;
                     }
-                    Decision::Drop => self.removed += 1,
+                    (Decision::Drop, _) => self.removed += 1,
                 }
             }
             progress.advance(leaf.len_bytes());

@@ -25,7 +25,7 @@ use crate::{
     base::source::begin_writeback,
     base::staging::{IoError, Owner, Stage, TargetError, parent, sync_directory},
     formats::wal::SEGMENT_BYTES,
-    keyspace::rewrite::{Rewrite, Rewritten},
+    keyspace::rewrite::{self, Complete, Layout, Rewritten},
 };
 
 /// The files of a restore, with as much of the dbs as can be written before the input is verified. Dropping this removes them.
@@ -36,13 +36,8 @@ pub(crate) struct Draft {
     /// The first of these dbs, or all of them if they are copies.
     files: Vec<File>,
     written: Rewritten,
-}
-
-impl Draft {
-    /// The db of the first member. The others become equal to it.
-    pub fn first_db(&self) -> Option<(&File, &Path)> {
-        self.files.first().zip(self.paths.first().map(PathBuf::as_path))
-    }
+    /// Whether the first db of an abridged input is the adopted file, and not an empty one.
+    pub has_adopted: bool,
 }
 
 impl Prepared<'_, '_> {
@@ -84,14 +79,43 @@ impl Prepared<'_, '_> {
         let files = self.files().into_iter();
         let dbs = files.filter(|file| matches!(file.content, Content::Db));
         let paths: Vec<_> = dbs.map(|file| site.path(&file.seat)).collect();
+        let (first, mut has_adopted) =
+            (paths.first().map_or(Path::new(""), PathBuf::as_path), false);
         let (files, written) = match &self.edited.new {
             NewDb::Patched(patched) => (self.copy(&site, &paths)?, of_patched(patched)),
+            NewDb::Rewritten(rewrite) if rewrite.expands() => {
+                let linked = self.adopted.map_or(Ok(None), |file| site.link(file, first))?;
+                has_adopted = linked.is_some();
+                let file = linked.map_or_else(|| site.create(first, 0o600), Ok)?;
+                (vec![file], Rewritten { size_bytes: 0, records_removed: 0 })
+            }
             NewDb::Rewritten(rewrite) => {
-                let path = paths.first().map_or(Path::new(""), PathBuf::as_path);
-                site.rewrite(rewrite, path).map(|(file, written)| (vec![file], written))?
+                let file = site.create(first, 0o600)?;
+                progress.step(Step::Write, first);
+                let written = rewrite.write_file(&file, first, ReadBack::Ends, None, progress);
+                (vec![file], written.map_err(of_rewrite(first))?)
             }
         };
-        Ok(Draft { stages: site.stages, paths, files, written })
+        Ok(Draft { stages: site.stages, paths, files, written, has_adopted })
+    }
+
+    /// The draft of an abridged input only creates the first db. This writes it but for the leaves of the returned layout.
+    pub(crate) fn write_around<'d>(
+        &self,
+        draft: &'d mut Draft,
+        complete: Complete<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Option<(Layout, &'d File, &'d Path)>, Error> {
+        let (NewDb::Rewritten(rewrite), [file], [path, ..]) =
+            (&self.edited.new, &draft.files[..], &draft.paths[..])
+        else {
+            return Ok(None);
+        };
+        progress.step(Step::Write, path);
+        let (written, layout) =
+            rewrite.write_around(file, complete, progress).map_err(of_rewrite(path))?;
+        draft.written = written;
+        Ok(Some((layout, file, path)))
     }
 
     /// The rest of [`Prepared::write`], which needs a verified input.
@@ -100,7 +124,7 @@ impl Prepared<'_, '_> {
         draft: Draft,
         progress: &dyn Progress,
     ) -> Result<Written<'_>, Error> {
-        let Draft { stages, paths, files, mut written } = draft;
+        let Draft { stages, paths, files, mut written, .. } = draft;
         let site = Site { stages, owner: self.plan.owner, progress };
         if let NewDb::Patched(patched) = &self.edited.new {
             let patched = self.with_freelist(patched, progress)?;
@@ -297,21 +321,6 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// Writes a new db to `path`. It is synced unless its values are still to come.
-    fn rewrite(&self, rewrite: &Rewrite<'_>, path: &Path) -> Result<(File, Rewritten), Error> {
-        let file = self.create(path, 0o600)?;
-        self.progress.step(Step::Write, path);
-        let written = match rewrite.expands() {
-            true => rewrite.write_unsynced(&file, self.progress),
-            false => rewrite.write_file(&file, path, ReadBack::Ends, None, self.progress),
-        };
-        match written.map_err(|error| error.into_io()) {
-            Ok(written) => Ok((file, written)),
-            Err(Ok(source)) => Err(IoError::at("write", path)(source).into()),
-            Err(Err(error)) => Err(error.into()),
-        }
-    }
-
     /// Copies a finished db for another member, inside the kernel if the filesystem supports it.
     fn copy(&self, original: &Path, path: &Path, bytes: u64) -> Result<(), Error> {
         const AT_ONCE: u64 = 64 << 20;
@@ -350,6 +359,13 @@ impl Site<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Names the new db at `path` if writing it has failed.
+fn of_rewrite(path: &Path) -> impl Fn(rewrite::Error) -> Error {
+    move |error| {
+        error.into_io().map_or_else(Error::from, |it| IoError::at("write", path)(it).into())
     }
 }
 

@@ -97,9 +97,8 @@ impl<'p, 'a> Prepared<'p, 'a> {
     }
 
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of copying it. This changes its
-    /// meta pages and its end.
+    /// meta pages and its end. For an abridged input, the file has only leaves.
     pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
-        let file = file.filter(|_| self.plan.is_copy());
         if let Some(file) = file {
             self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
         }

@@ -24,6 +24,8 @@ pub use finish::{Summary, Unsealed, meta_page};
 pub use options::{BucketOptions, Fill, FreelistKind, Options, PageSize};
 pub use writer::{BucketWriter, Writer};
 
+pub(crate) use node::Reserved;
+
 pub(super) use finish::sealing_metas;
 pub(super) use output::Output;
 pub(super) use tree::Tree;

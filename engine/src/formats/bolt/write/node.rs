@@ -1,12 +1,12 @@
 //! Tree pages that are being filled.
 
-use std::io::Write;
+use std::{io::Write, ops::Range};
 
 use byteorder::{ByteOrder, LittleEndian};
 
 use super::{
     super::{layout, page::PageId},
-    Output, WriteError, output,
+    Output, PageSize, WriteError, output,
 };
 
 /// A written page, and the key by which its parent refers to it.
@@ -20,6 +20,48 @@ fn put_u32(table: &mut Vec<u8>, value: usize) {
     // Pages are shorter than 2^31 bytes, so all positions and sizes fit into 32 bits.
     let value = u32::try_from(value).expect("positions and sizes in a page fit 32 bits");
     table.extend_from_slice(&value.to_le_bytes());
+}
+
+/// Appends the table of a leaf. Each element has its flags, and the lengths of its key and its value.
+fn put_table(elements: impl ExactSizeIterator<Item = (u32, usize, usize)>, out: &mut Vec<u8>) {
+    let mut data = elements.len() * layout::ELEMENT;
+    out.reserve(data);
+    for (index, (flags, ksize, vsize)) in elements.enumerate() {
+        out.extend_from_slice(&flags.to_le_bytes());
+        put_u32(out, data - index * layout::ELEMENT);
+        put_u32(out, ksize);
+        put_u32(out, vsize);
+        data += ksize + vsize;
+    }
+}
+
+/// A leaf for which the writer has only left room.
+#[derive(Debug, Hash)]
+pub(crate) struct Reserved {
+    pub page: PageId,
+    /// The numbers of its entries among all that were reserved.
+    pub entries: Range<usize>,
+}
+
+impl Reserved {
+    /// The length of what precedes its first key.
+    pub fn head_bytes(&self) -> usize {
+        OpenLeaf::size_of(self.entries.len(), 0)
+    }
+
+    /// Appends what precedes its first key. `sizes` are the lengths of its keys and values.
+    pub fn head(
+        &self,
+        page_size: PageSize,
+        sizes: impl ExactSizeIterator<Item = (usize, usize)> + Clone,
+        out: &mut Vec<u8>,
+    ) {
+        let used = self.head_bytes() + sizes.clone().map(|(key, value)| key + value).sum::<usize>();
+        // The writer has checked that both fit.
+        let (count, overflow) = (sizes.len() as u16, (output::pages(used, page_size) - 1) as u32);
+        out.extend_from_slice(&output::header(self.page.0, layout::FLAG_LEAF, count, overflow));
+        put_table(sizes.map(|(key, value)| (0, key, value)), out);
+    }
 }
 
 /// A leaf page that is being filled.
@@ -61,12 +103,17 @@ impl OpenLeaf {
         self.elements.iter().any(|(flags, ..)| flags & layout::LEAF_FLAG_BUCKET != 0)
     }
 
-    pub(super) fn push(&mut self, flags: u32, key: &[u8], value: &[u8]) {
+    /// Adds an element without its bytes. The page is then skipped.
+    pub(super) fn reserve(&mut self, flags: u32, key: &[u8], value_len: usize) {
         if self.elements.is_empty() {
             self.first_key.extend_from_slice(key);
         }
-        self.elements.push((flags, key.len(), value.len()));
-        self.len += key.len() + value.len();
+        self.elements.push((flags, key.len(), value_len));
+        self.len += key.len() + value_len;
+    }
+
+    pub(super) fn push(&mut self, flags: u32, key: &[u8], value: &[u8]) {
+        self.reserve(flags, key, value.len());
         if self.len <= self.most {
             self.data.extend_from_slice(key);
             self.data.extend_from_slice(value);
@@ -74,16 +121,8 @@ impl OpenLeaf {
     }
 
     fn table(&self) -> Vec<u8> {
-        let mut table = Vec::with_capacity(self.elements.len() * layout::ELEMENT);
-        let mut data = self.elements.len() * layout::ELEMENT;
-        for &(flags, ksize, vsize) in &self.elements {
-            let pos = data - table.len();
-            table.extend_from_slice(&flags.to_le_bytes());
-            put_u32(&mut table, pos);
-            put_u32(&mut table, ksize);
-            put_u32(&mut table, vsize);
-            data += ksize + vsize;
-        }
+        let mut table = Vec::new();
+        put_table(self.elements.iter().copied(), &mut table);
         table
     }
 

@@ -1,12 +1,12 @@
 //! Writes pages in the order of their ids, through one buffer.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 
 use byteorder::{ByteOrder, LittleEndian};
 
 use super::{
     super::{layout, page::PageId},
-    PageSize, WriteError,
+    PageSize, Reserved, WriteError,
 };
 
 /// Size of the write buffer. It is small, so that the data is still in the processor's cache when it is written.
@@ -22,6 +22,17 @@ pub(in crate::formats::bolt) struct Output<W: Write> {
     page_size: PageSize,
     next: u64,
     broken: bool,
+    gaps: Option<Gaps<W>>,
+}
+
+/// The skipped pages, if somebody else will write them.
+#[derive(Debug)]
+struct Gaps<W: Write> {
+    leaves: Vec<Reserved>,
+    /// Most outputs need not be able to seek.
+    seek: fn(&mut BufWriter<W>, SeekFrom) -> io::Result<u64>,
+    /// Whether the last page was skipped.
+    is_behind: bool,
 }
 
 /// The number of pages of `page_size` that `len` bytes need.
@@ -47,6 +58,7 @@ impl<W: Write> Output<W> {
             page_size,
             next: next.0,
             broken: false,
+            gaps: None,
         }
     }
 
@@ -70,6 +82,13 @@ impl<W: Write> Output<W> {
         let header = header(id.0, flags, count, overflow);
         // If this write fails, the caller cannot repeat it, so no more pages may follow.
         self.broken = true;
+        if let Some(gaps) = &mut self.gaps
+            && std::mem::take(&mut gaps.is_behind)
+        {
+            let place = SeekFrom::Start(id.0 * u64::from(self.page_size.bytes()));
+            (gaps.seek)(&mut self.inner, place)
+                .map_err(|source| WriteError::Io { page: id, source })?;
+        }
         for part in [&header[..], table, data, &ZEROES[..slack]] {
             self.inner.write_all(part).map_err(|source| WriteError::Io { page: id, source })?;
         }
@@ -89,9 +108,30 @@ impl<W: Write> Output<W> {
         self.page(layout::FLAG_FREELIST, count.min(most), in_body, &ids)
     }
 
-    /// Skips a page with `used` bytes. Used if only the length of the file is needed.
+    /// From now on, skipped pages leave gaps in the output.
+    pub(super) fn leave_gaps(&mut self)
+    where
+        W: Seek,
+    {
+        self.gaps.get_or_insert_with(|| Gaps {
+            leaves: Vec::new(),
+            seek: Seek::seek,
+            is_behind: false,
+        });
+    }
+
+    pub(super) fn take_reserved(&mut self) -> Vec<Reserved> {
+        self.gaps.as_mut().map_or_else(Vec::new, |gaps| std::mem::take(&mut gaps.leaves))
+    }
+
+    /// Skips a leaf with `used` bytes.
     pub(super) fn skip(&mut self, count: usize, used: usize) -> Result<PageId, WriteError> {
         let id = PageId(self.next);
+        if let Some(Gaps { leaves, is_behind, .. }) = &mut self.gaps {
+            let first = leaves.last().map_or(0, |last| last.entries.end);
+            leaves.push(Reserved { page: id, entries: first..first + count });
+            *is_behind = true;
+        }
         self.advance(count, used).map(|_| id)
     }
 

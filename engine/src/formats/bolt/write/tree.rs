@@ -82,16 +82,23 @@ impl Tree {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), WriteError> {
+        self.leaf_for(out, key.len() + value.len()).map(|leaf| leaf.push(flags, key, value))
+    }
+
+    /// The leaf that takes the next element, with `size` bytes of key and value.
+    pub(super) fn leaf_for<W: Write>(
+        &mut self,
+        out: &mut Output<W>,
+        size: usize,
+    ) -> Result<&mut OpenLeaf, WriteError> {
         let open = (self.leaf.count(), self.leaf.size());
         let room = Room { page_size: self.page_size, threshold: self.threshold };
-        let size = key.len() + value.len();
         let joins = room.takes(open, size) || self.is_tight && room.would_waste(open, size);
         if open.0 > 0 && !joins {
             let written = self.leaf.write(out)?;
             self.add_child(out, 0, written)?;
         }
-        self.leaf.push(flags, key, value);
-        Ok(())
+        Ok(&mut self.leaf)
     }
 
     /// Appends a leaf that exists already, with these `first` and `last` keys. `first` must have been passed to [`Tree::accept`].

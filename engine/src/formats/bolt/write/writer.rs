@@ -4,7 +4,8 @@ use std::io::{Seek, SeekFrom, Write};
 
 use super::{
     super::{layout, page::PageId},
-    BucketName, BucketOptions, Fill, FreelistKind, Options, Output, Tree, Unsealed, WriteError,
+    BucketName, BucketOptions, Fill, FreelistKind, Options, Output, Reserved, Tree, Unsealed,
+    WriteError,
 };
 
 /// A bucket that is being filled.
@@ -91,6 +92,11 @@ impl<W: Write + Seek> Writer<W> {
         self.open_bucket(0, name, options)
     }
 
+    /// The leaves that [`BucketWriter::reserve`] has left out of the closed buckets.
+    pub(crate) fn take_reserved(&mut self) -> Vec<Reserved> {
+        self.out.take_reserved()
+    }
+
     /// Closes all buckets and writes all pages except the metas.
     ///
     /// # Errors
@@ -170,6 +176,18 @@ impl<W: Write> BucketWriter<'_, W> {
         let bucket = &mut self.writer.open[self.depth];
         bucket.tree.accept(&bucket.name, key, value.len())?;
         bucket.tree.put(&mut self.writer.out, 0, key, value)
+    }
+
+    /// Leaves room for an entry; the caller writes its leaf. All entries of the bucket must be added so, and be too many to be inline.
+    pub(crate) fn reserve(&mut self, key: &[u8], value_len: usize) -> Result<(), WriteError>
+    where
+        W: Seek,
+    {
+        self.writer.close_to(self.depth)?;
+        let (bucket, out) = (&mut self.writer.open[self.depth], &mut self.writer.out);
+        bucket.tree.accept(&bucket.name, key, value_len)?;
+        out.leave_gaps();
+        bucket.tree.leaf_for(out, key.len() + value_len).map(|leaf| leaf.reserve(0, key, value_len))
     }
 
     /// Adds all entries of the existing leaf at `page`. `ends` are its first and last key.

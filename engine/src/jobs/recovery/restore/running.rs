@@ -1,20 +1,14 @@
 //! Overlaps the verification of an input with the writing of its data dirs, and publishes them after both.
 
-use std::{fs::File, path::Path};
+use std::fs::File;
 
 use super::Options;
 use crate::{
     base::finding::Finding,
-    base::limits::Limits,
     base::progress::Progress,
-    base::source::Source,
-    base::staging::IoError,
     error::Error,
-    formats::bolt::{Db, check::used_pages},
-    input::in_place::{Blanks, Outline},
     jobs::{
         Input, Planned,
-        reading::input::of_archive,
         writing::{restore_error, scratch, verified, write_while_verifying},
     },
     keyspace::rewrite,
@@ -43,10 +37,10 @@ impl<'r> Restoring<'r> {
     ) -> Result<(Outcome, Verification, Vec<Finding>), Error> {
         let Self { input, plan, options, progress, .. } = *self;
         let copies = plan.is_copy() && !options.dry_run && self.unpacked().is_none();
-        let (prepared, draft, verification) =
+        let (prepared, mut draft, verification) =
             if copies { self.draft_at_once()? } else { self.draft_after_structure()? };
-        if let Some((outline, db)) = input.outline().zip(draft.as_ref().and_then(Draft::first_db)) {
-            self.fill(outline, db)?;
+        if let Some((outline, draft)) = input.outline().zip(draft.as_mut()) {
+            self.write_outlined(outline, &prepared, draft)?;
         }
         let Some(draft) = draft else {
             let outcome = prepared.outcome(progress).map_err(restore_error)?;
@@ -115,36 +109,12 @@ impl<'r> Restoring<'r> {
         }
     }
 
-    /// The file to which the input was unpacked, if it can get a name beside the data dirs.
+    /// The file that reading the input has left, if it can become the first db.
     fn unpacked(&self) -> Option<&'r File> {
-        self.input.unpacked()?.linkable.as_ref()
-    }
-
-    /// Reads a compressed snapshot once more, for the values of the new db.
-    fn fill(&self, outline: &Outline, (file, path): (&File, &Path)) -> Result<(), Error> {
-        let blanks = self.blanks(file, path)?;
-        outline.fill(&blanks, self.progress).map_err(of_archive(&self.input.located().path))?;
-        Ok(blanks.sync().map_err(IoError::at("write", path))?)
-    }
-
-    /// Reads the new db back, checks its pages, and finds the room for each value.
-    fn blanks<'f>(&self, file: &'f File, path: &Path) -> Result<Blanks<'f>, Error> {
-        let (old, source) = (self.input.db()?, Source::open(path, self.options.reading.access)?);
-        let (used, blanks) = match Db::from_bytes(source.bytes(), Limits::default()) {
-            Ok(new) => rayon::join(
-                || used_pages(&new, self.progress),
-                || Blanks::find(&old, &new, file).ok().flatten(),
-            ),
-            Err(_) => (Ok(None), None),
-        };
-        let blanks = used?.and(blanks);
-        source.check()?;
-        let differs = || {
-            std::io::Error::other(
-                "the written data reads back differently; the disk cannot be trusted",
-            )
-        };
-        Ok(blanks.ok_or_else(differs).map_err(IoError::at("write", path))?)
+        match self.input.outline() {
+            Some(outline) => outline.ahead.as_ref().map(|ahead| &ahead.file),
+            None => self.input.unpacked()?.linkable.as_ref().filter(|_| self.plan.is_copy()),
+        }
     }
 
     /// Returns the image to verify. The caller can waive the digest check, but not the structural checks.

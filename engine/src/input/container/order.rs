@@ -1,0 +1,63 @@
+//! The revisions of the live records. They follow each block of the index in a frame that zstd skips, so a reader need not
+//! know them. They are a hint: whoever uses them must confirm them with the pages.
+
+use std::{io, ops::Range};
+
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::{
+    Container, Contents, Entry, index,
+    layout::{SECTION_MAGIC, SKIPPABLE_HEAD, Section, length},
+    zstd,
+};
+use crate::keyspace::schema::{RecordKey, Revision};
+
+/// The length in bytes of the key that precedes the record of a put on its page.
+const KEY_BYTES: u64 = 17;
+
+/// The frame for a `block`, or `None` if an entry is no record in `contents`.
+pub(super) fn frame(block: &[Entry<'_>], contents: Contents<'_>) -> Option<Vec<u8>> {
+    let (before, bytes) = match contents {
+        Contents::File { bytes, .. } => (0, bytes),
+        Contents::Database { metas, pages } => (metas.len() as u64, pages),
+    };
+    let mut payload = Vec::new();
+    for entry in block {
+        let start = usize::try_from(entry.record.start.checked_sub(before + KEY_BYTES)?).ok()?;
+        let key = RecordKey::parse(bytes.get(start..)?.get(..KEY_BYTES as usize)?).ok()?;
+        encode_varint(key.revision.main.cast_unsigned(), &mut payload);
+        encode_varint(key.revision.sub.cast_unsigned(), &mut payload);
+    }
+    Some([&SECTION_MAGIC.to_le_bytes()[..], &length(payload.len()).ok()?, &payload].concat())
+}
+
+/// The revision and the bytes of each record in a section `KEYS`.
+fn records(section: &[u8]) -> Option<Vec<(Revision, Range<u64>)>> {
+    let stored = Section::Keys.payload(section)?;
+    let mut rest = stored.get(zstd::frame_bytes(stored)? + SKIPPABLE_HEAD as usize..)?;
+    let mut number = || decode_varint(&mut rest).ok().map(u64::cast_signed);
+    let block = index::decompress(stored)?;
+    let entries = index::decode(&block)?.into_iter();
+    entries.map(|it| Some((Revision { main: number()?, sub: number()? }, it.record))).collect()
+}
+
+impl Container {
+    /// The bytes of the snapshot that hold each live record, in the order of the revisions. Returns `None` if the index lacks
+    /// these, is damaged, or lists more than the snapshot can hold.
+    pub(crate) fn live_records(&self) -> io::Result<Option<impl Iterator<Item = Range<u64>>>> {
+        let (mut all, mut room) = (Vec::new(), self.plain_bytes());
+        for place in self.frames.blocks() {
+            let Some(records) = records(&self.file.read(place.clone())?) else { return Ok(None) };
+            for (_, record) in &records {
+                let len = (record.end - record.start).saturating_add(KEY_BYTES);
+                if record.end > self.plain_bytes() || len > room {
+                    return Ok(None);
+                }
+                room -= len;
+            }
+            all.extend(records);
+        }
+        all.sort_unstable_by_key(|(revision, _)| *revision);
+        Ok(Some(all.into_iter().map(|(_, record)| record)))
+    }
+}
