@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use rayon::prelude::*;
+
 use super::{line::NAMED, stored::Stored, subjects::Subject};
 use crate::{
     base::progress::Progress,
-    formats::{bolt::Item, pb::wire::KeyValueRef},
+    formats::{
+        bolt::{self, Item},
+        pb::wire::KeyValueRef,
+    },
     keyspace::mvcc::{Error, KeyIndex, Record, is_readable},
     keyspace::schema::bucket,
 };
@@ -77,15 +82,12 @@ impl<'a> Compared<'a> {
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
         let main = |item: &Item<'_>| Record::key_of(item).map(|key| key.revision.main);
-        let (form, new_form) = (old.space.form(), new.space.form());
-        let (mut left, mut right) = (old.items(), new.items());
-        let (mut one, mut other) = (left.next().transpose()?, right.next().transpose()?);
         let (mut is_same, mut last) = (new.compacted <= to, 1);
-        while let Some(next) = one.into_iter().chain(other).min_by_key(|item| item.key) {
+        for (pair, is_equal) in pairs(old, new) {
             progress.go_on()?;
+            let pair = pair?;
+            let Some(next) = pair.0.or(pair.1) else { break };
             let revision = main(&next)?;
-            let is_next = |item: &Item<'_>| item.key == next.key;
-            let pair = (one.filter(is_next), other.filter(is_next));
             // A bump leaves an empty record, and marks its revision as compacted.
             let is_bump = next.value.is_empty();
             match pair {
@@ -95,7 +97,7 @@ impl<'a> Compared<'a> {
                     break;
                 }
                 _ if revision > to => {}
-                (Some(one), Some(other)) if form.is_same(one.value, (new_form, other.value)) => {
+                _ if is_equal => {
                     (self.records, self.newest) = (self.records + 1, revision);
                 }
                 (Some(one), Some(other)) => {
@@ -107,10 +109,9 @@ impl<'a> Compared<'a> {
             }
             if pair.0.is_some() {
                 self.own_bump = (is_bump && revision <= to).then_some(revision).or(self.own_bump);
-                one = left.next().transpose()?;
             }
             if pair.1.is_some() {
-                (last, other) = (revision, right.next().transpose()?);
+                last = revision;
             }
         }
         Ok(is_same)
@@ -163,6 +164,34 @@ impl<'a> Compared<'a> {
             Ok(())
         })
     }
+}
+
+/// What the earlier and the later db have under one revision.
+type Pair<'a> = Result<(Option<Item<'a>>, Option<Item<'a>>), bolt::Error>;
+
+/// The records of both in order, and whether the two are equal. That reads every value, so all threads work it out in batches.
+fn pairs<'a>(old: &Stored<'a>, new: &Stored<'a>) -> impl Iterator<Item = (Pair<'a>, bool)> {
+    const BATCH: usize = 4096;
+    let (mut left, mut right) = (old.items().peekable(), new.items().peekable());
+    let mut merged = std::iter::from_fn(move || -> Option<Pair<'a>> {
+        // An error has no key, and so comes first.
+        let key = |item: &Result<Item<'a>, _>| item.as_ref().ok().map(|item| item.key);
+        let next = left.peek().into_iter().chain(right.peek()).map(key).min()?;
+        let [one, other] =
+            [&mut left, &mut right].map(|it| it.next_if(|it| key(it) == next).transpose());
+        Some(one.and_then(|one| Ok((one, other?))))
+    });
+    let (form, new_form) = (old.space.form(), new.space.form());
+    let is_equal = move |pair: &Pair<'a>| match pair {
+        Ok((Some(one), Some(other))) => form.is_same(one.value, (new_form, other.value)),
+        _ => false,
+    };
+    let batches = std::iter::from_fn(move || {
+        let batch = Vec::from_iter(merged.by_ref().take(BATCH));
+        let equal: Vec<_> = batch.par_iter().with_min_len(BATCH / 32).map(is_equal).collect();
+        (!batch.is_empty()).then(|| batch.into_iter().zip(equal))
+    });
+    batches.flatten()
 }
 
 fn each_live<'a>(
