@@ -451,22 +451,45 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         keep: impl Fn(&Item<'a>) -> T + Sync,
     ) -> Result<(Vec<Keyed<'a>>, Vec<T>), Error> {
         let Some(bucket) = &self.bucket else { return Ok((Vec::new(), Vec::new())) };
-        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
-        let mut places: Vec<_> = places.filter(|place| !place.is_tombstone()).collect();
-        // Memory is much faster if it is read in order.
-        places.par_sort_unstable_by_key(|place| place.0 & !RecordRef::MARKS);
-        let mut keys = vec![Keyed::default(); places.len()];
-        let mut kept = vec![T::default(); places.len()];
-        let all = places.par_iter().enumerate().zip(&mut keys).zip(&mut kept);
-        let read = all.map(|(((at, place), key), kept)| {
-            places.get(at + AHEAD).inspect(|soon| bucket.db().prefetch(soon.page()));
-            let item = place.item(bucket)?;
-            (*key, *kept) = (Keyed::new(Record::decode(&item)?.kv.key, at), keep(&item));
-            Ok::<_, Error>(())
-        });
+        let items = self.live_items(bucket);
+        let mut keys = vec![Keyed::default(); items.len()];
+        let mut kept = vec![T::default(); items.len()];
+        let read =
+            items.enumerate().zip(&mut keys).zip(&mut kept).map(|(((at, item), key), kept)| {
+                let item = item?;
+                (*key, *kept) = (Keyed::new(Record::decode(&item)?.kv.key, at), keep(&item));
+                Ok::<_, Error>(())
+            });
         read.find_first(Result::is_err).transpose()?;
         by_key::sort(&mut keys);
         Ok((keys, kept))
+    }
+
+    /// The element of each live key. Memory is much faster if it is read in order, so they come in that of the file.
+    fn live_items(
+        &self,
+        bucket: &Bucket<'a>,
+    ) -> impl IndexedParallelIterator<Item = Result<Item<'a>, Error>> {
+        let places = self.shards.iter().flat_map(Table::iter).map(Slot::place);
+        let mut places: Vec<_> = places.filter(|place| !place.is_tombstone()).collect();
+        places.par_sort_unstable_by_key(|place| place.0 & !RecordRef::MARKS);
+        (0..places.len()).into_par_iter().map(move |at| {
+            places.get(at + AHEAD).inspect(|soon| bucket.db().prefetch(soon.page()));
+            places[at].item(bucket)
+        })
+    }
+
+    /// Adds up the `value` of the newest record of each live key.
+    pub(crate) fn sum(
+        &self,
+        value: impl Fn(&Item<'a>, &Record<'a>) -> Result<u64, Error> + Sync,
+    ) -> Result<u128, Error> {
+        let Some(bucket) = &self.bucket else { return Ok(0) };
+        let values = self.live_items(bucket).map(|item| {
+            item.and_then(|item| value(&item, &Record::decode(&item)?)).map(u128::from)
+        });
+        // Unlike `try_reduce`, this gives the first error on any number of threads.
+        values.reduce(|| Ok(0), |one, next| Ok(one? + next?))
     }
 
     /// Calls `each` with the newest record of every live key, in random order.

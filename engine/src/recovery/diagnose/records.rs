@@ -108,18 +108,14 @@ pub(super) fn differing<'a>(
 pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<u64, mvcc::Error> {
     let space = KeySpace::open(store)?;
     let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-    let mut keys = Some(0_u64);
-    index.for_each_live(|record| {
+    let keys = index.sum(|_, record| {
         let (kv, mut hasher) = (record.kv, SipHasher13::new());
         let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
         let value = space.form().value(kv.value);
-        keys = keys.zip(value.crc32c()).map(|(keys, checksum)| {
-            (kv.key, numbers, value.len_bytes(), checksum).hash(&mut hasher);
-            // The keys come in any order.
-            keys.wrapping_add(hasher.finish())
-        });
-    })?;
-    let keys = keys.ok_or_else(mvcc::abridged::without_sums)?;
+        let checksum = value.crc32c().ok_or_else(mvcc::abridged::without_sums)?;
+        (kv.key, numbers, value.len_bytes(), checksum).hash(&mut hasher);
+        Ok(hasher.finish())
+    })? as u64;
     let mut hasher = SipHasher13::new();
     (space.current_revision(), keys).hash(&mut hasher);
     for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {

@@ -150,8 +150,7 @@ pub(crate) fn sum_live<'a>(
         }
     }
     let index = KeyIndex::build(bucket, i64::MAX, progress)?;
-    let values = index.sorted_records()?.map(|(key, record)| u128::from(value(key, record)));
-    Ok((index.live_keys(), values.sum()))
+    Ok((index.live_keys(), index.sum(|item, record| Ok(value(record.kv.key, item.value)))?))
 }
 
 /// The sum of [`sum_live`].
