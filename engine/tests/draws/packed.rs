@@ -27,7 +27,7 @@ fn a_log_continues_a_compressed_backup_without_unpacking_it() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     options.only_data_dirs = true;
-    let (lives, continued, in_place) = (Life::all(), AtomicUsize::new(0), AtomicUsize::new(0));
+    let (lives, continued) = (Life::all(), AtomicUsize::new(0));
     each_seed((100, 2000), &|seed| {
         let (mut rng, root) = (fastrand::Rng::with_seed(seed), tempfile::tempdir().unwrap());
         let Some(paths) = draw(rng.choice(&lives).unwrap(), &mut rng, root.path()) else { return };
@@ -36,20 +36,13 @@ fn a_log_continues_a_compressed_backup_without_unpacking_it() {
         fs::write(&paths[0], zstd::decode_all(fs::File::open(&paths[0]).unwrap()).unwrap())
             .unwrap();
         let plain = recovered(&paths, &options, seed, &of_archives);
-        // An archive can give the same state, so the two may begin with different inputs.
-        let state = |it: &Recovered| (it.is_whole, it.cluster_id, it.content);
-        assert_eq!(packed.as_ref().map(state), plain.as_ref().map(state), "seed {seed}: {paths:?}");
+        assert_eq!(packed, plain, "seed {seed}: {paths:?}");
         if packed.is_some_and(|it| it.is_whole && it.is_continued) {
             continued.fetch_add(1, Relaxed);
-            in_place.fetch_add(
-                usize::from(unpacked.0.into_inner() == of_archives.0.into_inner()),
-                Relaxed,
-            );
+            assert_eq!(unpacked.0.into_inner(), of_archives.0.into_inner(), "seed {seed} unpacks");
         }
     });
-    let (continued, in_place) = (continued.into_inner(), in_place.into_inner());
-    println!("{continued} backups were continued, {in_place} of them in place");
-    assert!(in_place * 2 > continued, "most backups were unpacked");
+    assert!(continued.into_inner() > 0, "no backup was continued");
 }
 
 /// A late compressed backup, since early logs are complete and need none. And later logs:
@@ -74,6 +67,7 @@ fn draw(life: &Life, rng: &mut fastrand::Rng, root: &Path) -> Option<Vec<PathBuf
     Some(paths)
 }
 
+#[derive(Debug, PartialEq)]
 struct Recovered {
     is_whole: bool,
     /// Whether a log was applied to the backup.

@@ -32,6 +32,8 @@ impl Prepared<'_, '_> {
         progress.begin("write", size_bytes);
         let mut files = Vec::new();
         if let Some((file, path)) = self.adopted.zip(paths.first()) {
+            // If a write has failed, the file must not be copied either.
+            file.sync_data().map_err(IoError::at("sync", path))?;
             files.extend(site.link(file, path)?);
         }
         let linked = files.len();

@@ -58,23 +58,8 @@ impl Prepared<'_, '_> {
         for unit in self.plan.layout.units() {
             site.begin(unit)?;
         }
-        for NewFile { seat, content } in self.files() {
-            progress.go_on()?;
-            let path = site.path(&seat);
-            match content {
-                Content::Snapfile => {
-                    site.file(&path, 0o666, |file| file.write_all(&self.snapfile.1))?
-                }
-                Content::Segment(member) => {
-                    let head = raft::wal_head(&self.plan.cluster, member);
-                    if seat.inside.as_os_str().is_empty() {
-                        site.fill_staged(&seat, |file| write_segment(file, &head))?;
-                    } else {
-                        site.file(&path, 0o600, |file| write_segment(file, &head))?;
-                    }
-                }
-                Content::Db => {}
-            }
+        if !self.is_abridged() {
+            self.raft_files(&site)?;
         }
         let files = self.files().into_iter();
         let dbs = files.filter(|file| matches!(file.content, Content::Db));
@@ -97,6 +82,32 @@ impl Prepared<'_, '_> {
             }
         };
         Ok(Draft { stages: site.stages, paths, files, written, has_adopted })
+    }
+
+    fn is_abridged(&self) -> bool {
+        self.db.original_bytes().is_some()
+    }
+
+    fn raft_files(&self, site: &Site<'_>) -> Result<(), Error> {
+        for NewFile { seat, content } in self.files() {
+            site.progress.go_on()?;
+            let path = site.path(&seat);
+            match content {
+                Content::Snapfile => {
+                    site.file(&path, 0o666, |file| file.write_all(&self.snapfile.1))?
+                }
+                Content::Segment(member) => {
+                    let head = raft::wal_head(&self.plan.cluster, member);
+                    if seat.inside.as_os_str().is_empty() {
+                        site.fill_staged(&seat, |file| write_segment(file, &head))?;
+                    } else {
+                        site.file(&path, 0o600, |file| write_segment(file, &head))?;
+                    }
+                }
+                Content::Db => {}
+            }
+        }
+        Ok(())
     }
 
     /// The draft of an abridged input only creates the first db. This writes it but for the leaves of the returned layout.
@@ -126,6 +137,10 @@ impl Prepared<'_, '_> {
     ) -> Result<Written<'_>, Error> {
         let Draft { stages, paths, files, mut written, .. } = draft;
         let site = Site { stages, owner: self.plan.owner, progress };
+        // During the draft, their syncs would have waited for all leaves that were written ahead.
+        if self.is_abridged() {
+            self.raft_files(&site)?;
+        }
         if let NewDb::Patched(patched) = &self.edited.new {
             let patched = self.with_freelist(patched, progress)?;
             written = of_patched(&patched);
@@ -281,8 +296,6 @@ impl Site<'_> {
         self.directories(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = file.try_clone().map_err(IoError::at("create", path))?;
-        // If a write has failed, the file must not be copied either.
-        file.sync_data().map_err(IoError::at("sync", path))?;
         os::link(&file, path).ok().map(|()| self.owned(file, path)).transpose()
     }
 
