@@ -12,7 +12,7 @@ use super::{
 };
 
 const RESTORE_HELP: &str = "--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history: the remaining keys are \
-compacted to the restored revision. The revision of the store stays the same. Restore writes nothing until it has verified the input and checked the free space.
+compacted to the restored revision. The revision of the store stays the same. No data dir appears until restore has verified the input and checked the free space.
 
 Example:
   etcdsnap restore backup.db --data-dir /var/lib/etcd

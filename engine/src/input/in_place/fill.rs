@@ -3,11 +3,15 @@
 //! Only the outline shows which records stay, and in which order. But the usual restore keeps the live ones, and the index
 //! lists these. So the first pass copies them [`Ahead`], and a second one is only needed if the outline gives another layout.
 
-use std::{fs::File, path::Path};
+use std::{fs::File, io, path::Path};
 
 use super::Outline;
 use crate::{
-    base::{os, progress::Progress},
+    base::{
+        os,
+        progress::Progress,
+        staging::{Filesystem, Space},
+    },
     input::{archive, container::Container},
     keyspace::rewrite::{Filling, Layout},
 };
@@ -16,13 +20,13 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Ahead {
     pub file: File,
-    fingerprint: u64,
+    /// That of the layout, or why the file could not be written.
+    fingerprint: io::Result<u64>,
 }
 
 impl Ahead {
-    /// Lets `pass` fill a file in `directory`. If there is no prediction or that file fails, nothing is lost but time: the
-    /// restore then checks the space, writes a file of its own, and reports what goes wrong with that.
-    pub(super) fn during<T, E: From<std::io::Error>>(
+    /// Lets `pass` fill a file in `directory`, if there is a prediction, and its file system has the room and unnamed files.
+    pub(super) fn during<T, E: From<io::Error>>(
         container: &Container,
         page_size: u32,
         directory: Option<&Path>,
@@ -31,20 +35,33 @@ impl Ahead {
         if let Some(directory) = directory
             && let Some(live) = container.live_records()?
             && let Some(layout) = Layout::predict(page_size, live)
+            && has_room(directory, layout.size_bytes)
             && let Ok(file) = os::unnamed_file(directory)
-            && let Ok(filling) = Filling::new(&layout, &file)
+            && let Some(filling) = Filling::new(&layout, &file)
         {
-            let (result, fingerprint) = (pass(Some(&filling))?, layout.fingerprint());
-            let file = filling.finish().and_then(|()| file.try_clone());
-            return Ok((result, file.ok().map(|file| Self { file, fingerprint })));
+            let result = pass(Some(&filling))?;
+            let fingerprint = filling.finish().map(|()| layout.fingerprint());
+            return Ok((result, Some(Self { file, fingerprint })));
         }
         Ok((pass(None)?, None))
     }
 
     /// Whether the file has all that `layout` takes from the snapshot.
-    pub fn has(&self, layout: &Layout) -> bool {
-        self.fingerprint == layout.fingerprint()
+    ///
+    /// # Errors
+    /// If a write has failed. No cluster should start on such a disk unnoticed.
+    pub fn has(&self, layout: &Layout) -> io::Result<bool> {
+        match &self.fingerprint {
+            Ok(own) => Ok(*own == layout.fingerprint()),
+            Err(error) => {
+                Err(error.raw_os_error().map_or(error.kind().into(), io::Error::from_raw_os_error))
+            }
+        }
     }
+}
+
+fn has_room(directory: &Path, bytes: u64) -> bool {
+    Space::of([(&Filesystem::of(&directory.join("db")), bytes)]).iter().all(|it| it.check().is_ok())
 }
 
 impl Outline {

@@ -27,15 +27,14 @@ pub(crate) struct Filling<'f> {
 }
 
 impl<'f> Filling<'f> {
-    /// # Errors
-    /// If two records overlap in the original, or the disk has no room.
-    pub fn new(layout: &'f Layout, file: &'f File) -> io::Result<Self> {
+    /// Returns `None` if two records overlap in the original, or there are more than 2^32.
+    pub fn new(layout: &'f Layout, file: &'f File) -> Option<Self> {
         let slot = |at: &u32| &layout.slots[*at as usize];
-        let count = u32::try_from(layout.slots.len()).map_err(io::Error::other)?;
+        let count = u32::try_from(layout.slots.len()).ok()?;
         let mut order = Vec::from_iter(0..count);
         order.sort_by_key(|at| slot(at).from);
         if !order.is_sorted_by(|one, next| slot(one).end() <= slot(next).from) {
-            return Err(io::Error::other("two records of the snapshot overlap"));
+            return None;
         }
         let mut regions =
             Vec::from_iter((0..=layout.size_bytes / REGION).map(|at| (0, at * REGION)));
@@ -45,8 +44,9 @@ impl<'f> Filling<'f> {
         }
         regions.sort_unstable();
         // Scattered writes would otherwise scatter the file over the disk.
-        os::allocate(file, layout.size_bytes)?;
-        Ok(Self { layout, file, order, regions, failure: OnceLock::new() })
+        let failure =
+            os::allocate(file, layout.size_bytes).err().map_or_else(OnceLock::new, OnceLock::from);
+        Some(Self { layout, file, order, regions, failure })
     }
 
     /// The slots that have a byte in this `piece` of the original.

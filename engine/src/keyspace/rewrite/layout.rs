@@ -52,7 +52,7 @@ impl Slot {
 #[derive(Debug)]
 pub(crate) struct Layout {
     pub(super) page_size: PageSize,
-    pub(super) size_bytes: u64,
+    pub size_bytes: u64,
     /// In the order of the new file.
     pub(super) slots: Vec<Slot>,
     pub(super) leaves: Vec<Reserved>,

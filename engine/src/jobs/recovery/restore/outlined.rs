@@ -24,12 +24,15 @@ impl Restoring<'_> {
         draft: &mut Draft,
     ) -> Result<(), Error> {
         let (values, progress) = (self.input.values(), self.progress);
-        let ahead = outline.ahead.as_ref().filter(|_| draft.has_adopted);
+        let has_adopted = draft.has_adopted;
         let begun = prepared.write_around(draft, &|record| values.complete(record), progress);
         let Some((layout, file, path)) = begun.map_err(restore_error)? else { return Ok(()) };
         let failed = |error| IoError::at("write", path)(error);
-        if !ahead.is_some_and(|ahead| ahead.has(&layout)) {
-            let filling = Filling::new(&layout, file).map_err(failed)?;
+        let is_ahead =
+            outline.ahead.as_ref().map_or(Ok(false), |it| it.has(&layout)).map_err(failed)?;
+        if !(is_ahead && has_adopted) {
+            let filling = Filling::new(&layout, file)
+                .ok_or_else(|| failed(io::Error::other("the records overlap, or are too many")))?;
             outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
             filling.finish().map_err(failed)?;
         }
