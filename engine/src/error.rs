@@ -259,6 +259,9 @@ impl Error {
                 Some(Hint::MostBytes)
             }
             Cause::Archive(archive::Error::Plaintext { .. }) => Some(Hint::Plaintext),
+            Cause::Archive(archive::Error::Truncated | archive::Error::Tampered { .. }) => {
+                Some(Hint::Salvage)
+            }
             Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
             _ => self.has_moved().then_some(Hint::StopServer),
         };

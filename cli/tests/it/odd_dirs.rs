@@ -495,7 +495,12 @@ fn a_refused_transaction_is_reported_until_a_server_applies_it() {
     for name in ["stopped", "upgraded"] {
         let (exit, verdict, codes) = doctor(&at(name));
         assert_eq!((exit, verdict.as_str()), (Some(0), "healthy"), "{name}: {codes:?}");
-        assert!(codes.iter().any(|code| code == "log-differs"), "{name}: {codes:?}");
+        // The rules of the release before the upgrade give that db exactly.
+        assert_eq!(
+            codes.iter().any(|code| code == "log-differs"),
+            name == "stopped",
+            "{name}: {codes:?}"
+        );
         assert_eq!(code(&["verify", text(&at(name)), "--against-wal"]), Some(0), "{name}");
     }
 }

@@ -95,6 +95,10 @@ fn alone(dir: &Path) -> Result<()> {
         ensure!(answer.contains(&hash.hash.to_string()), "{answer}, but the server: {hash:?}");
     }
     same(&desk, NO_FILES, "top kube --rev 700")?;
+    let cut = desk.run(
+        "head -c -10 age/loaded > cut; etcdsnap restore cut --identity key --data-dir d 2>&1",
+    )?;
+    ensure!(cut.code == Some(1) && cut.stdout_text().contains("salvage"), "no next step: {cut}");
     desk.ok("for form in plain zst age; do
             etcdsnap restore $form/loaded --identity key --data-dir $form/new --bump-revision 9 --mark-compacted
             cmp {plain,$form}/new/member/snap/db
