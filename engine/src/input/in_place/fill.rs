@@ -3,7 +3,13 @@
 //! Only the outline shows which records stay, and in which order. But the usual restore keeps the live ones, and the index
 //! lists these. So the first pass copies them [`Ahead`], and a second one is only needed if the outline gives another layout.
 
-use std::{fs::File, io, path::Path};
+use std::{
+    fs::File,
+    io,
+    path::Path,
+    sync::{Mutex, PoisonError},
+    thread::{self, JoinHandle},
+};
 
 use super::Outline;
 use crate::{
@@ -20,8 +26,9 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Ahead {
     pub file: File,
-    /// That of the layout, or why the file could not be written.
-    fingerprint: io::Result<u64>,
+    fingerprint: u64,
+    /// A disk needs long to empty its cache, so it begins while the outline is made and verified.
+    sync: Mutex<Option<JoinHandle<io::Result<()>>>>,
 }
 
 impl Ahead {
@@ -40,23 +47,25 @@ impl Ahead {
             && let Some(filling) = Filling::new(&layout, &file)
         {
             let result = pass(Some(&filling))?;
-            let fingerprint = filling.finish().map(|()| layout.fingerprint());
-            return Ok((result, Some(Self { file, fingerprint })));
+            let written = filling.finish().and_then(|()| file.try_clone());
+            let sync = Mutex::new(Some(thread::Builder::new().spawn(|| written?.sync_data())?));
+            return Ok((result, Some(Self { file, fingerprint: layout.fingerprint(), sync })));
         }
         Ok((pass(None)?, None))
     }
 
-    /// Whether the file has all that `layout` takes from the snapshot.
+    /// Whether the file has all that `layout` takes from the snapshot, unless [`Ahead::wait`] fails.
+    pub fn has(&self, layout: &Layout) -> bool {
+        self.fingerprint == layout.fingerprint()
+    }
+
+    /// Waits until the disk has the leaves.
     ///
     /// # Errors
-    /// If a write has failed. No cluster should start on such a disk unnoticed.
-    pub fn has(&self, layout: &Layout) -> io::Result<bool> {
-        match &self.fingerprint {
-            Ok(own) => Ok(*own == layout.fingerprint()),
-            Err(error) => {
-                Err(error.raw_os_error().map_or(error.kind().into(), io::Error::from_raw_os_error))
-            }
-        }
+    /// If a write or the sync has failed. The system reports that only once, so a later sync would succeed.
+    pub fn wait(&self) -> io::Result<()> {
+        let sync = self.sync.lock().unwrap_or_else(PoisonError::into_inner).take();
+        sync.map_or(Ok(()), |it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writes the new db from a compressed snapshot that was not unpacked, and reads it back.
 
-use std::{fs::File, io, path::Path};
+use std::{io, path::Path};
 
 use super::running::Restoring;
 use crate::{
@@ -28,9 +28,7 @@ impl Restoring<'_> {
         let begun = prepared.write_around(draft, &|record| values.complete(record), progress);
         let Some((layout, file, path)) = begun.map_err(restore_error)? else { return Ok(()) };
         let failed = |error| IoError::at("write", path)(error);
-        let is_ahead =
-            outline.ahead.as_ref().map_or(Ok(false), |it| it.has(&layout)).map_err(failed)?;
-        if !(is_ahead && has_adopted) {
+        if !outline.ahead.as_ref().is_some_and(|ahead| has_adopted && ahead.has(&layout)) {
             let filling = Filling::new(&layout, file)
                 .ok_or_else(|| failed(io::Error::other("the records overlap, or are too many")))?;
             outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
@@ -38,14 +36,21 @@ impl Restoring<'_> {
         }
         layout.write_own(file).map_err(failed)?;
         drop(layout);
-        self.read_back(file, path)
+        self.read_back(path, || {
+            outline.ahead.iter().try_for_each(|ahead| ahead.wait())?;
+            file.sync_all()
+        })
     }
 
-    /// Checks the pages of the new db and compares its records with the outline, while the disk takes the rest.
-    fn read_back(&self, file: &File, path: &Path) -> Result<(), Error> {
+    /// Checks the pages of the new db and compares its records with the outline, during its `sync`.
+    fn read_back(
+        &self,
+        path: &Path,
+        sync: impl FnOnce() -> io::Result<()> + Send,
+    ) -> Result<(), Error> {
         let (old, source) = (self.input.db()?, Source::open(path, self.options.reading.access)?);
         let (is_sound, synced) = std::thread::scope(|scope| {
-            let sync = scope.spawn(|| file.sync_all());
+            let sync = scope.spawn(sync);
             let is_sound =
                 Db::from_bytes(source.bytes(), Limits::default()).map_or(Ok(false), |new| {
                     let (used, is_part) =
