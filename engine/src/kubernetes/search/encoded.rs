@@ -19,6 +19,10 @@ pub(super) const USUAL: usize = 16;
 pub(super) const SHORT: usize = 8;
 /// The characters that one sample looks at.
 const WINDOW: usize = 6;
+/// The distance between two samples for the usual length.
+const STRIDE: usize = USUAL - WINDOW + 1;
+/// So many samples span less than a cache line.
+const BLOCK: usize = 5;
 
 type Places = [u8; 1 << 16];
 
@@ -30,7 +34,8 @@ pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 /// How gzip and DER begin in base64.
-static SIGNS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| ["H4sI", "MII"].map(Finder::new));
+const BEGINNINGS: [&[u8]; 2] = [b"H4sI", b"MII"];
+static SIGNS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| BEGINNINGS.map(Finder::new));
 
 /// For two characters, the places in a group of four at which they can stand in base64 of ASCII text. Bits 4 to 7 repeat
 /// bits 0 to 3, so that they rotate with the byte.
@@ -69,7 +74,9 @@ fn count_digits<'b>(bytes: impl Iterator<Item = &'b u8>) -> usize {
 
 /// Whether [`runs`] finds anything of the usual length in any part of `bytes`.
 pub(super) fn has_any(bytes: &[u8]) -> bool {
-    text_group(bytes, USUAL).is_some() || SIGNS.iter().any(|sign| sign.find(bytes).is_some())
+    // One pass for their common last letter is faster than one for each.
+    let ends_sign = |at: usize| BEGINNINGS.iter().any(|it| bytes[..=at].ends_with(it));
+    text_group(bytes, USUAL).is_some() || memchr::memchr_iter(b'I', bytes).any(ends_sign)
 }
 
 /// The offset of a group of four within the first `least` characters that decode to text.
@@ -97,15 +104,22 @@ fn text_group(bytes: &[u8], least: usize) -> Option<usize> {
 /// The first sample that can be base64 of text, and the places that its first character can have.
 #[inline(never)]
 fn next_sample(table: &Places, bytes: &[u8], mut at: usize, stride: usize) -> Option<(usize, u8)> {
-    let mut rest = bytes.get(at..)?;
+    if stride == STRIDE {
+        // With fixed offsets, a block needs one test of its bounds and one branch.
+        let blocks = bytes.get(at..)?.as_chunks::<STRIDE>().0.as_chunks::<BLOCK>().0;
+        let is_plain = |block: &&[[u8; STRIDE]; BLOCK]| {
+            // The processor does not read ahead across the end of a page by itself.
+            prefetch_beyond(*block, 2048);
+            let windows = block.iter().filter_map(|it| it.first_chunk());
+            windows.fold(0, |any, window| any | sample(table, window)) == 0
+        };
+        at += blocks.iter().take_while(is_plain).count() * BLOCK * STRIDE;
+    }
     loop {
-        let window = rest.first_chunk()?;
-        // The processor does not read ahead across the end of a page by itself.
-        prefetch_beyond(window, 2048);
-        if let possible @ 1.. = sample(table, window) {
+        if let possible @ 1.. = sample(table, bytes.get(at..)?.first_chunk()?) {
             return Some((at, possible));
         }
-        (rest, at) = (rest.get(stride..)?, at + stride);
+        at += stride;
     }
 }
 
