@@ -27,12 +27,12 @@ use crate::{
 pub(crate) struct Ahead {
     pub file: File,
     fingerprint: u64,
-    /// A disk needs long to empty its cache, so it begins while the outline is made and verified.
+    /// The sync is slow, so it runs while the job builds and verifies the outline.
     sync: Mutex<Option<JoinHandle<io::Result<()>>>>,
 }
 
 impl Ahead {
-    /// Lets `pass` fill a file in `directory`, if there is a prediction, and its file system has the room and unnamed files.
+    /// Lets `pass` fill a file in `directory`. This needs a predicted layout, free space, and support for unnamed files.
     pub(super) fn during<T, E: From<io::Error>>(
         container: &Container,
         page_size: u32,

@@ -78,8 +78,8 @@ impl Line {
         }
     }
 
-    /// The servers that have run this member one after the other, if the last is of this line: the index of the entry with
-    /// which each published its name, and its line. An earlier one has the cluster version that it left behind.
+    /// Lists each start of the member: the index of the entry that publishes its name, and the release line of that server.
+    /// The last server has `self`. For an earlier server, the highest cluster version during its run gives the line.
     pub(super) fn starts(self, log: &Log<'_>) -> Vec<(u64, Line)> {
         let (mut starts, mut version) = (Vec::<(u64, Line, Published)>::new(), Line::V3_4);
         for (index, hint) in hints(log) {

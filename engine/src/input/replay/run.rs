@@ -165,7 +165,7 @@ pub fn replay(
     }
     let log_bytes = boot.entries.iter().map(|logged| logged.entry.data.len() as u64).sum();
     progress.begin("replay", log_bytes);
-    // The last server would continue a db. Without one, each request counts as the server of its time answered it.
+    // With a db, the last server's rules apply. Without a db, each request gets the rules of the server that answered it.
     let starts = if boot.base == Base::Empty { boot.line.starts(log) } else { Vec::new() };
     let mut starts = starts.into_iter().peekable();
     for logged in &boot.entries {

@@ -122,7 +122,7 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Decides the following requests as a server of `line` that has just started. Unless it is the last, a `next` one follows.
+    /// Applies the following requests by the rules of a freshly started server of `line`. `next` is the line of its successor.
     pub(super) fn start(&mut self, line: Line, next: Option<Line>) {
         self.earlier = next.map(|next| (line, next));
         self.alarms.restart_as(line);

@@ -465,7 +465,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         Ok((keys, kept))
     }
 
-    /// The element of each live key. Memory is much faster if it is read in order, so they come in that of the file.
+    /// The element of each live key, in file order, because sequential reads are much faster.
     fn live_items(
         &self,
         bucket: &Bucket<'a>,

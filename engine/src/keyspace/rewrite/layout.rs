@@ -86,7 +86,7 @@ impl Layout {
         Some(layout).filter(|it| !it.may_be_inline())
     }
 
-    /// Equal for layouts that copy the same bytes of the original to the same places. No file can aim at its random key.
+    /// Equal for layouts that copy the same bytes of the original to the same places. The hash key is random, so no input can force a collision.
     pub fn fingerprint(&self) -> u64 {
         static RANDOM: LazyLock<RandomState> = LazyLock::new(RandomState::new);
         RANDOM.hash_one((self.page_size.bytes(), &self.slots, &self.leaves))

@@ -74,7 +74,7 @@ fn count_digits<'b>(bytes: impl Iterator<Item = &'b u8>) -> usize {
 
 /// Whether [`runs`] finds anything of the usual length in any part of `bytes`.
 pub(super) fn has_any(bytes: &[u8]) -> bool {
-    // One pass for their common last letter is faster than one for each.
+    // Both beginnings end with `I`, and one search for that letter is faster than two searches.
     let ends_sign = |at: usize| BEGINNINGS.iter().any(|it| bytes[..=at].ends_with(it));
     text_group(bytes, USUAL).is_some() || memchr::memchr_iter(b'I', bytes).any(ends_sign)
 }

@@ -110,7 +110,7 @@ impl Prepared<'_, '_> {
         Ok(())
     }
 
-    /// The draft of an abridged input only creates the first db. This writes it but for the leaves of the returned layout.
+    /// The draft of an abridged input only creates the first db. This writes all its pages except the leaves of the returned layout.
     pub(crate) fn write_around<'d>(
         &self,
         draft: &'d mut Draft,
@@ -137,7 +137,7 @@ impl Prepared<'_, '_> {
     ) -> Result<Written<'_>, Error> {
         let Draft { stages, paths, files, mut written, .. } = draft;
         let site = Site { stages, owner: self.plan.owner, progress };
-        // During the draft, their syncs would have waited for all leaves that were written ahead.
+        // During the draft, the syncs of the raft files would wait for all leaves of the first pass.
         if self.is_abridged() {
             self.raft_files(&site)?;
         }

@@ -44,12 +44,12 @@ pub(crate) struct Reserved {
 }
 
 impl Reserved {
-    /// The length of what precedes its first key.
+    /// The length of the page header and the element table.
     pub fn head_bytes(&self) -> usize {
         OpenLeaf::size_of(self.entries.len(), 0)
     }
 
-    /// Appends what precedes its first key. `sizes` are the lengths of its keys and values.
+    /// Appends the page header and the element table. `sizes` are the lengths of the keys and values.
     pub fn head(
         &self,
         page_size: PageSize,

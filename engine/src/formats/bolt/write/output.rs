@@ -25,7 +25,7 @@ pub(in crate::formats::bolt) struct Output<W: Write> {
     gaps: Option<Gaps<W>>,
 }
 
-/// The skipped pages, if somebody else will write them.
+/// The skipped leaves that the caller will write.
 #[derive(Debug)]
 struct Gaps<W: Write> {
     leaves: Vec<Reserved>,

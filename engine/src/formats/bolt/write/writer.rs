@@ -178,7 +178,7 @@ impl<W: Write> BucketWriter<'_, W> {
         bucket.tree.put(&mut self.writer.out, 0, key, value)
     }
 
-    /// Leaves room for an entry; the caller writes its leaf. All entries of the bucket must be added so, and be too many to be inline.
+    /// Reserves room for an entry, whose leaf the caller writes. The bucket must have only reserved entries, and must not be inline.
     pub(crate) fn reserve(&mut self, key: &[u8], value_len: usize) -> Result<(), WriteError>
     where
         W: Seek,
