@@ -110,8 +110,9 @@ impl<'c> Host<'c> {
 
     /// Checks that the container runtime answers, if the node needs one. It may have just been started.
     pub fn require_runtime(&self) -> Result<()> {
-        let list =
-            || self.pods()?.containers().context("the container runtime lists no containers");
+        let list = || {
+            self.pods()?.containers().context("the container runtime cannot list its containers")
+        };
         self.node.kubelet.iter().try_for_each(|_| super::patiently(list, |_| true).map(drop))
     }
 

@@ -100,14 +100,16 @@ impl<'h> Serving<'h> {
 
     /// Whether the server says that it has no such `key`.
     pub fn lacks(&self, key: &str) -> bool {
-        let request = RangeRequest { key: key.into(), ..RangeRequest::default() };
-        self.remote.ask(RANGE, request).is_ok_and(|found: RangeResponse| found.kvs.is_empty())
+        self.get(key).is_ok_and(|found| found.kvs.is_empty())
+    }
+
+    fn get(&self, key: &str) -> Result<RangeResponse> {
+        self.remote.ask(RANGE, RangeRequest { key: key.into(), ..RangeRequest::default() })
     }
 
     /// Deletes the leader Lease at `key` if a process of this machine holds it. Returns whether it did.
     pub(super) fn release_lease(&self, key: &str) -> Result<bool> {
-        let found: RangeResponse =
-            self.remote.ask(RANGE, RangeRequest { key: key.into(), ..RangeRequest::default() })?;
+        let found = self.get(key)?;
         let Some(stored) = found.kvs.first() else { return Ok(false) };
         let stored = KeyValueRef::decode(stored)?;
         let lease = Object::decode(stored.value).context("its holder cannot be read")?;
@@ -194,10 +196,15 @@ impl Host<'_> {
         BTreeSet::from_iter(voters.iter().flat_map(of_voter)).into_iter().collect()
     }
 
+    /// The client URL at which other nodes reach this one.
+    pub fn advertised_url(&self) -> Option<&String> {
+        let peer = self.node.peer_urls.first().and_then(|url| host_of(url));
+        self.node.client_urls.iter().max_by_key(|url| host_of(url) == peer)
+    }
+
     /// This node's advertised client URL, with another host.
     pub fn client_url_at(&self, host: &str) -> Option<String> {
-        let peer = self.node.peer_urls.first().and_then(|url| host_of(url));
-        let own = self.node.client_urls.iter().max_by_key(|url| host_of(url) == peer)?;
+        let own = self.advertised_url()?;
         let url = own.replacen(&format!("//{}:", host_of(own)?), &format!("//{host}:"), 1);
         (!self.node.client_urls.contains(&url)).then_some(url)
     }

@@ -112,7 +112,7 @@ impl Host<'_> {
                     .ask("/etcdserverpb.Cluster/MemberPromote", OfMember { id: id.0 })?;
             }
             let disarmed = if disarm_removed(cluster, &members)? {
-                ", and ended the alarm CORRUPT of a removed one"
+                ", and ended the alarm CORRUPT of a removed member"
             } else {
                 ""
             };

@@ -178,7 +178,7 @@ impl<'h> Pods<'h> {
     }
 }
 
-/// Leaves the kubelet, of the control plane, only the manifest of etcd. Somebody may have taken that away.
+/// Hides the manifests of etcd's clients from the kubelet. Puts etcd's own manifest back if somebody has moved it.
 pub fn withhold_clients(kubelet: &Kubelet) -> Result<()> {
     let clients = kubelet.clients.iter().map(|pod| (pod, &kubelet.waiting));
     for (pod, directory) in clients.chain(kubelet.etcd.iter().map(|pod| (pod, &kubelet.manifests)))

@@ -167,7 +167,7 @@ impl Applying<'_> {
             None => {
                 console.say(
                     "new data: ",
-                    "the best state once etcd has stopped; it writes too often for a look before",
+                    "the best state once etcd has stopped; etcd writes too often for a preview",
                 );
                 None
             }

@@ -121,7 +121,7 @@ impl<'a> Source<'a> {
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
                 let mut order = order.clone();
                 order.restore.dry_run = true;
-                Ok(recovered(host, args, order, false).context("this node's own data can only be read after `etcdsnap node stop`, and without it")?
+                Ok(recovered(host, args, order, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first; the other inputs alone fail")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
             Ok(None) => bail!(

@@ -30,9 +30,11 @@ pub(super) fn rejoin<'h>(
         last.as_ref().filter(|it| it.request == request && it.phase != Phase::Finished);
     if let Some(last) = unfinished.filter(|it| it.is_under_way(&request)) {
         // The learner may have been removed since, or its cluster replaced.
-        let is_listed =
-            || host.led(&last.others).iter().any(|it| it.counts(data.cluster, data.member));
-        if last.phase < Phase::Exchanged || is_listed() || host.led(&last.others).is_empty() {
+        let may_be_listed = || {
+            let led = host.led(&last.others);
+            led.is_empty() || led.iter().any(|it| it.counts(data.cluster, data.member))
+        };
+        if last.phase < Phase::Exchanged || may_be_listed() {
             return Run::resumed(host, console, last.clone()).agreed()?.finish();
         }
     }

@@ -100,7 +100,7 @@ impl Seen<'_> {
         let (url, own) = (other.remote.url(), self.revision());
         if let Some(own) = own.filter(|own| *own > other.revision) {
             let cause = format!(
-                "{url} serves another cluster at revision {}, and this node has revision {own}: stop that one",
+                "{url} serves another cluster at revision {}, and this node has revision {own}: stop the other cluster",
                 other.revision
             );
             return Some(advise(
@@ -198,8 +198,7 @@ impl Seen<'_> {
             );
         }
         if is_alone && self.has_founded_by_itself(own) {
-            let cause = "etcd lacks kubeadm-config, so it has founded an empty cluster; name your newest backup, or a member that still runs with `doctor --endpoints`";
-            return advise("no-data", cause, host.command(["restore", "BACKUP", "--apply"]));
+            return self.restore("etcd lacks kubeadm-config, so it has founded an empty cluster");
         }
         if host.lacks_kubelet() {
             return advise(
@@ -307,11 +306,7 @@ impl Seen<'_> {
                 format!("the others have no leader, and {cause}"),
                 self.playbook(),
             ),
-            Some(("no-data", cause)) => {
-                let cause = cause
-                    + "; name your newest backup, or a member that still runs with `doctor --endpoints`";
-                advise("no-data", cause, host.command(["restore", "BACKUP", "--apply"]))
-            }
+            Some(("no-data", cause)) => self.restore(&cause),
             Some((state, cause)) => {
                 let is_enough = self
                     .files
@@ -367,6 +362,14 @@ impl Seen<'_> {
                 || (is_down && it.severity == Severity::Warning && hinders.contains(&it.code))
         });
         first.map(|finding| cause(finding).message)
+    }
+
+    /// For a node that has lost its data, and knows no other member.
+    fn restore(&self, cause: &str) -> Advice {
+        let cause = format!(
+            "{cause}; name your newest backup. If other members still run, give one to `doctor --endpoints` instead"
+        );
+        advise("no-data", cause, self.host.command(["restore", "BACKUP", "--apply"]))
     }
 
     fn rejoin(&self, other: Option<&Serving<'_>>) -> String {

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{Advice, Seen};
 use crate::{
     live::Silence,
-    node::{Journal, Serving, host_of, reason},
+    node::{Journal, Serving, reason},
     output::{self, Tone, for_terminal, wrapped},
 };
 
@@ -92,13 +92,12 @@ impl Seen<'_> {
 
     pub(super) fn json<'j>(&'j self, advice: &'j Advice) -> serde_json::Value {
         let (node, own) = (&self.host.node, self.own.as_ref().ok());
-        let peer = node.peer_urls.first().and_then(|url| host_of(url));
         serde_json::json!(Json {
             advice,
             name: &node.name,
             data_dir: &node.data_dir,
             wal_dir: &node.log_dir(),
-            client_url: node.client_urls.iter().max_by_key(|url| host_of(url) == peer),
+            client_url: self.host.advertised_url(),
             has_data: self.data.has_db || self.data.has_log,
             has_leader: own.is_some_and(|own| own.has_leader),
             cluster_id: own.map(|own| own.cluster).or(self.data.cluster),
