@@ -125,6 +125,9 @@ impl Applying<'_> {
             others.iter().flat_map(|it| it.peer_urls.clone()).chain(host.named_others()).collect();
         require_silence(host, &journal.others)?;
         self.require_flag(&others, "this node")?;
+        if data.others.is_none() && own.is_none() && !flags.others_stopped {
+            console.say("warning: ", "this node's files do not show whether it had other members. If any still run, use `etcdsnap node rejoin` instead");
+        }
         // An open connection would delay the stop.
         let served = own.map(|own| own.revision);
         journal.highest_revision = journal.highest_revision.max(served.unwrap_or_default());

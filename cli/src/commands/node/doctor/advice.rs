@@ -207,13 +207,14 @@ impl Seen<'_> {
                 "systemctl start kubelet".to_owned(),
             );
         }
-        let unknown =
-            if self.files.is_ok() { "" } else { "; whether its files are sound is unknown" };
-        self.of_api_server().unwrap_or(Advice {
-            state: "healthy",
-            cause: format!("etcd serves, and has a leader{unknown}"),
-            command: None,
-        })
+        let mut cause = "etcd serves, and has a leader".to_owned();
+        if self.files.is_err() {
+            cause += "; doctor could not check its files";
+        }
+        if own.status.is_none() {
+            cause += "; doctor could not read its alarms, which may need --user root";
+        }
+        self.of_api_server().unwrap_or(Advice { state: "healthy", cause, command: None })
     }
 
     /// kubeadm stores its configuration in every cluster that it founds.
