@@ -6,6 +6,7 @@ pub mod container;
 pub(crate) mod continuous;
 pub mod datadir;
 pub(crate) mod in_place;
+pub(crate) mod inventory;
 pub mod member;
 pub mod replay;
 pub mod shelf;

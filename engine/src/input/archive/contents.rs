@@ -8,10 +8,11 @@ use std::{
 
 use super::{
     Error, Plaintext, Spool, Unapplied, Unpacking,
-    bounds::{Bounds, db_bytes},
+    bounds::db_bytes,
+    extract::{extract, is_worth_keeping, keep},
     names::{self, MemberFile, SeriesFile},
     series::SeriesFiles,
-    stream::{Cursor, STEP, is_database, is_delta},
+    stream::{Cursor, is_database, is_delta},
     transit::Transit,
     walk::{self, Walk},
 };
@@ -36,7 +37,7 @@ const NAME_BYTES: usize = 64 << 20;
 /// A backup in temporary files.
 pub(super) enum Kept {
     File(Spool),
-    /// The name of a member dir, and its files by their paths in it.
+    /// The name of a member dir, and the files of its data dir by the names of their entries.
     Member(String, BTreeMap<String, Spool>),
     Series(SeriesFiles),
 }
@@ -64,6 +65,8 @@ struct Candidate {
     transit: Vec<Transit>,
     /// How many files of a series there are, and their content if it was kept.
     series: (usize, Option<SeriesFiles>),
+    /// The folder of its segments, if they lie outside the member dir.
+    wal_dir: Option<String>,
 }
 
 impl Candidate {
@@ -81,6 +84,10 @@ impl Candidate {
             (0, _) => "data dir",
             _ => "folder",
         }
+    }
+
+    fn is_member(&self) -> bool {
+        self.series.0 == 0 && !self.files.contains_key("")
     }
 
     fn has_log(&self) -> bool {
@@ -109,6 +116,8 @@ struct Search<'s> {
     others: (u64, Vec<String>),
     unapplied: Vec<Unapplied>,
     name_bytes: usize,
+    /// The entries that would matter if they lay in a data dir. `None` if there are too many to remember.
+    notable: Option<Vec<String>>,
 }
 
 /// Unpacks the backup in `file`, if possible in `directory`.
@@ -132,6 +141,7 @@ pub(super) fn unpack(
         others: (0, Vec::new()),
         unapplied: Vec::new(),
         name_bytes: 0,
+        notable: Some(Vec::new()),
     };
     walk.run(file, &mut |place, head, rest| search.visit(place, head, rest))?;
     let (name, candidate) = search.choose(access)?;
@@ -144,7 +154,8 @@ pub(super) fn unpack(
     {
         return unpack(file, (unpacking, false), (directory, access), progress);
     }
-    search.contents(name, candidate, access)
+    let rest = search.rest_of_data_dir((&name, &candidate), file, unpacking, progress)?;
+    search.contents(name, (candidate, rest), access)
 }
 
 /// Joins the `parts` of a split snapshot. Returns `None` unless its digest proves the result.
@@ -171,6 +182,10 @@ impl Search<'_> {
         head: &[u8],
         rest: &mut dyn Read,
     ) -> Result<bool, Error> {
+        if is_worth_keeping(&place.name, head) {
+            self.notable.take_if(|names| names.len() >= MOST);
+            self.notable.iter_mut().for_each(|names| names.push(place.name.clone()));
+        }
         if let Some(file) = self.walk.series_file(&place.name) {
             return self.visit_series(&file, head.chain(rest));
         }
@@ -255,17 +270,26 @@ impl Search<'_> {
         let mut all = Vec::from_iter(
             std::mem::take(&mut self.candidates).into_iter().map(|((name, _), one)| (name, one)),
         );
-        all.retain(|(_, one)| one.has_db() || one.has_log());
+        let found = all.iter().filter(|(_, one)| one.has_db() || one.has_log());
+        let found = Vec::from_iter(found.map(|(name, _)| name.clone()));
+        all.retain(|(name, _)| found.iter().any(|other| names::is_within(other, name)));
+        if self.wanted.is_none() {
+            drop_nested(&mut all, |member| member);
+        }
         if all.len() > 1 && self.wanted.is_none() {
             all.retain(|(_, one)| !one.is_of_other_program(access));
         }
         // A server with a separate WAL dir leaves two directories.
-        if let [(_, one), (_, other)] = all.as_mut_slice() {
-            let (db, log) = if one.has_db() { (one, other) } else { (other, one) };
+        if let [one, other] = all.as_mut_slice() {
+            let ((_, db), (dir, log)) = if one.1.has_db() { (one, other) } else { (other, one) };
             if db.files.contains_key(MemberFile::DB) && !db.has_log() && !log.has_db() {
+                db.wal_dir = Some(dir.clone());
                 db.files.append(&mut log.files);
                 all.retain(|(_, one)| one.has_db());
             }
+        }
+        if self.wanted.is_none() {
+            drop_nested(&mut all, names::top);
         }
         let names: Vec<String> =
             all.iter().map(|(name, _)| names::data_dir(name).0.to_owned()).collect();
@@ -284,13 +308,51 @@ impl Search<'_> {
             }
         }
         match (all.pop(), all.is_empty()) {
-            (Some(only), true) if only.1.is_kept() => Ok(only),
+            (Some(only), true) if only.1.is_kept() || only.1.is_member() => Ok(only),
             (None, _) => Err(Error::NoSuchEntry {
                 wanted: self.wanted.unwrap_or_default().to_owned(),
                 names,
             }),
             (Some(_), _) => Err(Error::SeveralEntries { names }),
         }
+    }
+
+    /// Unpacks what else the data dir of the member `name` holds. That takes a second pass, which most archives do not need.
+    fn rest_of_data_dir(
+        &mut self,
+        (name, member): (&str, &Candidate),
+        file: &dyn ReadAt,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<BTreeMap<String, Spool>, Error> {
+        let top = names::top(name);
+        let keep_as = |entry: &str| {
+            let (folder, file) = entry.rsplit_once('/').unwrap_or(("", entry));
+            let is_wal_dir = |dir: &str| folder == dir || folder == names::joined(dir, b"wal");
+            let is_own = MemberFile::of(entry).filter(|it| it.member == name);
+            let within = match member.wal_dir.as_deref().is_some_and(is_wal_dir) {
+                true if file.contains(".wal") => Some(format!("wal/{file}")),
+                _ => is_own.map(|it| it.file),
+            };
+            match within {
+                Some(file) if member.files.get(&file).is_some_and(Option::is_some) => None,
+                Some(file) => Some(names::joined(name, file.as_bytes())),
+                None => names::is_within(entry, top).then(|| entry.to_owned()),
+            }
+        };
+        let has_more = |names: &Vec<String>| names.iter().any(|entry| keep_as(entry).is_some());
+        if !member.is_member() || !self.notable.as_ref().is_none_or(has_more) {
+            return Ok(BTreeMap::new());
+        }
+        // The inventory lists these.
+        self.unapplied.retain(|part| !part.path.starts_with(top));
+        let extracted = extract(file, (top, &keep_as), unpacking, progress)?;
+        match extracted.incomplete {
+            Some(error) if !member.is_kept() => return Err(error),
+            Some(error) => self.unapplied.push(Unapplied::unknown(top, error.to_string())),
+            None => {}
+        }
+        Ok(extracted.files)
     }
 
     /// Why there is no backup.
@@ -315,17 +377,22 @@ impl Search<'_> {
     fn contents(
         mut self,
         name: String,
-        candidate: Candidate,
+        (candidate, mut rest): (Candidate, BTreeMap<String, Spool>),
         access: Access,
     ) -> Result<Contents, Error> {
         let what = candidate.what();
-        let Candidate { files, transit, series } = candidate;
+        let Candidate { files, transit, series, .. } = candidate;
         let mut files: BTreeMap<_, _> =
             files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
         let (entry, kept) = match (files.remove(""), series.1) {
             (Some(file), _) => (name.as_str(), Kept::File(file)),
             (None, Some(series)) => (names::data_dir(&name).0, Kept::Series(series)),
-            (None, None) => (names::data_dir(&name).0, Kept::Member(name.clone(), files)),
+            (None, None) => {
+                let entry =
+                    |(file, spool): (String, _)| (names::joined(&name, file.as_bytes()), spool);
+                rest.extend(files.into_iter().map(entry));
+                (names::data_dir(&name).0, Kept::Member(name.clone(), rest))
+            }
         };
         let mut checked = self.damage(&name, &kept, access)?;
         let mut remarks = Vec::new();
@@ -402,28 +469,15 @@ impl Search<'_> {
     }
 }
 
-/// Copies a file. Runs of zeros become holes.
-fn keep(
-    head: &[u8],
-    rest: &mut dyn Read,
-    mut spool: Spool,
-    bounds: Bounds,
-) -> Result<Spool, Error> {
-    static ZEROS: [u8; 4096] = [0; 4096];
-    let db_bytes = db_bytes(head);
-    let (mut step, mut done) = (head.to_vec(), 0);
-    while !step.is_empty() {
-        spool.reserve(done + step.len() as u64)?;
-        if !step.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk)) {
-            spool.write_at(done, &step)?;
-        }
-        done += step.len() as u64;
-        bounds.require_near(db_bytes, done)?;
-        step.clear();
-        rest.take(STEP as u64).read_to_end(&mut step)?;
-    }
-    spool.set_len(done)?;
-    Ok(spool)
+/// Removes the candidates that lie in the `folder` of a member. As in a directory, they are its stray files.
+fn drop_nested(all: &mut Vec<(String, Candidate)>, folder: fn(&str) -> &str) {
+    let is_owner = |(name, one): &&(String, Candidate)| {
+        one.is_member() && (one.has_db() || names::top(name) != name)
+    };
+    let owners = Vec::from_iter(all.iter().filter(is_owner).map(|(name, _)| name.clone()));
+    all.retain(|(name, _)| {
+        !owners.iter().any(|owner| owner != name && names::is_within(name, folder(owner)))
+    });
 }
 
 /// Returns whether `file` begins with a snapshot whose digest is right. If so, removes what follows it.

@@ -1,4 +1,4 @@
-//! Lists a directory, or a prefix of an object store.
+//! Lists a directory, a folder in an archive, or a prefix of an object store.
 
 use std::{
     fs, io,
@@ -21,6 +21,8 @@ impl Unpacking {
     pub(crate) fn folder(&self, dir: &Path, with_folders: bool) -> Result<Folder, Error> {
         if let Some(folder) = self.series_folder(dir) {
             return Ok(folder);
+        } else if let Some(tree) = self.tree(dir) {
+            return tree.folder(dir);
         }
         let mut folder = match self.stores_for(dir)? {
             Some(stores) => {
@@ -39,6 +41,8 @@ impl Unpacking {
     pub(crate) fn stored(&self, path: &Path) -> Result<Option<Stored>, Error> {
         if let Some(file) = self.series_file(path) {
             return Ok(Some(series::stored(path.to_owned(), file.size())));
+        } else if let Some(file) = self.tree(path).and_then(|tree| tree.stored(path)) {
+            return file.map(Some);
         }
         Ok(self.stores_for(path)?.map_or_else(|| local_file(path), |stores| stores.find(path))?)
     }

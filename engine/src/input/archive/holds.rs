@@ -28,6 +28,8 @@ pub(crate) enum Holds {
     Foreign,
     /// A delta of etcd-backup-restore.
     Delta,
+    /// A segment of a WAL, which may be packed.
+    Segment,
     /// No bytes, or only zeros.
     Blank,
     /// An archive in which the backup is blank, or which cannot be unpacked.
@@ -72,6 +74,7 @@ impl Unpacking {
                 name.ends_with(".db") || (name.contains("snapshot") && !name.contains('.'));
             holds = holds.max(match () {
                 () if is_database(head) || MemberFile::of(&place.name).is_some() => Holds::Backup,
+                () if foreign(head).is_some_and(|file| file.is_segment()) => Holds::Segment,
                 () if name.is_empty() && is_delta(head) => Holds::Delta,
                 () if name.is_empty() && is_blank(head) => Holds::Blank,
                 () if is_named && is_blank(head) => Holds::Ruin,

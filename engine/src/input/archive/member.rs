@@ -1,7 +1,4 @@
 //! A member whose files lie in an archive.
-//!
-//! The files have no names on any disk. Their paths continue that of the archive, as in `etcd.tar.gz/member/snap/db`, and
-//! [`Unpacking`] opens them as long as something holds the member.
 
 use std::{
     collections::BTreeMap,
@@ -10,15 +7,15 @@ use std::{
 };
 
 use super::{
-    Archive, Error, Spool, Unapplied, Unpacked, Unpacking,
+    Archive, Error, PackedTree, Spool, Unapplied, Unpacked, Unpacking,
     names::{self, MemberFile},
 };
 use crate::{
     base::finding::Finding,
     base::progress::Silent,
-    base::source::{self, Access, Source},
+    base::source::Access,
     input::container::Checked,
-    input::datadir::{self, Kind, Located, MemberFiles},
+    input::datadir::{Kind, Located},
 };
 
 /// The members that are unpacked at present.
@@ -32,7 +29,8 @@ pub(crate) struct PackedMember {
     wanted: Option<String>,
     kind: Kind,
     dir: PathBuf,
-    files: BTreeMap<PathBuf, Spool>,
+    /// All files of its data dir.
+    pub tree: Arc<PackedTree>,
     checked: Checked,
     remarks: Vec<Finding>,
     unapplied: Vec<Unapplied>,
@@ -47,10 +45,10 @@ impl PackedMember {
         unpacking: &Unpacking,
     ) -> Arc<Self> {
         let (dir, (_, kind)) = (archive.path().join(name), names::data_dir(name));
-        let files = files.into_iter().map(|(file, spool)| (dir.join(file), spool)).collect();
+        let tree = PackedTree::new(archive.path(), (names::top(name), files), unpacking);
         let wanted = unpacking.entry.clone();
         let member =
-            Arc::new(Self { archive, wanted, kind, dir, files, checked, remarks, unapplied });
+            Arc::new(Self { archive, wanted, kind, dir, tree, checked, remarks, unapplied });
         let mut members = unpacking.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.retain(|member| member.strong_count() > 0);
         members.push(Arc::downgrade(&member));
@@ -60,11 +58,6 @@ impl PackedMember {
     pub fn located(&self) -> Located {
         let (path, db) = (self.archive.path().to_path_buf(), self.dir.join(MemberFile::DB));
         Located { path, db, member: Some((self.kind, self.dir.clone())) }
-    }
-
-    /// Opens one of its files. Returns `None` if it has none at `path`.
-    pub fn source(&self, path: &Path, access: Access) -> Option<Result<Source, source::Error>> {
-        Some(Source::open_file(&self.files.get(path)?.file, path, access).map(Source::private))
     }
 
     pub fn unpacked(self: Arc<Self>) -> Unpacked {
@@ -80,16 +73,12 @@ impl PackedMember {
 }
 
 impl Unpacking {
-    fn find<T>(&self, look: impl Fn(Arc<PackedMember>) -> Option<T>) -> Option<T> {
-        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        members.iter().rev().filter_map(Weak::upgrade).find_map(look)
-    }
-
     /// The member in the archive at `path`, if it is still unpacked and the archive has not changed.
     pub(crate) fn member_in(&self, path: &Path) -> Option<Arc<PackedMember>> {
-        self.find(|member| {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        members.iter().rev().filter_map(Weak::upgrade).find(|member| {
             let is_same = member.archive.path() == path && member.wanted == self.entry;
-            (is_same && member.archive.check().is_ok()).then_some(member)
+            is_same && member.archive.check().is_ok()
         })
     }
 
@@ -109,40 +98,5 @@ impl Unpacking {
             Some(finding) => Err(Error::Undecodable(finding.message)),
             None => Ok(member),
         }
-    }
-
-    /// Opens a file of a member, which may be in an archive.
-    pub(crate) fn source(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
-        self.find(|member| member.source(path, access))
-            .unwrap_or_else(|| Source::open(path, access))
-    }
-
-    /// Whether a file of a member exists, which may be in an archive.
-    pub(crate) fn has(&self, path: &Path) -> Result<bool, datadir::Error> {
-        let is_packed = self.find(|member| member.files.contains_key(path).then_some(()));
-        Ok(is_packed.is_some() || datadir::is_there(path)?)
-    }
-
-    /// Like [`MemberFiles::list`], also in an archive.
-    pub(crate) fn member_files(
-        &self,
-        member: &Path,
-        wal_dir: Option<&Path>,
-    ) -> Result<MemberFiles, datadir::Error> {
-        MemberFiles::list_with(member, wal_dir, &|dir| {
-            self.find(|member| {
-                let within = member.files.keys().filter(|file| file.parent() == Some(dir));
-                Some(within.cloned().collect::<Vec<_>>()).filter(|files| !files.is_empty())
-            })
-        })
-    }
-
-    /// Like [`MemberFiles::of_file`], also in an archive.
-    pub(crate) fn log_files(
-        &self,
-        db: &Path,
-        wal_dir: &Path,
-    ) -> Result<MemberFiles, datadir::Error> {
-        Ok(self.member_files(wal_dir.parent().unwrap_or(wal_dir), Some(wal_dir))?.continuing(db))
     }
 }

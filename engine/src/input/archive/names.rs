@@ -102,6 +102,11 @@ pub(super) fn data_dir(member: &str) -> (&str, Kind) {
     (if name.is_empty() { "." } else { name }, kind)
 }
 
+/// The data dir of the member dir `member`, or that itself if it has another name.
+pub(super) fn top(member: &str) -> &str {
+    if member == "member" { "" } else { member.strip_suffix("/member").unwrap_or(member) }
+}
+
 /// Whether the caller means the file or member dir `name` by `wanted`, which may be only the end of its name.
 pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
     let wanted = joined("", wanted.as_bytes());

@@ -285,7 +285,7 @@ impl Archive {
                     (checked, remarks, unapplied),
                     unpacking,
                 );
-                let db = member.source(&member.located().db, access).transpose()?;
+                let db = member.tree.source(&member.located().db, access).transpose()?;
                 (db.unwrap_or_else(|| Source::from_bytes(Vec::new())), member.unpacked())
             }
         }))

@@ -94,7 +94,10 @@ impl ReadAt for Entry {
 
 impl Unpacking {
     /// The series that `path` names or lies in, and the rest of the path.
-    fn series_around<'p>(&self, path: &'p Path) -> Option<(Arc<PackedSeries>, &'p Path)> {
+    pub(super) fn series_around<'p>(
+        &self,
+        path: &'p Path,
+    ) -> Option<(Arc<PackedSeries>, &'p Path)> {
         let all = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
         all.iter().rev().filter_map(Weak::upgrade).find_map(|series| {
             let within = path.strip_prefix(series.archive.path()).ok()?;

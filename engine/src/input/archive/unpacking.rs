@@ -14,6 +14,7 @@ use super::{
     series::AllSeries,
     stores::ReadAhead,
     stream::{StandardInput, copy, is_armoured},
+    tree::Trees,
 };
 use crate::{
     base::{progress::Progress, source::Pieces},
@@ -31,6 +32,7 @@ pub struct Unpacking {
     most_bytes: Option<u64>,
     /// Clones share the members, so that a job can open one again.
     pub(super) members: Members,
+    pub(super) trees: Trees,
     pub(super) series: AllSeries,
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
@@ -152,6 +154,8 @@ impl Unpacking {
     pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
         if let Some(file) = self.series_file(path) {
             return Ok(file);
+        } else if let Some(file) = self.tree(path).and_then(|tree| tree.pieces(path)) {
+            return Ok(Arc::new(file?));
         }
         Ok(match self.stores_for(path)? {
             Some(stores) => Arc::new(ReadAhead::new(stores.open(path)?)),

@@ -14,7 +14,7 @@ use super::{
     Error, Unpacking,
     bounds::Bounds,
     compression::Compression,
-    names::{MemberFile, SeriesFile},
+    names::{MemberFile, SeriesFile, is_within},
     stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
     transit::{LineFeeds, Transit},
 };
@@ -102,6 +102,8 @@ pub(super) struct Walk<'w> {
     pub is_open_ended: Cell<bool>,
     /// Whether the visitor gets the files of a series as they are stored. Their names have checksums of these bytes.
     pub keeps_series: bool,
+    /// The folder whose files the visitor gets as they are stored.
+    pub as_stored_below: Option<&'w str>,
 }
 
 impl<'w> Walk<'w> {
@@ -118,6 +120,7 @@ impl<'w> Walk<'w> {
             closed: RefCell::default(),
             is_open_ended: Cell::new(false),
             keeps_series: false,
+            as_stored_below: None,
         }
     }
 
@@ -215,6 +218,9 @@ impl<'w> Walk<'w> {
         let mut head = Vec::new();
         input.take(STEP as u64).read_to_end(&mut head)?;
         let is_plain = place.depth >= DEEPEST
+            || self
+                .as_stored_below
+                .is_some_and(|dir| place.name != dir && is_within(&place.name, dir))
             || MemberFile::of(&place.name).is_some()
             || self.series_file(&place.name).is_some();
         let Some(layer) = Layer::of(&head).filter(|_| !is_plain) else {

@@ -82,6 +82,11 @@ impl Nearby {
         }
     }
 
+    /// Whether the path contains a file that may be a backup.
+    pub(crate) fn has_files(&self) -> bool {
+        self.paths(|near| !matches!(near, Near::Member(_))).next().is_some()
+    }
+
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -178,8 +183,9 @@ fn around(path: &Path) -> Option<(PathBuf, Kind)> {
 
 /// Whether `path` is a member dir.
 pub(crate) fn is_member(path: &Path) -> bool {
-    member_at(path) == Some(Kind::MemberDir)
-        || (path.ends_with("member") && has_segments(&path.join("wal")))
+    let is_named = path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"member"));
+    path.join("snap/db").is_file()
+        || ((is_named || path.join("snap").is_dir()) && has_segments(&path.join("wal")))
 }
 
 /// The type of `path`, if it is a data dir or a member dir.

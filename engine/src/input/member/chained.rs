@@ -8,6 +8,7 @@ use std::{
 use super::{
     Commit, Error, Opened, Options, Unpack,
     open::{not_applied, open_file, without_digest},
+    unapplied::unlisted,
 };
 use crate::{
     base::finding::{Code, Finding, Place, counted},
@@ -142,7 +143,10 @@ pub(super) fn up_to(path: &Path, unpacking: &Unpacking) -> Option<Chain> {
 /// If the caller has named one file of a chain, records the deltas after it.
 pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking) -> Option<()> {
     let what = if Link::of(path)?.is_full { "full snapshot" } else { "delta" };
-    let (chains, _) = chains(&unpacking.folder(path.parent()?, false).ok()?.files);
+    let dir = path.parent()?;
+    let folder = unpacking.folder(dir, false);
+    let folder = folder.map_err(|error| opened.leave_out(vec![unlisted(dir, &error)])).ok()?;
+    let (chains, _) = chains(&folder.files);
     let is_named = |file: &Stored| file.path.file_name() == path.file_name();
     let own = chains.iter().find(|chain| chain.files().any(is_named))?;
     let revision = opened.known_revisions()?.0.max(Link::of(path)?.last);

@@ -42,7 +42,6 @@ impl InputKind {
     }
 
     /// Whether `path` is a directory or a prefix that has none of these kinds.
-    #[cfg(feature = "search")]
     pub fn is_plain_folder(path: &Path, options: &Options) -> bool {
         match Self::of(path, options) {
             Ok(Self::File) => is_url(path) && matches!(options.unpacking.stored(path), Ok(None)),
@@ -61,6 +60,10 @@ impl InputKind {
             return Ok(Self::PackedMember(packed));
         } else if unpacking.series_in(path).is_some() {
             return Self::of_series(path, unpacking);
+        } else if let Some(located) = unpacking.tree(path).and_then(|tree| tree.locate(path))
+            && !path.is_file()
+        {
+            return Ok(if located.member.is_some() { Self::Member(located) } else { Self::File });
         } else if archive::is_file(path) {
             return Ok(Self::File);
         } else if is_continuous(path, unpacking) {
@@ -106,6 +109,9 @@ impl LogClaim {
         }
         match InputKind::of(path, options) {
             Ok(InputKind::Continuous | InputKind::Chains(_)) => Self::Folder,
+            Err(Error::Locate(datadir::Error::NoDatabase { nearby, .. })) if nearby.has_files() => {
+                Self::Folder
+            }
             _ => Self::Member,
         }
     }

@@ -24,6 +24,7 @@ mod opened;
 mod received;
 mod restored;
 mod retry;
+mod stated;
 mod strays;
 mod unapplied;
 mod v2;
@@ -40,6 +41,7 @@ pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;
 pub use retry::with;
 pub(crate) use retry::{open_shared, still, until_still};
+pub(crate) use stated::Stated;
 pub use strays::{Stray, StrayKind};
 pub(crate) use unapplied::may_be_continued;
 

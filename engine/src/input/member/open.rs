@@ -188,8 +188,14 @@ impl Options {
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
     // The kind of a packed series only lasts as long as something holds it.
     let _held = options.unpacking.series_in(path);
+    let tree = options.unpacking.tree_around(path, progress);
+    let tree = tree.map_err(|error| Error::of_archive(path, error))?;
     let kind = InputKind::presumed(path, options).map_err(unapplied::name_archives)?;
-    Ok(Opened { doubts: options.doubts.clone(), ..open_as(kind, path, options, progress)? })
+    let opened = open_as(kind, path, options, progress)?;
+    let tree =
+        opened.unpacked().and_then(|it| Some(Arc::clone(&it.member.as_ref()?.tree))).or(tree);
+    let (doubts, unpacking) = (options.doubts.clone(), options.unpacking.clone());
+    Ok(Opened { doubts, tree, unpacking, ..opened })
 }
 
 pub(super) fn open_member(
@@ -339,8 +345,8 @@ impl Opened {
         self.check()?;
         let located = Located { member: None, ..self.located };
         let continued = on_file(located, self.source, wal_dir, options, progress)?;
-        let Self { unpacked, remarks, archived, unapplied, series, doubts, .. } = self;
-        Ok(Self { unpacked, remarks, archived, unapplied, series, doubts, ..continued })
+        let Self { unpacked, remarks, archived, unapplied, series, tree, doubts, .. } = self;
+        Ok(Self { unpacked, remarks, archived, unapplied, series, tree, doubts, ..continued })
     }
 
     /// The state that its log gives alone, up to the entry `to`. `options` must be those that it was opened with.

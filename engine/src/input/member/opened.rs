@@ -15,8 +15,8 @@ use crate::{
     formats::bolt::{self, Db, patch::Patched},
     formats::pb::etcdserverpb::Metadata,
     formats::wal::{LogEnd, Oversized, Summary},
-    input::archive::{self, PackedSeries, Unapplied, Unpacked},
-    input::datadir::{Kind, Located, MemberFiles},
+    input::archive::{self, PackedSeries, PackedTree, Unapplied, Unpacked, Unpacking},
+    input::datadir::{Kind, Located, MemberFiles, size_bytes},
     input::in_place::{Outline, Values},
     input::replay::{Base, DbMembers, RaftFiles, Report, Requests},
     input::v2store,
@@ -56,6 +56,10 @@ pub struct Opened {
     pub(crate) unapplied: Vec<Unapplied>,
     /// Keeps the files of a series in a tar or zip archive readable.
     pub(super) series: Option<Arc<PackedSeries>>,
+    /// The folder in a tar or zip archive that has its files.
+    pub(super) tree: Option<Arc<PackedTree>>,
+    /// Opens the files around it.
+    pub(crate) unpacking: Unpacking,
     /// What was uncertain when the caller's time became a revision.
     pub(crate) doubts: Vec<Finding>,
     /// If this is a copy without the later revisions of an input: that input.
@@ -198,6 +202,8 @@ impl Opened {
             archived: None,
             unapplied: Vec::new(),
             series: None,
+            tree: None,
+            unpacking: Unpacking::default(),
             doubts: Vec::new(),
             whole: None,
         }
@@ -234,9 +240,14 @@ impl Opened {
 
     /// Opens another file of the member.
     pub(crate) fn open_beside(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
-        let packed =
-            self.unpacked().and_then(|unpacked| unpacked.member.as_ref()?.source(path, access));
+        let packed = self.tree.as_ref().and_then(|tree| tree.source(path, access));
         packed.unwrap_or_else(|| Source::open(path, access))
+    }
+
+    /// The size of a file or folder of the member in bytes, or `None` if that is unknown.
+    pub(crate) fn size_of(&self, path: &Path) -> Option<u64> {
+        let of_file = self.unpacking.stored(path).ok()?.map(|file| file.bytes);
+        of_file.or_else(|| path.is_dir().then(|| size_bytes(path)))
     }
 
     /// The files that belong to the path.

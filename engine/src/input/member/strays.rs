@@ -6,12 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Error, Opened};
+use super::{Error, Opened, Options, Stated, open};
 use crate::{
     base::limits::Limits,
-    base::source::{Access, Source},
+    base::progress::{Interrupted, Progress, Silent},
+    base::source::Access,
     formats::wal::{Log, LoggedEntry, Segment, SegmentName},
+    input::archive::Holds,
     input::datadir,
+    input::inventory::{Entry, EntryKind, Inventory},
     keyspace::mvcc::KeySpace,
     keyspace::schema::{MetaRecords, Store},
     keyspace::snapshot::Image,
@@ -46,19 +49,50 @@ pub enum StrayKind {
 }
 
 impl Opened {
-    /// Finds the data among the leftovers of this member.
+    /// Lists all that lies in this member's data dir and WAL dir, and is no part of its state.
+    pub(crate) fn inventory(&self, progress: &dyn Progress) -> Result<Vec<Entry>, Interrupted> {
+        let Some(files) = self.files().filter(|_| self.located.member.is_some()) else {
+            return Ok(Vec::new());
+        };
+        // That is a received db if the state begins with one.
+        let is_other = |path: &Path| path != self.located.db;
+        Inventory::new(&self.unpacking, progress).only(&is_other).around(files, self.top())
+    }
+
+    /// The folder that the caller means by the path of this member.
+    pub(crate) fn top(&self) -> &Path {
+        let packed = self.tree.as_ref().filter(|_| self.is_packed_member());
+        packed.map_or(&self.located.path, |tree| &tree.root)
+    }
+
+    /// Finds the data in this member's data dir that no server reads.
     ///
     /// # Errors
     /// If a file changes while it is read.
     pub fn strays(&self, access: Access) -> Result<Vec<Stray>, Error> {
-        let leftovers = self.files().map_or(&[][..], |files| &files.leftovers);
+        let Some(files) = self.files() else { return Ok(Vec::new()) };
         let own = self.database().ok().and_then(|db| revision(&Store::new(db)));
+        let options = &Options { unpacking: self.unpacking.clone(), ..Options::new(access) };
         // Reading the log takes long, and few members have a stray segment.
         let log = LazyCell::new(|| self.written());
-        let mut strays = Vec::new();
-        for path in leftovers {
-            let kind =
-                if path.is_dir() { data_dir(path, access) } else { file(path, &log, access)? };
+        let (mut strays, mut members) = (Vec::new(), Vec::new());
+        // The caller has chosen another log than that in the member dir.
+        let unused = Some(files.member.join("wal")).filter(|dir| *dir != files.wal_dir);
+        for entry in self.inventory(&Silent)? {
+            let path = &entry.path;
+            let kind = match entry.kind {
+                _ if members.iter().chain(&unused).any(|dir| path.starts_with(dir)) => None,
+                _ if files.received.iter().any(|(_, received)| received == path) => None,
+                EntryKind::Member => {
+                    members.push(path.clone());
+                    Some(StrayKind::DataDir(member_revision(path, options)))
+                }
+                EntryKind::File(Holds::Segment) => segment(path, &log, options)?,
+                EntryKind::File(Holds::Backup) => {
+                    backup_revision(&entry, options).map(StrayKind::Db)
+                }
+                _ => None,
+            };
             let Some(kind) = kind else { continue };
             let is_needed = match kind {
                 StrayKind::Db(revision) => own.is_none_or(|own| own < revision),
@@ -67,7 +101,7 @@ impl Opened {
                 }
                 StrayKind::Log { lacking, .. } => lacking.is_some(),
             };
-            strays.push(Stray { path: path.clone(), kind, is_needed });
+            strays.push(Stray { path: entry.path, kind, is_needed });
         }
         Ok(strays)
     }
@@ -106,25 +140,11 @@ fn position(logged: &LoggedEntry<'_>) -> (u64, u64) {
     (logged.entry.index, logged.entry.term)
 }
 
-fn file(
-    path: &Path,
-    written: &LazyCell<Written, impl FnOnce() -> Written>,
-    access: Access,
-) -> Result<Option<StrayKind>, Error> {
-    // A FIFO or a device may never end.
-    if !path.is_file() {
-        return Ok(None);
-    }
-    let Ok(source) = Source::open(path, access) else { return Ok(None) };
-    let bytes = source.bytes();
-    let db = Image::split(bytes).db(Limits::default()).ok();
-    let kind = match db.and_then(|db| revision(&Store::new(db))) {
-        Some(revision) => Some(StrayKind::Db(revision)),
-        None if datadir::foreign(bytes).is_some_and(|file| file.is_segment()) => {
-            Some(log_segment(path, bytes, written))
-        }
-        None => None,
-    };
+fn segment(path: &Path, written: &Written, options: &Options) -> Result<Option<StrayKind>, Error> {
+    let source = options.unpacking.source(path, options.access);
+    let source = source.map_err(|source| Error::Open { path: path.to_owned(), source })?;
+    let is_plain = datadir::foreign(source.bytes()).is_some_and(|file| file.is_segment());
+    let kind = is_plain.then(|| log_segment(path, source.bytes(), written));
     source.check().map_err(|source| Error::Moved { path: path.to_path_buf(), source })?;
     Ok(kind)
 }
@@ -145,12 +165,17 @@ pub(super) fn revision(store: &Store<'_>) -> Option<i64> {
     KeySpace::open(store).ok().map(|space| space.current_revision())
 }
 
-fn data_dir(path: &Path, access: Access) -> Option<StrayKind> {
-    let located = datadir::locate(path).ok()?;
-    located.member?;
-    let source = Source::open(&located.db, access).ok();
-    let db = source.as_ref().and_then(|it| Image::of_member(it.bytes()).db(Limits::default()).ok());
-    Some(StrayKind::DataDir(db.and_then(|db| revision(&Store::new(db)))))
+fn member_revision(dir: &Path, options: &Options) -> Option<i64> {
+    let opened = open(dir, &Options { no_wal: true, ..options.clone() }, &Silent).ok()?;
+    revision(&Store::new(opened.database().ok()?))
+}
+
+/// A large backup that another program has packed is left to the ledger.
+fn backup_revision(entry: &Entry, options: &Options) -> Option<i64> {
+    Stated::of(entry, options).revision.or_else(|| {
+        let source = options.unpacking.source(&entry.path, options.access).ok()?;
+        revision(&Store::new(Image::split(source.bytes()).db(Limits::default()).ok()?))
+    })
 }
 
 /// Finds the name of a segment in that of a copy, such as `.NAME.Zv81hQ` by `rsync` or `NAME.broken` by a server.

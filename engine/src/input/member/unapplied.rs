@@ -1,24 +1,20 @@
 //! Finds and names the parts of an input that its state may lack.
 
-use std::{
-    collections::VecDeque,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use super::{Error, Opened};
 use crate::{
     base::finding::{Code, Finding, Place, listed},
     base::progress::Progress,
-    input::archive::{Holds, Unapplied, Unpacking, is_local},
+    input::archive::{self, Unapplied, Unpacking},
     input::continuous::{Base, Run, pieces},
-    input::datadir::{self, Near, is_member},
-    input::shelf::{Link, Promise},
+    input::datadir::{self, Near},
+    input::inventory::{Entry, EntryKind, Inventory},
+    input::shelf::Link,
 };
 
 /// Maximum number of paths in a message.
 const NAMED: usize = 3;
-/// Maximum number of subfolders to search.
-const FOLDERS: usize = 1000;
 
 impl Opened {
     /// Records `parts`, with one warning for each reason.
@@ -46,45 +42,38 @@ pub(super) fn within(
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<Vec<Unapplied>, Error> {
-    let (mut parts, mut pending) = (Vec::new(), VecDeque::from([top.to_owned()]));
-    let other = |path, what: &str| {
-        Unapplied::unknown(path, format!("{what} in the same folder, which may be newer"))
-    };
-    for searched in 0.. {
-        progress.go_on()?;
-        let Some(dir) = pending.pop_front() else { break };
-        if is_own(&dir) || Link::of_chunks(&dir).is_some() || dir.ends_with("lost+found") {
-            continue;
-        } else if Run::format_of(&dir).is_some() && dir != top {
-            parts.push(other(dir, "a run of a continuous archive"));
-            continue;
-        } else if is_local(&dir) && is_member(&dir) {
-            parts.push(other(dir, "a member"));
-            continue;
-        }
-        let Some(Ok(folder)) = (searched < FOLDERS).then(|| unpacking.folder(&dir, true)) else {
-            parts.push(Unapplied::unknown(dir, "a folder that could not be searched"));
-            continue;
-        };
-        pending.extend(folder.folders);
-        let files = folder.files.into_iter().map(|file| file.path).chain(folder.others);
-        let backups =
-            files.filter(|path| !is_own(path) && may_be_backup(path, unpacking, progress));
-        parts.extend(backups.map(|path| other(path, "another backup")));
+    if is_own(top) {
+        return Ok(Vec::new());
     }
-    Ok(parts)
+    let is_chunks =
+        |path: &Path| Link::of_chunks(path).is_some() && matches!(unpacking.stored(path), Ok(None));
+    let is_other = |path: &Path| !is_own(path) && !is_chunks(path);
+    let entries = Inventory::new(unpacking, progress).only(&is_other).below(top);
+    progress.go_on()?;
+    let entries = match entries {
+        Ok(entries) => entries,
+        Err(error) => return Ok(vec![unlisted(top, &error)]),
+    };
+    let part = |entry: Entry| {
+        let what = match entry.kind {
+            EntryKind::Run => "a run of a continuous archive".to_owned(),
+            EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
+            EntryKind::Unread(why) => format!("something that cannot be read ({why})"),
+            _ => "another backup".to_owned(),
+        };
+        Unapplied::unknown(entry.path, format!("{what} in the same folder, which may be newer"))
+    };
+    let has_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
+    Ok(entries.into_iter().filter(has_data).map(part).collect())
 }
 
-fn may_be_backup(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> bool {
-    match Promise::of(path) {
-        _ if Link::of(path).is_some() => true,
-        Promise::Backup => true,
-        Promise::Other => false,
-        Promise::Possible => match unpacking.holds(path, progress) {
-            Ok(holds) => !matches!(holds, Holds::Unknown | Holds::Other | Holds::Blank),
-            Err(error) => !error.is_gone(),
-        },
-    }
+/// The part for a folder that cannot be listed.
+pub(super) fn unlisted(dir: &Path, error: &archive::Error) -> Unapplied {
+    let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+    Unapplied::unknown(
+        dir,
+        format!("the folder cannot be searched for later deltas or backups ({error})"),
+    )
 }
 
 /// If the file at `path` is a base of a continuous archive: the folders beside it that have later entries.

@@ -12,7 +12,7 @@ mod state;
 pub(crate) use chain::{Chain, Link, chains};
 pub use job::Shard;
 pub(crate) use job::job;
-pub(crate) use names::{Promise, is_packed, shape};
+pub(crate) use names::{NameHint, has_other_extension, is_packed, shape};
 pub(crate) use own::Name;
 pub use policy::{Age, Policy};
 pub use state::{Note, State};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// What the name promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Promise {
+pub(crate) enum NameHint {
     /// A backup.
     Backup,
     /// Nothing, but backups are often named like this.
@@ -15,12 +15,36 @@ pub(crate) enum Promise {
 
 const PACKED: [&str; 11] =
     ["age", "bz2", "gz", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
-const OTHER: [&str; 22] = [
-    "asc", "conf", "crt", "err", "json", "key", "lock", "log", "md", "md5", "meta", "out", "pem",
-    "pid", "prom", "sh", "sha256", "sig", "tmp", "txt", "yaml", "yml",
+const OTHER: [&str; 26] = [
+    "asc",
+    "conf",
+    "crt",
+    "err",
+    "json",
+    "key",
+    "lock",
+    "log",
+    "md",
+    "md5",
+    "md5sum",
+    "meta",
+    "out",
+    "pem",
+    "pid",
+    "prom",
+    "sh",
+    "sha1",
+    "sha256",
+    "sha256sum",
+    "sha512",
+    "sig",
+    "tmp",
+    "txt",
+    "yaml",
+    "yml",
 ];
 
-impl Promise {
+impl NameHint {
     /// What the name promises about the content, once that is unpacked.
     pub fn of(path: &Path) -> Self {
         let name = lower_name(path);
@@ -44,6 +68,11 @@ impl Promise {
 /// Whether the name promises a compressed, encrypted or archived file.
 pub(crate) fn is_packed(path: &Path) -> bool {
     lower_name(path).rsplit_once('.').is_some_and(|(_, extension)| PACKED.contains(&extension))
+}
+
+/// Whether the name ends like that of a log file, a checksum, settings or a certificate.
+pub(crate) fn has_other_extension(path: &Path) -> bool {
+    lower_name(path).split('.').skip(1).any(|extension| OTHER.contains(&extension))
 }
 
 fn lower_name(path: &Path) -> String {
@@ -147,14 +176,14 @@ mod tests {
     #[test]
     fn a_name_promises_by_its_innermost_extension() {
         for (name, promise) in [
-            ("night.db.zst.age", Promise::Backup),
-            ("on-demand-node.example.org-1795841060", Promise::Possible),
-            ("monday.tar.gz", Promise::Possible),
-            ("backup.log.1.gz", Promise::Other),
-            ("._night.db", Promise::Other),
-            ("_SUCCESS", Promise::Other),
+            ("night.db.zst.age", NameHint::Backup),
+            ("on-demand-node.example.org-1795841060", NameHint::Possible),
+            ("monday.tar.gz", NameHint::Possible),
+            ("backup.log.1.gz", NameHint::Other),
+            ("._night.db", NameHint::Other),
+            ("_SUCCESS", NameHint::Other),
         ] {
-            assert_eq!(Promise::of(Path::new(name)), promise, "{name}");
+            assert_eq!(NameHint::of(Path::new(name)), promise, "{name}");
         }
     }
 }

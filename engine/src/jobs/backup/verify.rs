@@ -83,7 +83,7 @@ pub fn verify(
     }
     let wanted = Wanted { confirm: Confirm::PageSums, ..Wanted::default() };
     let mut verified = ask(path, &options.reading.outlined(wanted), progress, |input| {
-        input.require_meant()?;
+        input.require_keys_here()?;
         // Only unpacking has shown what the file is.
         if input.archived.is_some() {
             let mut verification = super::moments::verify(path, &options.reading, progress)?;

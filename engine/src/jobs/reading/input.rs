@@ -128,7 +128,7 @@ impl Input {
     /// If the WAL could not be applied, if the file is not a database that can be opened, or if the data dir is empty and has a
     /// snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
-        self.require_meant()?;
+        self.require_keys_here()?;
         let is_cut = self.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss);
         if let Some(why) = self.not_replayed().filter(|_| !is_cut) {
             return Err(Error::new(why.clone())

@@ -6,7 +6,7 @@ pub(super) mod change;
 pub(super) mod coverage;
 pub(super) mod input;
 pub(super) mod json;
-pub(super) mod meant;
+pub(super) mod sibling_backups;
 pub(super) mod sink;
 #[cfg(feature = "kube")]
 pub(super) mod text;

@@ -7,7 +7,7 @@ use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
     input::member::{self, LogClaim},
-    jobs::{Input, Words, reading::meant::backups_beside},
+    jobs::{Words, reading::sibling_backups},
 };
 
 pub use crate::keyspace::schema::servers::Server;
@@ -174,10 +174,7 @@ pub(crate) fn readings(
         let own = if has_log(path) { wal_dirs.next().cloned() } else { None };
         let own =
             member::Options { wal_dir: own.or_else(|| reading.wal_dir.clone()), ..reading.clone() };
-        let opened = (!backups_beside(path).is_empty())
-            .then(|| Input::open(path, &own, progress).ok())
-            .flatten();
-        let meant = opened.map(|input| input.meant()).unwrap_or_default();
+        let meant = sibling_backups::instead_of(path, &own, progress);
         inputs.extend(meant.is_empty().then(|| (path.clone(), own)));
         inputs.extend(
             meant

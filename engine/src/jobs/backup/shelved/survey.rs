@@ -17,11 +17,8 @@ use crate::{
     input::continuous::Run,
     input::datadir::{Located, is_member, locate, size_bytes},
     input::member,
-    input::shelf::{self, Chain, Link, Name, Promise, chains},
-    jobs::{
-        Input,
-        reading::{input::of_archive, json, meant::backups_beside},
-    },
+    input::shelf::{self, Chain, Link, Name, NameHint, chains},
+    jobs::reading::{input::of_archive, json, sibling_backups},
 };
 
 /// How many levels of subfolders are searched. kOps stores its backups five levels below its bucket.
@@ -241,9 +238,7 @@ impl Survey<'_> {
     }
 
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
-        !backups_beside(member).is_empty()
-            && Input::open(member, self.reading, self.progress)
-                .is_ok_and(|input| !input.meant().is_empty())
+        !sibling_backups::instead_of(member, self.reading, self.progress).is_empty()
     }
 
     fn directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
@@ -278,22 +273,22 @@ impl Survey<'_> {
 
     /// Returns the role of a file, or the reason to skip it if neither its content nor its name suggests a backup.
     fn role(&self, path: &Path) -> Result<Result<Role, &'static str>, Error> {
-        let (unpacking, promise) = (&self.reading.unpacking, Promise::of(path));
+        let (unpacking, promise) = (&self.reading.unpacking, NameHint::of(path));
         let holds = unpacking.holds(path, self.progress);
         self.progress.go_on()?;
         let is_ruin = match holds {
-            Ok(Holds::Secret) if promise == Promise::Other => false,
+            Ok(Holds::Secret) if promise == NameHint::Other => false,
             Ok(Holds::Backup | Holds::Secret) => return Ok(Ok(Role::Backup)),
-            Ok(Holds::Foreign) if promise == Promise::Possible => {
+            Ok(Holds::Foreign) if promise == NameHint::Possible => {
                 return Ok(Err(FOREIGN));
             }
             Ok(Holds::Blank | Holds::Ruin | Holds::Unknown) if shelf::is_packed(path) => {
-                promise != Promise::Other
+                promise != NameHint::Other
             }
-            Err(_) if promise == Promise::Other => return Ok(Err("cannot be read")),
-            Ok(Holds::Blank | Holds::Ruin) | Err(_) => promise != Promise::Other,
-            Ok(Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta) => {
-                promise == Promise::Backup
+            Err(_) if promise == NameHint::Other => return Ok(Err("cannot be read")),
+            Ok(Holds::Blank | Holds::Ruin) | Err(_) => promise != NameHint::Other,
+            Ok(Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta | Holds::Segment) => {
+                promise == NameHint::Backup
             }
         };
         Ok(if is_ruin { Ok(Role::Ruin) } else { Err("holds no database") })

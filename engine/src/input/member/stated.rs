@@ -1,0 +1,99 @@
+//! What a backup says about itself, without a pass over its records.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use super::{Options, open};
+use crate::{
+    base::ids::{ClusterId, MemberId},
+    base::progress::{Progress, Silent},
+    base::source::Access,
+    base::time::Time,
+    input::archive::{Archive, HEAD, is_database, is_local},
+    input::container::Container,
+    input::in_place::Wanted,
+    input::inventory::Entry,
+    input::shelf::Name,
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{MetaRecords, Store, members::members},
+};
+
+/// A larger file is not unpacked or copied only to learn its revision.
+const SMALL: u64 = 1 << 20;
+
+/// A backup by its manifest, its name or its small buckets. Nothing of it is verified.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stated {
+    pub path: PathBuf,
+    pub bytes: u64,
+    pub time: Option<Time>,
+    pub revision: Option<i64>,
+    /// Raft index of its last entry.
+    pub index: Option<u64>,
+    pub cluster: Option<ClusterId>,
+    pub members: BTreeSet<MemberId>,
+}
+
+impl Stated {
+    pub fn of(entry: &Entry, options: &Options) -> Self {
+        let (path, unpacking) = (&entry.path, &options.unpacking);
+        let name = Name::of(path);
+        let mut stated = Self {
+            path: path.clone(),
+            bytes: entry.bytes.unwrap_or_default(),
+            time: name.map(|it| it.time).or(entry.modified),
+            revision: name.map(|it| it.revision),
+            cluster: name.map(|it| it.cluster),
+            ..Self::default()
+        };
+        let archive = Archive::open(path, unpacking, &Silent).ok().flatten();
+        let container = archive.and_then(|it| it.container().ok()?);
+        if let Some(facts) = container.as_ref().and_then(Container::manifest).map(|it| &it.facts) {
+            return Self {
+                time: Some(facts.created),
+                revision: Some(facts.revision),
+                index: facts.consistent_index,
+                cluster: facts.cluster_id.or(stated.cluster),
+                members: facts.members.iter().copied().collect(),
+                ..stated
+            };
+        }
+        let is_mapped = || {
+            is_local(path)
+                && !matches!(options.access, Access::Read)
+                && unpacking.head(path, HEAD, &Silent).is_some_and(|head| is_database(&head))
+        };
+        if name.is_none() && (stated.bytes <= SMALL || is_mapped()) {
+            stated.read(options, &Silent);
+        }
+        stated
+    }
+
+    /// Fills in what its db says, which may mean unpacking it. Returns `None` if that fails.
+    pub fn read(&mut self, options: &Options, progress: &dyn Progress) -> Option<()> {
+        let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
+        let store = Store::new(opened.database().ok()?);
+        let revision = KeySpace::open(&store).ok()?.current_revision();
+        let index = MetaRecords::read(&store).ok()?.0.consistent_index;
+        let members = members(&store).ok()?.records.iter().map(|member| member.id).collect();
+        opened.check().ok()?;
+        (self.revision, self.index, self.members) = (Some(revision), index, members);
+        Some(())
+    }
+
+    /// Whether both have one cluster id, or else a member in common. `None` if they do not say.
+    pub fn has_cluster_of(&self, other: &Self) -> Option<bool> {
+        let by_id = self.cluster.zip(other.cluster).map(|(own, other)| own == other);
+        let have_members = !self.members.is_empty() && !other.members.is_empty();
+        by_id.or(have_members.then(|| !self.members.is_disjoint(&other.members)))
+    }
+
+    /// The order in which backups were taken. A copy can give all files the same time.
+    pub fn order(&self) -> impl Ord + use<> {
+        (
+            self.time.map(Time::whole),
+            self.revision.unwrap_or(i64::MAX),
+            self.index,
+            self.path.clone(),
+        )
+    }
+}
