@@ -2,9 +2,9 @@
 //!
 //! `testdata/lives/README.md` has the rules, and the variables that select draws.
 
-mod bed;
+mod all_copies_damaged;
+mod harness;
 mod packed;
-mod ruins;
 
 use etcdsnap_engine::{
     jobs::{PlainWords, recover},
@@ -13,7 +13,7 @@ use etcdsnap_engine::{
 
 #[test]
 fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
-    let tally = bed::run(bed::Checks { choice: true }, &|paths, options| {
+    let tally = harness::run(harness::Checks { choice: true }, &|paths, options| {
         recover::find(paths, options, &Silent, &PlainWords)
     });
     println!("{tally}");

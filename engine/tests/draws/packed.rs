@@ -16,7 +16,7 @@ use etcdsnap_engine::{
     source::{Access, FaultGuard},
 };
 
-use crate::bed::{
+use crate::harness::{
     draw::Drawn,
     life::{Kind, Life},
     run::each_seed,

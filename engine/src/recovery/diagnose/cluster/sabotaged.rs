@@ -1,7 +1,7 @@
 //! The danger: the ledger only looks right because the rules propose the right state.
 
-#[path = "../../../../tests/draws/bed/mod.rs"]
-mod bed;
+#[path = "../../../../tests/draws/harness/mod.rs"]
+mod harness;
 
 use super::rules::sabotage;
 
@@ -11,7 +11,7 @@ fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input(
         jobs::{PlainWords, recover},
         progress::Silent,
     };
-    let tally = bed::run(bed::Checks::default(), &|paths, options| {
+    let tally = harness::run(harness::Checks::default(), &|paths, options| {
         sabotage::IS_ON.set(true);
         let found = recover::find(paths, options, &Silent, &PlainWords);
         sabotage::IS_ON.set(false);

@@ -1,7 +1,7 @@
 //! The dangers: every copy is damaged, and `recover` loses what survives somewhere, or exits with 0 for a state that never was.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-mod ruin;
+mod damage;
 mod survivors;
 
 use std::{collections::BTreeMap, env, fs::File, path::Path, sync::Mutex};
@@ -13,7 +13,7 @@ use etcdsnap_engine::{
 };
 use survivors::Survivors;
 
-use crate::bed::{
+use crate::harness::{
     draw::is_segment, life::Life, outcome::Outcome, run::each_seed, state::differences,
 };
 
@@ -46,10 +46,10 @@ fn damaged_copies_give_what_survives_and_exit_with_0_only_if_that_is_right() {
 fn judge(seed: u64, lives: &[Life], options: &Options) -> Vec<&'static str> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let life = rng.choice(lives).unwrap();
-    let drawn = ruin::draw(life, &mut rng);
+    let drawn = damage::draw(life, &mut rng);
     let temporary = tempfile::tempdir().unwrap();
-    let kept =
-        env::var_os("ETCDSNAP_DRAW_KEEP").map(|it| Path::new(&it).join(format!("ruins-{seed}")));
+    let kept = env::var_os("ETCDSNAP_DRAW_KEEP")
+        .map(|it| Path::new(&it).join(format!("all-copies-damaged-{seed}")));
     let root = kept.as_deref().unwrap_or(temporary.path());
     let paths = Vec::from_iter(drawn.iter().map(|one| one.write(root)));
     // The search for entries behind damage would spend most of a draw on the zeros of a full segment.

@@ -8,7 +8,7 @@ use etcdsnap_engine::{
     schema::{RecordKey, bucket, meta},
 };
 
-use crate::bed::{
+use crate::harness::{
     draw::{Drawn, PAGE_BYTES, is_segment},
     life::{Kind, Life, Moment},
     shown::{Shown, intact_entries},

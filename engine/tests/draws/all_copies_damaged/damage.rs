@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use crate::bed::{
+use crate::harness::{
     draw::{Drawn, PAGE_BYTES, is_segment},
     life::{Kind, Life},
 };
