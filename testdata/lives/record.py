@@ -60,6 +60,12 @@ def run(*command: str | Path) -> None:
     assert done.returncode == 0, done
 
 
+def pack(folder: Path, name: str) -> None:
+    packed = Path(__file__).with_name(f"{name}.tar.zst")
+    neutral = ["--sort=name", "--mtime=@0", "--owner=0", "--group=0"]
+    run("tar", "-I", "zstd -15 --long=25", "-cf", packed, *neutral, "-C", folder, ".")
+
+
 def trimmed(path: Path) -> bytes:
     """The file without the space that the server allocated in advance."""
     with path.open("rb") as file:
@@ -289,9 +295,7 @@ def main() -> None:
         work = Path(tempfile.mkdtemp(prefix=f"life-{name}-"))
         life = Life(name, Path(peers), etcdsnap, work)
         life.live()
-        packed = Path(__file__).with_name(f"{name}.tar.zst")
-        neutral = ["--sort=name", "--mtime=@0", "--owner=0", "--group=0"]
-        run("tar", "-I", "zstd -15", "-cf", packed, *neutral, "-C", life.out, ".")
+        pack(life.out, name)
         shutil.rmtree(work)
         print(f"{name}: {len(life.client.moments)} moments, {len(life.inputs)} inputs")
 

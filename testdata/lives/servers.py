@@ -33,7 +33,7 @@ def free_address() -> str:
 
 
 def wait_for(what: str, is_done: Callable[[], bool]) -> None:
-    deadline, last = time.monotonic() + 40, None
+    deadline, last = time.monotonic() + 120, None
     while time.monotonic() < deadline:
         try:
             if is_done():
@@ -131,10 +131,15 @@ class Member:
             key = decoded(kv["key"])
             state[f"key {key}"] = f"{decoded(kv['value'])} {kv.get('lease', 0)}"
             state[f"version {key}"] = kv["version"]
+        return int(answer["header"]["revision"]), state | self.leases()
+
+    def leases(self) -> dict[str, str]:
+        state = {}
         for lease in self.call("lease/leases").get("leases", []):
-            granted = self.call("lease/timetolive", ID=lease["ID"])["grantedTTL"]
-            state[f"lease {lease['ID']}"] = granted
-        return int(answer["header"]["revision"]), state
+            answer = self.call("lease/timetolive", ID=lease["ID"])
+            if "grantedTTL" in answer:  # Otherwise it has just expired.
+                state[f"lease {lease['ID']}"] = answer["grantedTTL"]
+        return state
 
     def access(self) -> dict[str, str]:
         """Users, roles and the switch. Each of these reads is an entry in the log."""
