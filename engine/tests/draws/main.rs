@@ -4,6 +4,7 @@
 
 mod all_copies_damaged;
 mod harness;
+mod nights;
 mod packed;
 
 use etcdsnap_engine::{

@@ -27,7 +27,7 @@ fn a_log_continues_a_compressed_backup_without_unpacking_it() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     options.only_data_dirs = true;
-    let (lives, continued) = (Life::all(), AtomicUsize::new(0));
+    let (lives, continued) = (Life::small(), AtomicUsize::new(0));
     each_seed((100, 2000), &|seed| {
         let (mut rng, root) = (fastrand::Rng::with_seed(seed), tempfile::tempdir().unwrap());
         let Some(paths) = draw(rng.choice(&lives).unwrap(), &mut rng, root.path()) else { return };

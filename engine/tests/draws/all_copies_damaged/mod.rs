@@ -26,7 +26,7 @@ fn damaged_copies_give_what_survives_and_exit_with_0_only_if_that_is_right() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     options.salvage = true;
-    let (lives, tally) = (Life::all(), Mutex::new(BTreeMap::<&str, usize>::new()));
+    let (lives, tally) = (Life::small(), Mutex::new(BTreeMap::<&str, usize>::new()));
     each_seed((300, 5000), &|seed| {
         for result in judge(seed, &lives, &options) {
             *tally.lock().unwrap().entry(result).or_default() += 1;

@@ -10,7 +10,11 @@ use std::{
 use etcdsnap_engine::wal::SEGMENT_BYTES;
 use fastrand::Rng;
 
-use super::life::{Files, Input, Kind, Life};
+use super::{
+    layout::{Layout, rearranged},
+    life::{Files, Input, Life},
+    stale::with_stale_page,
+};
 
 pub const PAGE_BYTES: usize = 4096;
 
@@ -20,6 +24,8 @@ pub enum Damage {
     Cut(usize),
     Page(usize),
     Bit(usize),
+    /// A page has its earlier content.
+    Stale(usize),
     Lost,
 }
 
@@ -28,9 +34,10 @@ pub struct Drawn<'l> {
     pub input: &'l Input,
     pub damage: Option<(&'l Path, Damage)>,
     pub files: Cow<'l, Files>,
+    pub layout: Layout,
 }
 
-/// One to five inputs in a random order.
+/// One to five inputs in a random order, each followed by the copy that lies in it, if any.
 pub fn draw<'l>(life: &'l Life, rng: &mut Rng) -> Vec<Drawn<'l>> {
     // Inputs from all over a life mostly have two histories, so that nothing but a refusal would be tested.
     let width = rng.choice([4, 8, 12, usize::MAX]).unwrap().min(life.inputs.len());
@@ -38,11 +45,22 @@ pub fn draw<'l>(life: &'l Life, rng: &mut Rng) -> Vec<Drawn<'l>> {
     rng.shuffle(&mut inputs);
     inputs.truncate(rng.choice([1, 2, 2, 2, 3, 3, 3, 4, 5]).unwrap());
     let percent = rng.choice([0, 30, 60]).unwrap();
-    let pick = |input| match rng.u32(..100) < percent {
-        true => Drawn::damaged(input, rng),
-        false => Drawn::sound(input),
+    let percent_rearranged = rng.choice([0, 30, 70]).unwrap();
+    let pick = |input| {
+        let drawn = if rng.u32(..100) < percent {
+            let stale = (rng.u32(..3) == 0).then(|| with_stale_page(life, input, rng));
+            stale.flatten().unwrap_or_else(|| Drawn::damaged(input, rng))
+        } else {
+            Drawn::sound(input)
+        };
+        if rng.u32(..100) < percent_rearranged { rearranged(life, drawn, rng) } else { vec![drawn] }
     };
-    inputs.into_iter().map(pick).collect()
+    inputs.into_iter().flat_map(pick).collect()
+}
+
+/// Whether it is a segment, or the copy that a server keeps of a torn one.
+pub fn is_log(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "wal" || it == "broken")
 }
 
 pub fn is_segment(path: &Path) -> bool {
@@ -51,7 +69,7 @@ pub fn is_segment(path: &Path) -> bool {
 
 impl<'l> Drawn<'l> {
     pub fn sound(input: &'l Input) -> Self {
-        Self { input, damage: None, files: Cow::Borrowed(&input.files) }
+        Self { input, damage: None, files: Cow::Borrowed(&input.files), layout: Layout::default() }
     }
 
     fn damaged(input: &'l Input, rng: &mut Rng) -> Self {
@@ -65,10 +83,9 @@ impl<'l> Drawn<'l> {
         let from = if rng.u32(..3) == 0 { bytes.len() * 9 / 10 } else { 0 };
         let offset = rng.usize(from..bytes.len());
         let page = offset / PAGE_BYTES * PAGE_BYTES;
-        let has_parts = matches!(input.kind, Kind::Dir | Kind::Archive);
         let mut files = input.files.clone();
         let copy = files.get_mut(path).unwrap();
-        let damage = match rng.u32(..if has_parts { 6 } else { 3 }) {
+        let damage = match rng.u32(..if input.is_directory() { 6 } else { 3 }) {
             0 => {
                 copy.truncate(if rng.bool() { page } else { offset });
                 Damage::Cut(copy.len())
@@ -89,7 +106,12 @@ impl<'l> Drawn<'l> {
                 Damage::Lost
             }
         };
-        Self { input, damage: Some((path, damage)), files: Cow::Owned(files) }
+        Self {
+            input,
+            damage: Some((path, damage)),
+            files: Cow::Owned(files),
+            layout: Layout::default(),
+        }
     }
 
     /// What happened to the file at `path`.
@@ -100,13 +122,20 @@ impl<'l> Drawn<'l> {
     /// Writes the files below `root`, and returns the path for `recover`.
     pub fn write(&self, root: &Path) -> PathBuf {
         for (name, bytes) in &*self.files {
-            let path = root.join(name);
+            let path = root.join(self.layout.place(name));
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             let mut file = File::create_new(path).unwrap();
             file.write_all(bytes).unwrap();
             // A short segment is a sign of an incomplete copy, so the trimmed zeros come back as a hole.
-            if is_segment(name) && !matches!(self.damage_of(name), Some(Damage::Cut(_))) {
-                file.set_len(SEGMENT_BYTES).unwrap();
+            if is_log(name) && !matches!(self.damage_of(name), Some(Damage::Cut(_))) {
+                let length = match self.input.log_bytes.get(name) {
+                    Some(length) => *length,
+                    _ if self.layout.has_short_segments => {
+                        (bytes.len() + 2 * PAGE_BYTES).next_multiple_of(PAGE_BYTES) as u64
+                    }
+                    _ => SEGMENT_BYTES,
+                };
+                file.set_len(length).unwrap();
             }
         }
         root.join(&self.input.path)
@@ -119,10 +148,11 @@ impl<'l> Drawn<'l> {
             format!(" {}:{damage:?}", part.to_string_lossy())
         });
         format!(
-            "{} h{}{}",
+            "{} h{}{}{}",
             self.input.path.display(),
             self.input.history,
-            damage.unwrap_or_default()
+            damage.unwrap_or_default(),
+            self.layout.words()
         )
     }
 }

@@ -7,7 +7,7 @@ use super::{
     life::Life,
     outcome::Outcome,
     shown::Shown,
-    state::{State, differences},
+    state::{State, Stored, differences},
     tally::Fault,
 };
 
@@ -16,6 +16,10 @@ pub type Verdict = Result<(), (Fault, String)>;
 
 /// The key that the clients never delete.
 const ANCHOR: &str = "key /anchor";
+
+fn is_setting(item: &str) -> bool {
+    !item.starts_with("key ") && !item.starts_with("version ")
+}
 
 pub struct Judge<'d> {
     life: &'d Life,
@@ -28,9 +32,18 @@ impl<'d> Judge<'d> {
         Self { life, drawn, shown: drawn.iter().map(|one| Shown::of(life, one)).collect() }
     }
 
-    /// Whether the inputs are sound and from before any restore, and a key lives through them all.
+    /// Whether the inputs are sound and from before any restore, and a key lives through them all. They may be packed, or
+    /// hold a copy that adds nothing to its dir.
     pub fn is_ordinary(&self) -> bool {
-        self.drawn.iter().all(|one| one.damage.is_none() && one.input.history == 0)
+        let adds_nothing =
+            |at: usize| self.shown[at].tips.iter().max() <= self.shown[at - 1].tips.iter().max();
+        let is_plain = |(at, one): (usize, &Drawn<'_>)| {
+            one.damage.is_none()
+                && one.input.history == 0
+                && one.layout.unreadable.is_none()
+                && (one.layout.moved.is_none() || one.layout.is_copy && adds_nothing(at))
+        };
+        self.drawn.iter().enumerate().all(is_plain)
             && self.tips().all(|tip| self.life.moments[tip].state.contains_key(ANCHOR))
     }
 
@@ -69,13 +82,13 @@ impl<'d> Judge<'d> {
         }
     }
 
-    /// Another order of the paths must give the same exit code, revision and state.
-    pub fn same(one: &Outcome, other: &Outcome) -> Verdict {
+    /// Another order or packing of the inputs must give the same exit code, revision and state.
+    pub fn same(one: &Outcome, other: &Outcome, fault: Fault) -> Verdict {
         let facts = |it: &Outcome| (it.exit(), it.revision(), it.state().ok());
         if facts(one) == facts(other) {
             return Ok(());
         }
-        Err((Fault::OrderMatters, format!("reversed: {}", other.words())))
+        Err((fault, format!("otherwise: {}", other.words())))
     }
 
     /// The state of `all` inputs, which has exit 0, must have every write of the state of `fewer`.
@@ -111,11 +124,19 @@ impl<'d> Judge<'d> {
         self.shown.iter().flat_map(|shown| shown.tips.iter().copied())
     }
 
-    /// The only exception: the items that a flipped bit has changed in a record of which no other copy was drawn.
+    /// The only exception: the items that a flipped bit or a stale page has changed, if nothing that was drawn shows it.
     fn excused(&self) -> BTreeSet<&String> {
         static NOTHING: State = State::new();
         let mut excused = BTreeSet::new();
         for shown in &self.shown {
+            if let (Some((moment, before)), Some(after)) = (&shown.db, &shown.stale) {
+                let items = Vec::from_iter(differences(&before.state, &after.state));
+                let has_gap = (after.compacted.max(1) + 1..after.revision)
+                    .any(|it| !after.history.contains_key(&it));
+                if !has_gap && !items.iter().any(|item| self.shows_truth(*moment, after, item)) {
+                    excused.extend(items);
+                }
+            }
             let (Some((moment, before)), Some(after)) = (&shown.db, &shown.flipped) else {
                 continue;
             };
@@ -126,15 +147,31 @@ impl<'d> Judge<'d> {
                     excused.extend(items);
                 }
             }
-            let is_setting =
-                |item: &&String| !item.starts_with("key ") && !item.starts_with("version ");
             let items: Vec<_> =
-                differences(&before.state, &after.state).filter(is_setting).collect();
+                differences(&before.state, &after.state).filter(|it| is_setting(it)).collect();
             if !items.iter().any(|item| self.has_setting(*moment, item)) {
                 excused.extend(items);
             }
         }
         excused
+    }
+
+    /// Whether a sound db or a log has the last change of `item` before `moment`, and no later write is unknown: that one
+    /// might explain what the `stale` db has.
+    fn shows_truth(&self, moment: usize, stale: &Stored, item: &str) -> bool {
+        let life = self.life;
+        let change = life.lineage(moment).find(|n| life.moments[*n].changes.contains_key(item));
+        let change = change.unwrap_or(0);
+        let is_logged = |write: &usize| self.shown.iter().any(|it| it.logged.contains(write));
+        let is_known = |write: usize| {
+            let is_stored =
+                (stale.compacted + 1..=stale.revision).contains(&life.moments[write].revision);
+            is_logged(&write) || is_stored && !is_setting(item)
+        };
+        let dbs = self.shown.iter().filter(|it| it.has_sound_db).filter_map(|it| it.db.as_ref());
+        dbs.map(|(at, _)| *at).chain(Some(change).filter(is_logged)).any(|witness| {
+            life.contains(witness, change) && life.writes_between(witness, moment).all(is_known)
+        })
     }
 
     /// Whether a sound db or a log has what was written to `item` at `revision`, on the way to `moment`.

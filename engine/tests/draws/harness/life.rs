@@ -5,11 +5,15 @@ use std::{
     fs::File,
     io::Read as _,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 use serde::Deserialize;
 
-use super::state::State;
+use super::{draw::is_log, state::State};
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/lives");
+const KUBERNETES: &str = "kubernetes";
 
 /// The state after an acknowledged write, a restore or an empty start.
 #[derive(Deserialize)]
@@ -18,7 +22,7 @@ pub struct Moment {
     pub revision: i64,
     /// The log, term and index of the write.
     pub entry: Option<(u64, u64, u64)>,
-    changes: BTreeMap<String, Option<String>>,
+    pub changes: BTreeMap<String, Option<String>>,
     #[serde(skip)]
     pub state: State,
 }
@@ -50,8 +54,24 @@ pub struct Input {
     /// For each base and piece of an archive, the moment at its end.
     #[serde(default)]
     pub parts: BTreeMap<PathBuf, usize>,
+    /// The last raft index of the cluster at that time. Only the life of Kubernetes records it.
+    #[serde(default)]
+    pub index: u64,
+    /// The same for the ids of the members.
+    #[serde(default)]
+    pub members: Vec<u64>,
+    /// Logs lack the zeros at their ends.
     #[serde(skip)]
     pub files: Files,
+    /// The length of each log with its zeros, if the server had small segments.
+    #[serde(skip)]
+    pub log_bytes: BTreeMap<PathBuf, u64>,
+}
+
+impl Input {
+    pub fn is_directory(&self) -> bool {
+        matches!(self.kind, Kind::Dir | Kind::Archive)
+    }
 }
 
 #[derive(Deserialize)]
@@ -68,18 +88,23 @@ pub struct Life {
 }
 
 impl Life {
-    /// All lives of `testdata/lives`, sorted by name.
-    pub fn all() -> Vec<Self> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/lives");
-        let mut paths: Vec<_> = folder.read_dir().unwrap().map(|it| it.unwrap().path()).collect();
-        paths.sort();
-        let read = |path: &PathBuf| {
-            Some(Self::read(path, path.file_name()?.to_str()?.strip_suffix(".tar.zst")?))
-        };
-        paths.iter().filter_map(read).collect()
+    /// The lives with one client, sorted by name.
+    pub fn small() -> Vec<Self> {
+        let files = Path::new(FOLDER).read_dir().unwrap();
+        let mut files = Vec::from_iter(files.map(|it| it.unwrap().file_name()));
+        files.sort();
+        let names = files.iter().filter_map(|it| it.to_str()?.strip_suffix(".tar.zst"));
+        names.filter(|name| *name != KUBERNETES).map(Self::read).collect()
     }
 
-    fn read(path: &Path, name: &str) -> Self {
+    /// The life with an API server and a controller manager.
+    pub fn kubernetes() -> &'static Self {
+        static LIFE: LazyLock<Life> = LazyLock::new(|| Life::read(KUBERNETES));
+        &LIFE
+    }
+
+    fn read(name: &str) -> Self {
+        let path = format!("{FOLDER}/{name}.tar.zst");
         let mut files = Files::new();
         let mut packed = tar::Archive::new(zstd::Decoder::new(File::open(path).unwrap()).unwrap());
         for mut entry in packed.entries().unwrap().map(Result::unwrap) {
@@ -90,8 +115,13 @@ impl Life {
         }
         let mut life: Self = serde_json::from_slice(&files[Path::new("record.json")]).unwrap();
         life.name = name.to_owned();
-        for (path, bytes) in files {
+        for (path, mut bytes) in files {
             if let Some(input) = life.inputs.iter_mut().find(|it| path.starts_with(&it.path)) {
+                if name == KUBERNETES && is_log(&path) {
+                    input.log_bytes.insert(path.clone(), bytes.len() as u64);
+                    bytes.truncate(bytes.iter().rposition(|it| *it != 0).map_or(0, |at| at + 1));
+                    bytes.shrink_to_fit();
+                }
                 input.files.insert(path, bytes);
             }
         }
@@ -119,6 +149,12 @@ impl Life {
     pub fn contains(&self, later: usize, earlier: usize) -> bool {
         let write = self.lineage(earlier).find(|n| self.moments[*n].entry.is_some()).unwrap_or(0);
         self.lineage(later).find(|n| *n <= write) == Some(write)
+    }
+
+    /// The writes that lead from `earlier` to its descendant `later`.
+    pub fn writes_between(&self, earlier: usize, later: usize) -> impl Iterator<Item = usize> {
+        let between = self.lineage(later).take_while(move |n| *n > earlier);
+        between.filter(|n| self.moments[*n].entry.is_some())
     }
 
     /// The moments that have this state.

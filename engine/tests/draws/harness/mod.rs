@@ -5,10 +5,13 @@
 
 pub mod draw;
 mod judge;
+mod layout;
 pub mod life;
 pub mod outcome;
+mod permissions;
 pub mod run;
 pub mod shown;
+mod stale;
 pub mod state;
 mod tally;
 

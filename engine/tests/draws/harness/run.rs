@@ -17,15 +17,17 @@ use etcdsnap_engine::{
 use super::{
     draw::{Drawn, draw},
     judge::{Judge, Verdict},
+    layout::{Layout, pack},
     life::Life,
     outcome::{Find, Outcome},
+    permissions::{Denied, chmod},
     tally::{Fault, Tally},
 };
 
 /// What is checked besides that no exit 0 is wrong. By default, nothing.
 #[derive(Clone, Copy, Default)]
 pub struct Checks {
-    /// The order of the paths, one input less, and false alarms.
+    /// The order of the paths, their packing, one input less, and false alarms.
     pub choice: bool,
 }
 
@@ -49,11 +51,11 @@ pub fn run(checks: Checks, find: Find<'_>) -> Tally {
         checks,
         find,
         options,
-        lives: Life::all(),
+        lives: Life::small(),
         sound: sound.path(),
         tally: Mutex::default(),
     };
-    for life in &run.lives {
+    for life in run.lives.iter().chain([Life::kubernetes()]) {
         for input in &life.inputs {
             Drawn::sound(input).write(&run.sound.join(&life.name));
         }
@@ -87,26 +89,61 @@ fn seeds((short, long): (u64, u64)) -> Range<u64> {
     first..first + number("ETCDSNAP_DRAWS").unwrap_or(usual)
 }
 
+/// A draw on the disk.
+#[derive(Default)]
+struct Written {
+    /// What `recover` gets.
+    paths: Vec<PathBuf>,
+    /// The same before packing.
+    unpacked: Vec<PathBuf>,
+    /// The paths to make unreadable.
+    modes: Vec<(PathBuf, u32)>,
+}
+
+impl Written {
+    /// Writes below `root` what is not already below `sound`.
+    fn new(drawn: &[Drawn<'_>], root: &Path, sound: Option<&Path>) -> Self {
+        let mut written = Self::default();
+        for parts in drawn.chunk_by(|_, next| next.layout.is_copy) {
+            let (host, layout) = (parts[0].input, &parts[0].layout);
+            let is_unchanged =
+                parts.iter().all(|it| it.damage.is_none() && it.layout == Layout::default());
+            let shared = sound.filter(|_| is_unchanged);
+            for part in parts.iter().filter(|_| shared.is_none()) {
+                part.write(root);
+            }
+            let path = shared.unwrap_or(root).join(&host.path);
+            // An archive may have lost its only file.
+            let packed = layout.packed.filter(|_| path.exists());
+            written.paths.push(packed.map_or_else(|| path.clone(), |it| pack(&path, it)));
+            written.unpacked.push(path);
+            written.modes.extend(layout.unreadable.iter().map(|(it, mode)| (root.join(it), *mode)));
+        }
+        written
+    }
+}
+
 impl Run<'_> {
     fn one(&self, seed: u64) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let life = rng.choice(&self.lives).expect("testdata/lives has lives");
+        let life = match rng.u32(..10) {
+            0 => Life::kubernetes(),
+            _ => rng.choice(&self.lives).expect("testdata/lives has lives"),
+        };
         let drawn = draw(life, &mut rng);
         let judge = Judge::new(life, &drawn);
         if let Some(folder) = env::var_os("ETCDSNAP_DRAW_KEEP") {
             let folder = Path::new(&folder).join(seed.to_string());
-            let paths: Vec<_> =
-                drawn.iter().map(|one| one.write(&folder).display().to_string()).collect();
+            let kept = Written::new(&drawn, &folder, None);
+            kept.modes.iter().for_each(|(path, mode)| chmod(path, *mode));
+            let paths = Vec::from_iter(kept.paths.iter().map(|it| it.display().to_string()));
             println!("seed {seed} {} {}\nkept: {}", life.name, judge.words(), paths.join(" "));
         }
         let (sound, damaged) = (self.sound.join(&life.name), tempfile::tempdir().unwrap());
-        let place = |one: &Drawn<'_>| match one.damage {
-            Some(_) => one.write(damaged.path()),
-            None => sound.join(&one.input.path),
-        };
-        let paths: Vec<_> = drawn.iter().map(place).collect();
+        let written = Written::new(&drawn, damaged.path(), Some(&sound));
+        let _denied = Denied::new(&written.modes);
         let (answer, verdicts) =
-            catch_unwind(AssertUnwindSafe(|| self.check(seed, &judge, &paths)))
+            catch_unwind(AssertUnwindSafe(|| self.check(seed, &judge, &written)))
                 .unwrap_or_else(|_| (String::new(), vec![Err((Fault::Panic, "see above".into()))]));
         for (fault, why) in verdicts.into_iter().filter_map(Result::err) {
             let mut line =
@@ -119,8 +156,9 @@ impl Run<'_> {
     }
 
     /// Returns the answer in words, and the verdict of each rule that applies.
-    fn check(&self, seed: u64, judge: &Judge<'_>, paths: &[PathBuf]) -> (String, Vec<Verdict>) {
+    fn check(&self, seed: u64, judge: &Judge<'_>, written: &Written) -> (String, Vec<Verdict>) {
         let recover = |paths: &[PathBuf]| Outcome((self.find)(paths, &self.options));
+        let paths = &written.paths;
         let outcome = recover(paths);
         let mut verdicts = Vec::new();
         if outcome.exit() == 0 {
@@ -128,12 +166,19 @@ impl Run<'_> {
         } else if self.checks.choice && judge.is_ordinary() {
             verdicts.push(Err((Fault::FalseAlarm, "want exit 0".into())));
         }
+        if self.checks.choice && *paths != written.unpacked {
+            verdicts.push(Judge::same(
+                &outcome,
+                &recover(&written.unpacked),
+                Fault::PackingMatters,
+            ));
+        }
         // Each of these doubles the cost of a draw, so each gets a quarter of them.
         if self.checks.choice && paths.len() > 1 {
             match seed % 4 {
                 0 => {
                     let reversed: Vec<_> = paths.iter().rev().cloned().collect();
-                    verdicts.push(Judge::same(&outcome, &recover(&reversed)));
+                    verdicts.push(Judge::same(&outcome, &recover(&reversed), Fault::OrderMatters));
                 }
                 1 if outcome.exit() == 0 => {
                     verdicts.push(judge.no_worse(&outcome, &recover(&paths[1..])))

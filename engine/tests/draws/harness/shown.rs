@@ -1,14 +1,15 @@
 //! Which moments an input still shows after its damage.
 //!
 //! A file that is gone shows nothing, and a log shows its intact entries. A damaged db, backup or part of an archive counts
-//! as it was: it is there and its damage can be seen, so nothing can prove that an older state contains it.
+//! as it was: it is there and its damage can be seen, so nothing can prove that an older state contains it. So does a
+//! part that is renamed, packed or unreadable.
 
 use std::{collections::BTreeSet, ops::Range, path::Path};
 
 use etcdsnap_engine::pb::wire::{EntryRef, RecordRef};
 
 use super::{
-    draw::{Damage, Drawn, PAGE_BYTES, is_segment},
+    draw::{Damage, Drawn, PAGE_BYTES, is_log},
     life::{Kind, Life},
     state::Stored,
 };
@@ -23,6 +24,8 @@ pub struct Shown {
     pub db: Option<(usize, Stored)>,
     /// The content after a flipped bit, if the db has no checksum and can still be read.
     pub flipped: Option<Stored>,
+    /// The same after a page got its earlier content.
+    pub stale: Option<Stored>,
     /// Whether its db has no damage.
     pub has_sound_db: bool,
     /// The writes of which its WAL has an intact entry, also those that a forced start overrode.
@@ -36,7 +39,7 @@ impl Shown {
         for path in drawn.files.keys() {
             if input.kind == Kind::Archive {
                 moments.extend(input.parts.get(path.strip_prefix(&input.path).unwrap()));
-            } else if is_segment(path) {
+            } else if is_log(path) {
                 let entries = intact_entries(&input.files[path], &drawn.files[path]);
                 let moment = |(term, index, is_request)| {
                     life.by_entry.get(&(input.log, term, index)).filter(|_| is_request)
@@ -64,24 +67,35 @@ impl Shown {
             Kind::Compressed => Stored::read(&zstd::decode_all(&before[..]).unwrap()),
             _ => Stored::read(before),
         };
+        // A lease that came and went leaves the same state twice. The db proves only the older moment.
+        let moment_of = |db: &Stored| {
+            let is_same = |n: &usize| {
+                life.moments[*n].revision == db.revision && life.moments[*n].state == db.state
+            };
+            life.lineage(input.moment).filter(is_same).last()
+        };
         match (input.kind, damage) {
             // Servers create an empty db, so it is as good as lost.
             (Kind::Dir, Some(Damage::Cut(0))) => return,
             // A crash can tear a meta page too, and then the other one holds.
-            (Kind::Dir | Kind::Db, Some(Damage::Page(at) | Damage::Bit(at)))
-                if at < 2 * PAGE_BYTES =>
-            {
+            (
+                Kind::Dir | Kind::Db,
+                Some(Damage::Page(at) | Damage::Bit(at) | Damage::Stale(at)),
+            ) if at < 2 * PAGE_BYTES => {
                 stored = Stored::read(after).or(stored);
             }
             (Kind::Dir | Kind::Db, Some(Damage::Bit(_))) => self.flipped = Stored::read(after),
+            (_, Some(Damage::Stale(_))) => {
+                self.stale = Stored::read(after);
+                // An earlier root page can lead to a whole earlier db, with its consistent index.
+                let index = stored.as_ref().map_or(0, |it| it.index);
+                let whole = self.stale.take_if(|it| it.index < index && moment_of(it).is_some());
+                stored = whole.or(stored);
+            }
             _ => {}
         }
         let stored = stored.expect("the recorded dbs are sound");
-        // A lease that came and went leaves the same state twice. The db proves only the older moment.
-        let same = life.lineage(input.moment).filter(|n| {
-            life.moments[*n].revision == stored.revision && life.moments[*n].state == stored.state
-        });
-        let Some(moment) = same.last() else {
+        let Some(moment) = moment_of(&stored) else {
             // The older meta page of a restored db may be from before the bump.
             assert!(damage.is_some(), "{}: {path:?} has no recorded state", life.name);
             return;
@@ -103,7 +117,9 @@ pub fn intact_entries(before: &[u8], after: &[u8]) -> Vec<(u64, u64, bool)> {
     while start < before.len() {
         let length = u32::from_le_bytes(*padded[start..].first_chunk().unwrap()) as usize;
         let end = start + 8 + length.next_multiple_of(8);
-        let record = RecordRef::decode(&padded[start + 8..][..length]).unwrap();
+        // The last record of a `.broken` file is torn.
+        let Some(record) = padded[start + 8..].get(..length) else { break };
+        let record = RecordRef::decode(record).unwrap();
         if record.r#type == ENTRY_RECORD && is_intact(previous..end) {
             let entry = EntryRef::decode(record.data.unwrap()).unwrap();
             // A forced start puts membership changes at the term and index of other members' writes.

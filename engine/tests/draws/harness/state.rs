@@ -8,6 +8,7 @@ use etcdsnap_engine::{
     schema::{RecordKey, auth, bucket, meta},
 };
 use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 
 /// Items such as `key /a`, `version /a`, `lease 7`, `user u`, `role r` and `auth`, with their values.
 ///
@@ -24,6 +25,10 @@ pub fn differences<'s>(one: &'s State, other: &'s State) -> impl Iterator<Item =
 pub struct Stored {
     pub state: State,
     pub revision: i64,
+    /// The revision of the last compaction, or 0.
+    pub compacted: i64,
+    /// The consistent index.
+    pub index: u64,
     /// The items of each record of the key space, by its main revision.
     pub history: BTreeMap<i64, State>,
 }
@@ -37,7 +42,7 @@ impl Stored {
             let (at, kv) = (RecordKey::parse(key).ok()?, KeyValueRef::decode(value).ok()?);
             revision = revision.max(at.revision.main);
             let items = [
-                (format!("key {}", text(kv.key)), format!("{} {}", text(kv.value), kv.lease)),
+                (format!("key {}", text(kv.key)), format!("{} {}", value_text(&kv), kv.lease)),
                 (format!("version {}", text(kv.key)), kv.version.to_string()),
             ];
             history.entry(at.revision.main).or_insert_with(State::new).extend(items.clone());
@@ -50,9 +55,12 @@ impl Stored {
                 }
             }
         }
+        let (mut compacted, mut index) = (0, 0);
         for (key, value) in records(&db, bucket::META)? {
             if key == meta::SCHEDULED_COMPACT.as_bytes() {
-                revision = revision.max(RecordKey::parse(value).ok()?.revision.main);
+                compacted = RecordKey::parse(value).ok()?.revision.main;
+            } else if key == meta::CONSISTENT_INDEX.as_bytes() {
+                index = value.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
             }
         }
         for (_, value) in records(&db, bucket::LEASE)? {
@@ -71,13 +79,21 @@ impl Stored {
         if records(&db, bucket::AUTH)?.contains(&(auth::ENABLED.as_bytes(), &[1])) {
             state.insert("auth".into(), "on".into());
         }
-        Some(Self { state, revision, history })
+        Some(Self { state, revision: revision.max(compacted), compacted, index, history })
     }
 }
 
 fn records<'a>(db: &Db<'a>, name: &str) -> Option<Vec<(&'a [u8], &'a [u8])>> {
     let Some(bucket) = db.root().bucket(name.as_bytes()).ok()? else { return Some(Vec::new()) };
     bucket.items().map(|item| item.ok().map(|item| (item.key, item.value))).collect()
+}
+
+/// The record has a digest in place of each Kubernetes object.
+fn value_text(kv: &KeyValueRef<'_>) -> String {
+    if !kv.key.starts_with(b"/registry/") {
+        return text(kv.value);
+    }
+    format!("{:016x}", u64::from_be_bytes(*Sha256::digest(kv.value).first_chunk().unwrap()))
 }
 
 fn text(bytes: &[u8]) -> String {

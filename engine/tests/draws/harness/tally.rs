@@ -12,6 +12,7 @@ pub enum Fault {
     NotWritten,
     Panic,
     OrderMatters,
+    PackingMatters,
     WorseWithMore,
     FalseAlarm,
 }

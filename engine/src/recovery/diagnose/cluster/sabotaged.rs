@@ -1,6 +1,7 @@
 //! The danger: the ledger only looks right because the rules propose the right state.
 
 #[path = "../../../../tests/draws/harness/mod.rs"]
+#[expect(dead_code, reason = "other tests use the rest")]
 mod harness;
 
 use super::rules::sabotage;
