@@ -17,7 +17,7 @@ fn list(value: &Value) -> &[Value] {
 }
 
 /// Recovers `paths` in both orders, and requires the record's state.
-fn gives_the_record(dir: &Path, paths: &str, code: i32) -> Value {
+pub fn gives_the_record(dir: &Path, paths: &str, code: i32) -> Value {
     let record: Value =
         serde_json::from_slice(&fs::read(dir.join("record.json")).unwrap()).unwrap();
     let reversed = Vec::from_iter(paths.rsplit(' ')).join(" ");

@@ -64,6 +64,7 @@ mod strays;
 mod sweep;
 mod terminal;
 mod times;
+mod two_ways;
 mod undoing;
 mod v2_data;
 mod voters;

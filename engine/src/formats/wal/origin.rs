@@ -62,6 +62,12 @@ impl Log<'_> {
         None
     }
 
+    /// The highest index that this forced start overrode. A server skips the new entries up to there that its db seems to have.
+    pub(crate) fn last_overridden(&self, is_only_voter: bool) -> Option<u64> {
+        let before = self.overridden_by_force(is_only_voter)?.checked_sub(1)?;
+        Some(self.entries.get(before)?.entry.index)
+    }
+
     /// Number of requests after entry `restored` that delete keys or have conditions. Without the data from before, they
     /// may change nothing.
     pub fn dependent_after(&self, restored: u64) -> u64 {

@@ -338,6 +338,11 @@ impl Report {
         self.target.last.saturating_sub(self.applied_to())
     }
 
+    /// Whether the state has every entry that the member wrote.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.left_out() == 0 && self.broken.is_none() && self.unsynced == 0
+    }
+
     /// Records the effect of the entry at `index`. `revision` is the store's revision after it.
     fn note(&mut self, index: u64, entry: &Decoded, outcome: &Outcome, revision: i64) {
         if index <= self.target.known || self.target.alone {

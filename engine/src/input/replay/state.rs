@@ -237,6 +237,50 @@ impl<'a> State<'a> {
         if admitted.is_err() {
             return Ok(admitted);
         }
+        self.execute(index, Reads::of(line), request)
+    }
+
+    /// Applies a request. If servers of the member can disagree on it, `accepts` gets the usual outcome and decides.
+    pub(super) fn apply_either_way(
+        &mut self,
+        index: u64,
+        request: &InternalRaftRequest,
+        accepts: impl FnOnce(bool) -> bool,
+    ) -> Result<(), Error> {
+        let only_reads =
+            (request.range.is_some() || request.txn.is_some()) && request.writes().next().is_none();
+        if only_reads || self.membership.request(request).is_some() {
+            return Ok(());
+        }
+        let risky =
+            request.txn.as_ref().filter(|txn| txn::changed_despite_reads(txn, false).is_some());
+        let passes = |(line, gate): (Line, Gate), reads: Reads| -> Result<bool, Error> {
+            let checked = risky
+                .map(|txn| txn::check_all(&self.keys, &self.leases, txn, reads))
+                .transpose()?;
+            Ok(checked.is_none_or(|it| it.is_ok())
+                && refused_by_alarm(line, gate, request).is_ok()
+                && (!gate.auth || self.auth.permits(line, reads, request, &self.keys)?.is_ok()))
+        };
+        let own = (self.answering(), self.alarms.gate());
+        let usual = passes(own, Reads::of(own.0))?;
+        let next = self
+            .earlier
+            .map(|(_, next)| passes((next, self.alarms.gate_at_boot()), Reads::of(next)))
+            .transpose()?;
+        let is_ambiguous = next == Some(!usual) || passes(own, Reads::Checked)? != usual;
+        let is_accepted = if is_ambiguous { accepts(usual) } else { usual };
+        is_accepted.then(|| self.execute(index, Reads::Dropped, request)).transpose().map(drop)
+    }
+
+    /// Executes a request that permissions and alarms allow.
+    fn execute(
+        &mut self,
+        index: u64,
+        reads: Reads,
+        request: &InternalRaftRequest,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let line = self.answering();
         if request.range.is_some() {
             Ok(Ok(()))
         } else if let Some(put) = &request.put {
@@ -245,7 +289,7 @@ impl<'a> State<'a> {
             self.keys.write().delete(Interval::new(&delete.key, &delete.range_end))?;
             Ok(Ok(()))
         } else if let Some(txn) = &request.txn {
-            txn::apply(&mut self.keys, &self.leases, txn, Reads::of(line))
+            txn::apply(&mut self.keys, &self.leases, txn, reads)
         } else if let Some(compaction) = &request.compaction {
             Ok(self.compact(compaction.revision))
         } else if let Some(grant) = &request.lease_grant {
@@ -371,7 +415,7 @@ impl<'a> State<'a> {
     }
 
     /// The content of the other small buckets that the entries changed.
-    pub(super) fn small_buckets(&self) -> Vec<(&'static str, Records)> {
+    pub(crate) fn small_buckets(&self) -> Vec<(&'static str, Records)> {
         let mut buckets = Vec::new();
         if let Some(leases) = self.leases.records() {
             buckets.push((bucket::LEASE, leases.map(|(id, lease)| (id.to_vec(), lease)).collect()));

@@ -2,16 +2,23 @@
 
 use std::{borrow::Cow, cmp::Ordering};
 
-use super::{Way, compare, compare::is_same_but_value, records};
+use super::{
+    Way, compare,
+    compare::is_same_but_value,
+    records,
+    replayed::{Mismatch, Newer, if_applied},
+};
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted, first_of},
+    base::limits::Limits,
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
-    formats::pb::wire::KeyValueRef,
+    formats::pb::wire::{EntryRef, KeyValueRef},
     input::member::{self, DbState, Opened},
-    input::replay::{Base, Divergent, Report, matching::differences},
+    input::replay::{Base, Divergent, Line, Report, Rerun, empty_db, matching::differences},
     keyspace::mvcc::{self, KeySpace, View},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
+    keyspace::snapshot::Image,
 };
 
 /// Why a db could not be compared with its log.
@@ -41,7 +48,7 @@ pub struct Against {
 ///
 /// A check of the pages does not detect a changed value, but the log shows what was written. If the db has other revisions
 /// than a log with all entries since the first gives it, the files do not show which is right. It is a note if a
-/// transaction explains it that members apply differently.
+/// replay shows that a request explains it which servers apply differently.
 ///
 /// # Errors
 /// If the log cannot be opened again, or a page is damaged.
@@ -67,9 +74,15 @@ fn rest(opened: &Opened, report: &Report) -> Result<Option<Against>, AgainstErro
     let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
     let mut log = Cow::Borrowed(files.as_log());
     if let Some(forced) = log.overridden_by_force(report.target.alone) {
+        let skipped = log.last_overridden(report.target.alone);
         log.to_mut().entries.drain(..forced);
+        log.to_mut().entries.retain(|logged| Some(logged.entry.index) > skipped);
     }
-    let findings = differences::against_rest(&Store::new(db), &log, report.applied_to())?;
+    let findings = differences::against_rest(
+        &Store::new(db),
+        &log,
+        (report.applied_to(), knows_leases(report)),
+    )?;
     Ok(Some(Against { is_whole: false, findings, ways: None }))
 }
 
@@ -83,7 +96,13 @@ fn whole(
     let made = opened.log_alone(report.applied_to(), options, progress)?;
     let compared = both(opened, &made, progress);
     made.check()?;
-    let compared = compared?;
+    let mut compared = compared?;
+    if let Some(against) = compared.as_mut().filter(|it| !it.findings.is_empty()) {
+        if has_overridden_entries(opened, report, progress)? {
+            return rest(opened, report);
+        }
+        confirm_notes(against, opened, report, progress)?;
+    }
     let has_more = revision(opened) > revision(&made)
         || compared.as_ref().and_then(|it| it.ways.as_ref()).is_some_and(|ways| ways.len() > 1);
     let is_forced = || {
@@ -93,6 +112,93 @@ fn whole(
             .is_some()
     };
     if has_more && is_forced() { rest(opened, report) } else { Ok(compared) }
+}
+
+/// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that are left out.
+fn knows_leases(report: &Report) -> bool {
+    report.line > Line::V3_4 || report.is_at_end()
+}
+
+/// Whether some server gets the state in `opened` from `entries` alone.
+fn is_result_of(
+    entries: &[EntryRef<'_>],
+    opened: &Opened,
+    report: &Report,
+    progress: &dyn Progress,
+) -> Result<bool, AgainstError> {
+    let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(false) };
+    let empty = empty_db().map_err(member::Error::from)?;
+    let base =
+        &Store::new(Image::of_member(&empty).db(Limits::default()).map_err(mvcc::Error::from)?);
+    let rerun = Rerun {
+        base,
+        restored_at: None,
+        entries,
+        log: files.as_log(),
+        line: report.line,
+        with_values: true,
+    };
+    let newer = Newer {
+        store: &Store::new(db),
+        stored_to: report.revision_before,
+        knows_leases: knows_leases(report),
+    };
+    Ok(matches!(if_applied(Mismatch::of(rerun, &newer, progress))?, Some(None)))
+}
+
+fn applied_entries<'o>(opened: &'o Opened, report: &Report) -> Vec<EntryRef<'o>> {
+    let entries = opened.raft_files().map(|files| files.as_log().unbroken_to(report.applied_to()));
+    entries.into_iter().flatten().map(|logged| logged.entry).collect()
+}
+
+/// Whether the db differs from its log only because it had applied entries before a forced start overrode them.
+fn has_overridden_entries(
+    opened: &Opened,
+    report: &Report,
+    progress: &dyn Progress,
+) -> Result<bool, AgainstError> {
+    /// Each number of applied entries takes a replay.
+    const TRIED: usize = 8;
+    let Some(log) = opened.raft_files().map(|files| files.as_log()) else { return Ok(false) };
+    let forced = log
+        .overridden_by_force(report.target.alone)
+        .and_then(|at| log.entries.split_at_checked(at));
+    let Some((written, [first, ..])) = forced else { return Ok(false) };
+    let from = first.entry.index;
+    let kept = written.iter().rposition(|it| it.entry.index <= from).unwrap_or_default();
+    let overridden = Vec::from_iter(written.iter().skip(kept).map(|it| it.entry));
+    let entries = applied_entries(opened, report);
+    for last in overridden.iter().rev().take(TRIED).map(|entry| entry.index) {
+        let before = entries.iter().take_while(|it| it.index < from);
+        let applied = before.chain(overridden.iter().take_while(|it| it.index <= last));
+        let all = Vec::from_iter(
+            applied.chain(entries.iter().skip_while(|it| it.index <= last)).copied(),
+        );
+        if is_result_of(&all, opened, report, progress)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// A difference that the rules of another server might explain only stays a note if a replay shows that they do.
+fn confirm_notes(
+    against: &mut Against,
+    opened: &Opened,
+    report: &Report,
+    progress: &dyn Progress,
+) -> Result<(), AgainstError> {
+    let is_note = |it: &Finding| it.severity == Severity::Note;
+    if against.findings.iter().any(is_note)
+        && !is_result_of(&applied_entries(opened, report), opened, report, progress)?
+    {
+        let message = "the db differs from the state that its log produces. Servers apply some of its entries differently, but no replay \
+                       shows that this is the cause";
+        against.findings.retain(|it| !is_note(it));
+        against.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
+        against.ways = Some(vec![Way::Plain, Way::FromWal]);
+    }
+    Ok(())
 }
 
 fn revision(opened: &Opened) -> Option<i64> {
@@ -123,9 +229,7 @@ fn both(
             .unwrap_or_else(|| by_restart(found.finding, found.from))
     });
     let mut findings: Vec<Finding> = found.into_iter().collect();
-    let is_end = opened
-        .report()
-        .is_some_and(|it| it.left_out() == 0 && it.broken.is_none() && it.unsynced == 0);
+    let is_end = opened.report().is_some_and(Report::is_at_end);
     if is_end
         && findings.is_empty()
         && replayed.divergent.is_empty()
@@ -188,7 +292,7 @@ impl Found {
 fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
     let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
     let message = format!(
-        "the db differs from the state that its log produces, and the files do not show whether that is damage: the servers \
+        "the db differs from the state that its log produces, because the servers \
          before and after a restart of this member apply entry {} differently; servers use the db",
         first.index
     );

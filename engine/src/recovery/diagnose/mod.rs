@@ -18,6 +18,7 @@ mod member;
 mod membership;
 mod proven;
 mod records;
+mod replayed;
 mod shown;
 mod spoiled;
 mod versions;

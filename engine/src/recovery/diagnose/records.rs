@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     cmp::Ordering,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     hash::{Hash as _, Hasher as _},
 };
 
@@ -15,6 +15,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
+    input::replay::Records,
     keyspace::mvcc::{self, KeyIndex, KeySpace},
     keyspace::schema::{Store, bucket},
 };
@@ -46,8 +47,8 @@ pub(super) fn against_log(
         each_pair(ours.as_ref(), theirs.as_ref(), |one, other| match (one, other) {
             (Some(one), Some(other)) => {
                 let is_equal = one.value == other.value
-                    || comparable(name, &one, resalted.contains(one.key))
-                        == comparable(name, &other, resalted.contains(other.key));
+                    || comparable(name, one.value, resalted.contains(one.key))
+                        == comparable(name, other.value, resalted.contains(other.key));
                 if !is_equal {
                     changed.add(name, &one);
                 }
@@ -92,7 +93,7 @@ pub(super) fn differing<'a>(
     for name in BUCKETS {
         let (ours, theirs) = (one.bucket(name)?, other.bucket(name)?);
         each_pair(ours.as_ref(), theirs.as_ref(), |one, other| {
-            let part = |item: Item<'a>| comparable(name, &item, true);
+            let part = |item: Item<'a>| comparable(name, item.value, true);
             if one.map(part) != other.map(part)
                 && let Some(item) = one.or(other)
             {
@@ -101,6 +102,60 @@ pub(super) fn differing<'a>(
         })?;
     }
     Ok(names)
+}
+
+/// Names the leases, users and roles in which `store` differs from `base` with the `changed` buckets. The flag is set if only `store`
+/// has that record.
+pub(super) fn against_replay(
+    store: &Store<'_>,
+    with_leases: bool,
+    base: &Store<'_>,
+    changed: &[(&'static str, Records)],
+) -> Result<Vec<(String, bool)>, bolt::Error> {
+    fn read<'a>(
+        store: &Store<'a>,
+        name: &'static str,
+    ) -> Result<BTreeMap<&'a [u8], Cow<'a, [u8]>>, bolt::Error> {
+        let bucket = store.bucket(name)?;
+        bucket
+            .iter()
+            .flat_map(Bucket::items)
+            .map(|item| item.map(|it| (it.key, comparable(name, it.value, true))))
+            .collect()
+    }
+    let mut names = Vec::new();
+    let leases = with_leases.then_some((bucket::LEASE, "lease"));
+    for (name, word) in
+        leases.into_iter().chain([(bucket::AUTH_USERS, "user"), (bucket::AUTH_ROLES, "role")])
+    {
+        let (stored, before) = (read(store, name)?, read(base, name)?);
+        let replayed = changed.iter().find(|(own, _)| *own == name).map(|(_, records)| {
+            records
+                .iter()
+                .map(|(key, value)| (key.as_slice(), comparable(name, value, true)))
+                .collect()
+        });
+        let replayed = replayed.as_ref().unwrap_or(&before);
+        // The shortest time to live depends on the flags of a server.
+        let differs = |key: &&&[u8]| match (stored.get(**key), replayed.get(**key)) {
+            (Some(_), Some(_)) if name == bucket::LEASE => false,
+            (one, other) => one != other,
+        };
+        for key in BTreeSet::from_iter(stored.keys().chain(replayed.keys()).filter(differs)) {
+            names.push((
+                format!("{word} {}", shown(name, key)),
+                !replayed.contains_key(key) && !before.contains_key(key),
+            ));
+        }
+    }
+    Ok(names)
+}
+
+fn shown(name: &str, key: &[u8]) -> String {
+    match (name, <[u8; 8]>::try_from(key)) {
+        (bucket::LEASE, Ok(id)) => format!("{:x}", u64::from_be_bytes(id)),
+        _ => key.escape_ascii().to_string(),
+    }
 }
 
 /// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members that have applied the same
@@ -121,7 +176,7 @@ pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<
     for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
         for item in store.bucket(name)?.iter().flat_map(Bucket::items) {
             let item = item?;
-            (name, item.key, comparable(name, &item, true)).hash(&mut hasher);
+            (name, item.key, comparable(name, item.value, true)).hash(&mut hasher);
         }
     }
     Ok(hasher.finish())
@@ -138,10 +193,7 @@ struct Differing {
 impl Differing {
     fn add(&mut self, name: &str, item: &Item<'_>) {
         if self.keys.len() < NAMED {
-            self.keys.push(match (name, <[u8; 8]>::try_from(item.key)) {
-                (bucket::LEASE, Ok(id)) => format!("{:x}", u64::from_be_bytes(id)),
-                _ => item.key.escape_ascii().to_string(),
-            });
+            self.keys.push(shown(name, item.key));
         }
         self.count += 1;
     }
@@ -175,15 +227,16 @@ fn each_pair<'a>(
 
 /// The part of a value that the log determines. It has the password hash of a user unless that is `resalted`. A value that
 /// cannot be decoded is compared as a whole.
-fn comparable<'a>(name: &str, item: &Item<'a>, resalted: bool) -> Cow<'a, [u8]> {
-    let part = match name {
-        // Each member salts a password itself if it is in clear text in the log.
-        bucket::AUTH_USERS if resalted => User::decode(item.value)
-            .map(|user| User { password: Vec::new(), ..user }.encode_to_vec()),
-        // Whether a member stores the remaining time depends on a flag of its server.
-        bucket::LEASE => Lease::decode(item.value)
-            .map(|lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec()),
-        _ => return item.value.into(),
-    };
-    part.map_or(item.value.into(), Cow::from)
+fn comparable<'a>(name: &str, value: &'a [u8], resalted: bool) -> Cow<'a, [u8]> {
+    let part =
+        match name {
+            // Each member salts a password itself if it is in clear text in the log.
+            bucket::AUTH_USERS if resalted => User::decode(value)
+                .map(|user| User { password: Vec::new(), ..user }.encode_to_vec()),
+            // Whether a member stores the remaining time depends on a flag of its server.
+            bucket::LEASE => Lease::decode(value)
+                .map(|lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec()),
+            _ => return value.into(),
+        };
+    part.map_or(value.into(), Cow::from)
 }

@@ -57,9 +57,24 @@ impl Ledger {
             input.opened.map_or(Ok(None), |it| it.run_log(inputs.len() > 1, options))
         };
         let runs: Vec<Option<RunLog>> = inputs.iter().map(run).collect::<Result<_, _>>()?;
+        // The entries that were applied to a db with lost writes got wrong revisions. Only its file counts.
+        let file = |input: &Input<'_>| {
+            let is_patched =
+                |it: &&Opened| it.report().is_some_and(|it| it.base == Base::Db && it.applied > 0);
+            input
+                .opened
+                .ok()
+                .filter(|it| !input.is_sound && is_patched(it))
+                .map(|it| it.db_file(options.access))
+                .transpose()
+        };
+        let files: Vec<_> = inputs.iter().map(file).collect::<Result<_, _>>()?;
         let holders = inputs.iter().zip(&runs).enumerate();
         let holders = holders.map(|(place, (input, run))| Holder::of(place, input, run.as_ref()));
         let mut holders: Vec<Holder<'_>> = holders.collect::<Result<_, _>>()?;
+        for (holder, file) in holders.iter_mut().zip(&files) {
+            holder.remains = file.as_ref().map(|it| it.bytes()).or(holder.remains);
+        }
         holders.extend(state.joined.map(|entries| {
             let log = Some(Trail { entries: entries.to_vec(), ..Trail::default() });
             Holder { place: inputs.len(), log, ..Holder::default() }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     align::Fit,
+    forward::Followed,
     leaves::is_overwritten,
     line::{LedgerLine, LedgerStatus},
     parts::Holder,
@@ -11,6 +12,7 @@ use super::{
     records::{Compared, source},
     stored::Stored,
     subjects::{self, Subject},
+    vanished::vanished,
 };
 use crate::{
     base::finding::counted,
@@ -72,7 +74,8 @@ impl Proof<'_, '_> {
                 && (new.revision, new.index) != (self.state.revision, self.state.index)
         });
         let next = later.min_by_key(|(_, new)| (new.revision, new.index));
-        let is_wanted = line.status == LedgerStatus::Unknown || (is_compacted && !line.is_open());
+        let is_wanted = (line.status == LedgerStatus::Unknown && !line.is_lost_since)
+            || (is_compacted && !line.is_open());
         let Some((witness, new)) = next.filter(|_| is_wanted) else { return Ok(line) };
         let alone = Proof {
             state: new,
@@ -93,6 +96,16 @@ impl Proof<'_, '_> {
             _ => line,
         })
     }
+}
+
+/// What the entries between a db and the state show.
+enum ByEntries {
+    /// Those after its index lead to the state.
+    Continued,
+    /// Those after a restore do.
+    Restored,
+    Differs(Box<LedgerLine>),
+    Open,
 }
 
 /// The db of an input at one index and revision, beside a db that may contain it.
@@ -157,15 +170,24 @@ impl Pair<'_> {
         }
         let log = self.holder.log.as_ref().filter(|_| self.holder.is_replayed);
         let rival = log.and_then(|log| proof.rival(log, self.reach.map_or(0, |reach| reach.index)));
+        let is_in_step = rival.is_none_or(|rival| rival.index > self.at.0);
         let is_tied = match self.reach.filter(|_| self.is_logged()) {
             Some(reach) => reach.is_tied,
+            None => may_continue && (fit != Fit::No || found.first.is_some()) && is_in_step,
+        };
+        let by_entries = match found.first {
+            Some(_) => ByEntries::Open,
             None => {
-                may_continue
-                    && (fit != Fit::No || found.first.is_some())
-                    && rival.is_none_or(|rival| rival.index > self.at.0)
+                self.by_entries(&found, to, if is_tied && is_in_step { fit } else { Fit::No })?
             }
         };
-        let is_exact = found.newest >= to
+        if let ByEntries::Differs(line) = by_entries {
+            return Ok(*line);
+        }
+        let is_source = matches!(by_entries, ByEntries::Restored);
+        let is_tied = is_tied && !is_source;
+        let is_exact = !matches!(by_entries, ByEntries::Open)
+            || found.newest >= to
             || found.source == Some(to)
             || (to == new.revision && found.records > 0);
         // Two restores of one backup share all that is older.
@@ -189,12 +211,69 @@ impl Pair<'_> {
             let (records, creations) = (counted(found.records, "record", "records"), counted(found.creations, "more key", "more keys"));
             LedgerLine::contained(match (found.first, found.creations) {
                 (Some(_), _) => "it differs only in records that a log or most other copies show to be damaged".to_owned(),
+                _ if is_source => "the entries since the restore lead from its keys to those of the state".to_owned(),
                 (None, 0) if found.records == 0 => "the state has the entries that made it".to_owned(),
                 (None, 0) => format!("the state shares {records} with it, and no key contradicts it"),
                 (None, _) => format!("the state shares {records} and the creation of {creations} with it, and no key contradicts it"),
             })
         });
         Ok(LedgerLine { is_tied, is_outvoted: found.first.is_some(), ..line })
+    }
+
+    /// Whether the state's entries lead from this db, at revision `to`, to the state. `fit` is whether the earlier ones made it.
+    fn by_entries(&self, found: &Compared<'_>, to: i64, fit: Fit) -> Result<ByEntries, Error> {
+        let Self { proof, old, new, .. } = *self;
+        let differs = |reason: String, keys: &BTreeSet<Vec<u8>>| {
+            let line = LedgerLine::unknown(reason).with_keys(keys);
+            Ok(ByEntries::Differs(Box::new(LedgerLine {
+                is_disputed: true,
+                is_lost_since: true,
+                ..line
+            })))
+        };
+        let may_be_source = fit != Fit::Yes
+            && found.source.is_none_or(|it| it == to)
+            && to >= new.least_start().min(found.source.unwrap_or(i64::MAX));
+        let restored =
+            proof.restored().filter(|_| may_be_source).map(|index| (index, ByEntries::Restored));
+        let continued = (fit != Fit::No).then_some((self.at.0, ByEntries::Continued));
+        for (index, agreed) in restored.into_iter().chain(continued).filter(|_| old.compacted <= to)
+        {
+            let (entries, true) = proof.since(index) else { continue };
+            if entries.is_empty() && to == new.revision {
+                return Ok(ByEntries::Open);
+            }
+            let start = found.bumped.unwrap_or(self.at.1);
+            let Followed { revision, missing, differing, is_certain } =
+                Followed::of((old, to), start, &entries, new, proof.progress)?;
+            let only_lacks = revision == new.revision && differing.is_empty();
+            if only_lacks && missing.is_empty() {
+                return Ok(agreed);
+            }
+            if is_certain && (fit == Fit::Yes || only_lacks) {
+                let reason = match revision == new.revision {
+                    true => "with the entries since, these keys are not as the state has them"
+                        .to_owned(),
+                    false => format!(
+                        "the entries since lead to revision {revision}, but the state has {}",
+                        new.revision
+                    ),
+                };
+                return differs(reason, &(&missing | &differing));
+            }
+        }
+        if new.compacted > to && old.compacted <= to {
+            let (entries, is_whole) = proof.since(if fit == Fit::Yes { self.at.0 } else { 0 });
+            let keys =
+                vanished((old, to), (&entries, is_whole && fit == Fit::Yes), new, proof.progress)?;
+            if !keys.is_empty() {
+                return differs(
+                    "the state lacks these keys, and no entry deletes them".to_owned(),
+                    &keys,
+                );
+            }
+        }
+        Ok(ByEntries::Open)
     }
 
     /// The line if the state may lack its leases, users or roles. These have no revisions, so only the order of the dbs or an

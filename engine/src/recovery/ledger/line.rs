@@ -74,6 +74,9 @@ pub struct LedgerLine {
     /// Whether it is open because one of two copies of a record is damaged.
     #[serde(skip)]
     pub(crate) is_disputed: bool,
+    /// Whether the entries since contradict the state. A later db cannot vouch for it then: it may have the same loss.
+    #[serde(skip)]
+    pub(crate) is_lost_since: bool,
 }
 
 impl LedgerLine {

@@ -182,7 +182,11 @@ impl Proof<'_, '_> {
         let is_visible = self.is_from_log
             || located.is_some_and(|(_, revision)| revision >= self.state.compacted)
             || self.state.compacted < 0;
-        let line = match (self.are_idle(then.after(after)), is_visible) {
+        let mut rest = then.after(after).to_vec();
+        rest.retain(|it| {
+            request(it).is_none_or(|it| !self.state.subjects.shows(&it, log.after(before)))
+        });
+        let line = match (self.are_idle(&rest), is_visible) {
             (true, _) => {
                 return Ok(Some(LedgerLine::contained(
                     "a forced start overrode entries, but the state has their writes",
@@ -196,7 +200,7 @@ impl Proof<'_, '_> {
             ),
         };
         let entries = Some((after.saturating_add(1), last.index));
-        Ok(Some(LedgerLine { entries, ..self.with_writes(line, then.after(after))? }))
+        Ok(Some(LedgerLine { entries, ..self.with_writes(line, &rest)? }))
     }
 
     /// Counts the writes in `entries`, and names what they would change in the state.

@@ -8,6 +8,7 @@
 //! | two logs have the same request at one index | that they are equal up to there, because request ids are unique | `trail` |
 //! | a log's writes are a db's revisions, in order | that the db has applied that log | `align` |
 //! | two dbs share records, and no key contradicts | that one continues the other, unless a restore lies between | `records` |
+//! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
 //!
 //! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`
 //! and `inside` give the lines.
@@ -15,6 +16,7 @@
 mod account;
 mod align;
 mod dbs;
+mod forward;
 mod inside;
 mod leaves;
 mod line;
@@ -26,6 +28,7 @@ mod remains;
 mod stored;
 mod subjects;
 mod trail;
+mod vanished;
 
 pub use account::{Ledger, State};
 pub use line::{LedgerLine, LedgerStatus};

@@ -103,7 +103,33 @@ impl<'p, 'a> Proof<'p, 'a> {
 
     /// Whether a restore is known to have begun the state's own log.
     pub fn is_restored(&self) -> bool {
-        self.known().any(|(log, reach)| reach.is_tied && log.restored.is_some())
+        self.restored().is_some()
+    }
+
+    /// The last entry of that restore.
+    pub fn restored(&self) -> Option<u64> {
+        self.known().filter(|(_, reach)| reach.is_tied).find_map(|(log, _)| log.restored)
+    }
+
+    /// The state's entries after `index`, and whether they are all that it has applied since.
+    pub fn since(&self, index: u64) -> (Vec<EntryRef<'a>>, bool) {
+        let mut entries: Vec<EntryRef<'a>> = Vec::new();
+        let mut stretches = Vec::from_iter(
+            self.own_log().flat_map(|own| own.chunk_by(|one, next| one.index == next.index - 1)),
+        );
+        stretches.sort_by_key(|own| own.first().map(|it| it.index));
+        for own in stretches {
+            let own = trail::split(own, self.state.index).0;
+            entries.extend_from_slice(
+                trail::split(own, entries.last().map_or(index, |it| it.index)).1,
+            );
+        }
+        // The db may have applied entries that a forced start then overrode.
+        let mut dropped = self.known().flat_map(|(log, _)| log.dropped.iter().flatten());
+        let is_forced = dropped.any(|it| it.index > index) || entries.iter().any(is_forced);
+        let is_whole =
+            self.state.index.checked_sub(index) == Some(entries.len() as u64) && !is_forced;
+        (entries, is_whole)
     }
 
     /// How far `log` equals one that the state has.

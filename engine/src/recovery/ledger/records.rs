@@ -31,6 +31,8 @@ pub struct Compared<'a> {
     pub own_bump: Option<i64>,
     /// If a bump lies between them, the revision of the restored backup, as far as a round bump shows it.
     pub source: Option<i64>,
+    /// The revision that this bump gave.
+    pub bumped: Option<i64>,
     /// The keys that contradict.
     pub keys: BTreeSet<&'a [u8]>,
     /// The first records that contradict.
@@ -93,7 +95,7 @@ impl<'a> Compared<'a> {
             match pair {
                 _ if revision > to.min(new.revision).max(new.compacted) => break,
                 (None, Some(_)) if revision > to && is_bump => {
-                    self.source = Some(source(last, revision));
+                    (self.source, self.bumped) = (Some(source(last, revision)), Some(revision));
                     break;
                 }
                 _ if revision > to => {}
@@ -194,7 +196,7 @@ fn pairs<'a>(old: &Stored<'a>, new: &Stored<'a>) -> impl Iterator<Item = (Pair<'
     batches.flatten()
 }
 
-fn each_live<'a>(
+pub fn each_live<'a>(
     index: &KeyIndex<'a>,
     mut visit: impl FnMut(&Record<'a>) -> Result<(), Error>,
 ) -> Result<(), Error> {

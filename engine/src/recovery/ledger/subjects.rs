@@ -2,12 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 
-use super::line::NAMED;
+use super::{line::NAMED, trail};
 use crate::{
     formats::bolt::{self, Bucket},
-    formats::pb::{authpb::User, leasepb::Lease, requestpb::InternalRaftRequest},
+    formats::pb::{
+        authpb::{Role, User},
+        leasepb::Lease,
+        requestpb::InternalRaftRequest,
+        wire::EntryRef,
+    },
     keyspace::schema::{Store, auth, bucket},
 };
 
@@ -98,6 +104,47 @@ impl Subjects {
         records.extend(auth::enabled(store)?.then(|| (switch(), Vec::new())));
         let auth_revision = store.value(bucket::AUTH, auth::REVISION)?.unwrap_or_default().to_vec();
         Ok(Self { records, passwords, auth_revision })
+    }
+
+    /// Whether these subjects are as `request` leaves them, or one of the `later` entries has made that request void.
+    pub fn shows(&self, request: &InternalRaftRequest, later: &[EntryRef<'_>]) -> bool {
+        let Some(subject) = of(request) else { return false };
+        let removes = |it: &InternalRaftRequest| {
+            it.lease_revoke.is_some()
+                || it.auth_user_delete.is_some()
+                || it.auth_role_delete.is_some()
+                || it.auth_disable.is_some()
+        };
+        let Some(record) = self.records.get(&subject).map(Vec::as_slice) else {
+            let finder = memchr::memmem::Finder::new(&subject.1);
+            let named = later.iter().filter(|it| {
+                matches!(subject.0, bucket::LEASE | bucket::AUTH) || finder.find(it.data).is_some()
+            });
+            return removes(request)
+                || named
+                    .filter_map(trail::request)
+                    .any(|it| removes(&it) && of(&it).as_ref() == Some(&subject));
+        };
+        let roles = || User::decode(record).unwrap_or_default().roles;
+        let permissions = || Role::decode(record).unwrap_or_default().key_permission;
+        if let Some(grant) = &request.auth_user_grant_role {
+            roles().contains(&grant.role)
+        } else if let Some(revoke) = &request.auth_user_revoke_role {
+            !roles().contains(&revoke.role)
+        } else if let Some(grant) = &request.auth_role_grant_permission {
+            grant.perm.as_ref().is_some_and(|it| permissions().contains(it))
+        } else if let Some(revoke) = &request.auth_role_revoke_permission {
+            permissions()
+                .iter()
+                .all(|it| (&it.key, &it.range_end) != (&revoke.key, &revoke.range_end))
+        } else if let Some(change) = &request.auth_user_change_password {
+            // etcd 3.4 logs no hash.
+            change.password.is_empty()
+                && STANDARD.decode(&change.hashed_password).ok().as_ref()
+                    == self.passwords.get(&subject)
+        } else {
+            !removes(request)
+        }
     }
 
     pub fn differing(&self, other: &Self) -> BTreeSet<Subject> {

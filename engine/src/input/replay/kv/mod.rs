@@ -66,6 +66,8 @@ type Leased = HashMap<i64, LeaseKeys>;
 pub struct KeyValues<'a> {
     index: KeyIndex<'a>,
     form: ValueForm,
+    /// Whether new records get their values.
+    keeps_values: bool,
     /// The unchanged keys of the db, in order. Created when a range is first needed.
     unchanged: OnceCell<Sorted<'a>>,
     /// The keys attached to each lease. Created when a lease is first revoked or checked.
@@ -103,6 +105,7 @@ impl<'a> KeyValues<'a> {
         Self {
             index,
             form,
+            keeps_values: true,
             unchanged: OnceCell::new(),
             leased: OnceCell::new(),
             extremes: RefCell::new(None),
@@ -123,13 +126,18 @@ impl<'a> KeyValues<'a> {
         Self::of(self.index, self.form, revision, compact_revision)
     }
 
+    /// The same, but new records get no values.
+    pub(super) fn without_values(self) -> Self {
+        Self { keeps_values: false, ..self }
+    }
+
     /// The new records so far, in revision order.
-    pub(super) fn written(&self) -> &[Written] {
+    pub(crate) fn written(&self) -> &[Written] {
         &self.written
     }
 
     /// The number of keys that a client can read.
-    pub(super) fn readable_keys(&self) -> Result<u64, Error> {
+    pub(crate) fn readable_keys(&self) -> Result<u64, Error> {
         Ok(self.index.readable_keys()?.saturating_add_signed(self.gained))
     }
 
@@ -179,6 +187,7 @@ impl<'a> KeyValues<'a> {
     /// Fails if the db is abridged, and has no value for a key in `interval`.
     pub(super) fn require_values(&self, interval: Interval<'_>) -> Result<(), Error> {
         match interval.single() {
+            _ if !self.keeps_values => Err(Error::Value { reason: "it was not kept".into() }),
             _ if self.form == ValueForm::Bytes => Ok(()),
             Some(key) if self.is_changed(key) || !self.exists(key)? => Ok(()),
             _ => Err(Error::Value { reason: "the log needs it unpacked".into() }),

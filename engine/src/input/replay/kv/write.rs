@@ -43,6 +43,7 @@ impl<'k, 'a> Write<'k, 'a> {
     /// # Errors
     /// If a page or record of the db is damaged.
     pub fn put(&mut self, key: &[u8], value: &[u8], lease: i64) -> Result<(), Error> {
+        let value = if self.keys.keeps_values { value } else { &[] };
         let old = self.keys.get(key)?;
         let old_lease = old.map_or(0, |old| old.lease);
         let record = KeyValueRef { key, value, lease, ..KeyValueRef::default() };

@@ -28,6 +28,8 @@ pub(super) struct Asked {
     /// See [`read_revision`]; 0 without a transaction.
     pub read: Option<i64>,
     pub puts: Vec<Put>,
+    /// Whether its only write is a plain put.
+    pub is_single_put: bool,
 }
 
 /// The digests of a put.
@@ -60,6 +62,8 @@ impl Asked {
             may_write,
             is_certain: request.put.as_ref().is_some_and(is_plain),
             read: request.txn.as_ref().map_or(Some(0), read_revision),
+            is_single_put: puts.len() == 1
+                && request.writes().all(|it| matches!(it, KeyWrite::Put(put) if is_plain(put))),
             puts,
         }
     }

@@ -7,16 +7,19 @@
 //! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
 //! difference is only damage after a write that the server certainly or almost certainly accepted.
 
+use std::collections::BTreeSet;
+
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
 use rayon::prelude::*;
 
 use super::{
     asked::{Asked, Numbers},
+    outcomes::Outcomes,
     writes::{digest, keeps, may_refuse},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, counted, first_of},
+    base::finding::{Code, Finding, Place, Severity, counted, first_of, listed},
     base::progress::Silent,
     formats::pb::{
         kvpb::{Compare, PutRequest, TargetUnion},
@@ -39,11 +42,12 @@ const NAMED: usize = 20;
 /// After a crash, clients may repeat a few writes that the db already has, but not this many in their old order.
 const REPEATED: usize = 8;
 
-/// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains.
+/// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains, and
+/// `knows_leases` whether it has no lease of a later one.
 pub fn against_rest(
     store: &Store<'_>,
     log: &Log<'_>,
-    applied_to: u64,
+    (applied_to, knows_leases): (u64, bool),
 ) -> Result<Vec<Finding>, mvcc::Error> {
     let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
     let sure = writes.sure(&pins);
@@ -69,6 +73,12 @@ pub fn against_rest(
             counted(count, "record", "records")
         );
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
+    }
+    if findings.iter().all(|it| it.severity != Severity::Damage) {
+        let outcomes = writes.outcomes(Outcomes::new(store, knows_leases)?, &pins, &entries)?;
+        let lost =
+            outcomes.finding().or_else(|| writes.vanished(sure, &outcomes.refused, &entries));
+        findings = lost.map_or(findings, |lost| vec![lost]);
     }
     Ok(findings)
 }
@@ -258,6 +268,8 @@ struct Writes {
     /// Maps the number of each put or update to the revision that it has read, or to 0. A server rarely refuses these. It often
     /// refuses a request that creates a key only if it is absent, so those are left out.
     likely: HashMap<i64, i64>,
+    /// For every entry: the digest of the key, if a plain put is its only write.
+    single: Vec<Option<u64>>,
 }
 
 impl Writes {
@@ -270,6 +282,7 @@ impl Writes {
     }
 
     fn add(&mut self, place: usize, asked: &Asked) {
+        self.single.push(asked.puts.first().filter(|_| asked.is_single_put).map(|put| put.key));
         if asked.may_end_refusals {
             self.certain.clear();
         }
@@ -360,6 +373,52 @@ impl Writes {
             "the db lacks {} that the log wrote with entries {from} to {to}",
             counted(count, "revision", "revisions")
         ))
+    }
+
+    /// Leads `outcomes` through all entries.
+    fn outcomes<'s, 'a>(
+        &self,
+        mut outcomes: Outcomes<'s, 'a>,
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Result<Outcomes<'s, 'a>, mvcc::Error> {
+        let pinned = Vec::from_iter(pins.iter().filter_map(|pin| self.place(pin.number)));
+        for (place, (logged, single)) in entries.iter().zip(&self.single).enumerate().rev() {
+            if !single.is_some_and(|key| outcomes.skips(key, pinned.binary_search(&place).is_ok()))
+            {
+                outcomes.visit(&logged.entry)?;
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Names the absent keys whose puts cannot all have been `refused`: too few entries would be left for the revisions between two pins.
+    fn vanished(
+        &self,
+        pins: &[Pin],
+        refused: &[(u64, Vec<u8>)],
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<Finding> {
+        let index = |pin: &Pin| {
+            self.place(pin.number)
+                .and_then(|at| entries.get(at))
+                .map_or(u64::MAX, |it| it.entry.index)
+        };
+        let needed = pins.windows(2).filter_map(|pair| {
+            let [from, to] = pair else { return None };
+            // The newest come first.
+            let between = refused.get(
+                refused.partition_point(|it| it.0 >= index(to))
+                    ..refused.partition_point(|it| it.0 > index(from)),
+            )?;
+            (between.len() as i64 > to.refused().saturating_sub(from.refused())).then_some(between)
+        });
+        let keys = BTreeSet::from_iter(needed.flatten().map(|(_, key)| key));
+        let message = format!(
+            "the db lacks keys that its log wrote, and that no entry deletes: {}",
+            listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
+        );
+        (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
 
     /// Counts and names the `records` that the log wrote with another content.

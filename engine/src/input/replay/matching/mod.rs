@@ -7,10 +7,12 @@
 //! | --- | --- | --- |
 //! | `kin` | do log and db have one history? | yes |
 //! | `differences` | does a record differ from what the log wrote? | a note, not damage |
+//! | `outcomes` | does the db lack a write that its own records allowed? | no |
 //! | `origins` | which entry created a revision? | none |
 
 mod asked;
 pub mod differences;
 pub mod kin;
 pub mod origins;
+pub mod outcomes;
 pub mod writes;

@@ -55,7 +55,7 @@ fn raise(db: &Db<'_>, main: i64) -> Result<Content, Error> {
 
 /// Whether the alarms of the backup survived the restore: the log disarms one before it raises any. Otherwise they count
 /// as cleared, because an alarm that is kept by mistake would refuse acknowledged writes.
-pub(super) fn keeps_alarms(log: &Log<'_>) -> bool {
+pub(crate) fn keeps_alarms(log: &Log<'_>) -> bool {
     let requests = log.entries.iter().filter_map(LoggedEntry::request);
     let mut actions = requests.filter_map(|request| Some(request.alarm?.action));
     actions.find(|action| *action != AlarmAction::Get as i32)

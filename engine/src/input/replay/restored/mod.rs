@@ -7,6 +7,7 @@
 mod image;
 mod trial;
 
+pub(super) use image::keeps_alarms;
 pub(crate) use image::{image, raised};
 
 use self::trial::{Start, Trial, Trials};

@@ -156,7 +156,7 @@ fn recovery(
         revision: state.revision,
         keys: state.keys,
         restored_with_bump: lead.origin.and_then(|origin| origin.bump),
-        repairs: lead.repairs.clone(),
+        repairs: [lead.repairs.as_slice(), &inputs.lost_writes].concat(),
         unsettled: lead.unsettled.iter().cloned().chain(lead.origin.and_then(doubts)).collect(),
         left_out: ledger.lines.iter().filter_map(LeftOut::of).collect(),
         ledger: ledger.lines.clone(),

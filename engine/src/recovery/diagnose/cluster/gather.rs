@@ -4,6 +4,7 @@ use super::{
     answer::Answer,
     check::check,
     choose::best,
+    cross_check::cross_check,
     distribution::Distribution,
     examined::Examined,
     gathered::Gathered,
@@ -57,7 +58,8 @@ pub(crate) fn recovered(
     command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
 ) -> Result<Recovered, AgainstError> {
-    let inputs = Inputs::new(examined, given, progress);
+    let mut inputs = Inputs::new(examined, given, progress);
+    cross_check(&mut inputs)?;
     let best = best(&inputs)?;
     let checked = check(&inputs, &best)?;
     let built = best.chosen.as_ref().and_then(|one| one.lead.built.as_ref());

@@ -6,6 +6,7 @@ use super::{
     launch::Launch,
 };
 use crate::{
+    base::finding::Finding,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     input::member::{Opened, Options},
@@ -39,13 +40,31 @@ pub(super) struct Inputs<'i> {
     pub facts: Vec<Facts>,
     pub given: &'i Given,
     pub progress: &'i dyn Progress,
+    /// One finding for each db that a replay shows to be damaged.
+    pub lost_writes: Vec<Finding>,
+    pub disagreements: Vec<Disagreement>,
+}
+
+/// The logs do not lead from the db at `old` to that at `new`, and nothing shows which is wrong.
+#[derive(Clone)]
+pub(super) struct Disagreement {
+    pub old: usize,
+    pub new: usize,
+    pub finding: Finding,
 }
 
 impl<'i> Inputs<'i> {
     pub fn new(examined: &'i [Examined], given: &'i Given, progress: &'i dyn Progress) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|one| one.facts.clone()).collect();
         assign(&mut facts);
-        Self { examined, facts, given, progress }
+        Self {
+            examined,
+            facts,
+            given,
+            progress,
+            lost_writes: Vec::new(),
+            disagreements: Vec::new(),
+        }
     }
 
     pub fn opened(&self, place: usize) -> Option<&'i Opened> {
@@ -65,17 +84,21 @@ impl<'i> Inputs<'i> {
         self.facts.iter().enumerate().map(masked).collect()
     }
 
-    /// Each input as it was examined alone, without anything that a comparison has concluded.
+    /// Each input as it was examined alone, and whether a replay has shown its db to be damaged.
     pub fn for_ledger(&self) -> Vec<ledger::Input<'i>> {
-        let input = |Examined { opened, facts, verification, .. }: &'i Examined| ledger::Input {
-            path: &facts.path,
-            opened: opened
-                .as_ref()
-                .ok_or_else(|| facts.judged.as_ref().err().map_or("", String::as_str)),
-            is_sound: (facts.state.is_some() && !facts.differs_from_log())
-                || (facts.is_emptied() && verification.as_ref().is_some_and(|it| it.is_usable())),
-        };
-        self.examined.iter().map(input).collect()
+        let input =
+            |(Examined { opened, facts, verification, .. }, checked): (&'i Examined, &Facts)| {
+                ledger::Input {
+                    path: &facts.path,
+                    opened: opened
+                        .as_ref()
+                        .ok_or_else(|| facts.judged.as_ref().err().map_or("", String::as_str)),
+                    is_sound: (facts.state.is_some() && !checked.differs_from_log())
+                        || (facts.is_emptied()
+                            && verification.as_ref().is_some_and(|it| it.is_usable())),
+                }
+            };
+        self.examined.iter().zip(&self.facts).map(input).collect()
     }
 
     /// Each input that could be opened.

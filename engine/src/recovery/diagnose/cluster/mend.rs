@@ -13,10 +13,13 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, listed},
+    base::source::Source,
     forensics::salvage::overwritten,
+    formats::pb::wire::EntryRef,
+    input::replay::matching::outcomes::Outcomes,
     input::{clock::Clock, datadir::Located, member::Opened},
     keyspace::{mvcc, schema::Store},
-    recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way},
+    recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, replayed::has_emptied_leaf},
     recovery::join::{Copy, Digest, Family, Files, Joined},
 };
 
@@ -96,10 +99,27 @@ pub(super) fn proposals(
         let Some((base, ..)) = newest.filter(|_| is_needed) else { continue };
         for mut joined in family.join(inputs.progress)? {
             let entries = std::mem::take(&mut joined.entries);
-            found.extend(Proposal::claiming(inputs, lead(inputs, base, joined)?, Some(&entries))?);
+            let mut lead = lead(inputs, base, joined)?;
+            lead.unsettled.extend(lost_writes(&lead, &entries)?);
+            found.extend(Proposal::claiming(inputs, lead, Some(&entries))?);
         }
     }
     Ok(found)
+}
+
+/// A stale page looks intact, so a joined state can inherit its loss. Names the writes in `entries` that show this.
+fn lost_writes(lead: &Lead, entries: &[EntryRef<'_>]) -> Result<Option<Finding>, mvcc::Error> {
+    let is_whole =
+        lead.unsettled.is_empty() && lead.mending.as_ref().is_some_and(|it| it.holes.is_empty());
+    let Some((opened, facts)) = lead.built.as_ref().filter(|_| is_whole) else { return Ok(None) };
+    let store = Store::new(opened.database()?);
+    let mut outcomes = Outcomes::new(&store, true)?;
+    let last = facts.state.as_ref().map_or(0, |it| it.contained);
+    let first = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
+    let row = entries.iter().rev().zip((first..=last).rev());
+    row.take_while(|(entry, index)| entry.index == *index)
+        .try_for_each(|(entry, _)| outcomes.visit(entry))?;
+    Ok(outcomes.finding())
 }
 
 /// The inputs that can be joined, with their places.
@@ -120,6 +140,14 @@ fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstE
             () => Digest::Absent,
         };
         let (db, archived) = (opened.db_file(options.access)?, opened.run_log(true, &options)?);
+        // The records of an emptied leaf would count as compacted.
+        let is_emptied =
+            opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
+        let db = if is_emptied && (one.usable().is_some() || one.differs_from_log()) {
+            Source::from_bytes(Vec::new())
+        } else {
+            db
+        };
         files.push((
             place,
             Files { path: &one.path, db, digest, wal: opened.raft_files(), archived },

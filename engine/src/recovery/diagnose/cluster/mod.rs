@@ -17,6 +17,7 @@ mod check;
 mod choose;
 mod contents;
 mod corrupt;
+mod cross_check;
 mod displaced;
 mod distribution;
 mod elsewhere;
@@ -45,6 +46,7 @@ mod rejoin;
 mod release;
 mod replace;
 mod roster;
+mod route;
 mod rules;
 #[cfg(all(test, feature = "zstd"))]
 mod sabotaged;

@@ -24,7 +24,7 @@ impl Proposal {
     /// The same for a state that may be `joined` from several inputs, with these entries.
     pub fn claiming(
         inputs: &Inputs<'_>,
-        lead: Lead,
+        mut lead: Lead,
         joined: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
         let (Some(opened), Some(facts)) = (lead.opened(inputs), lead.facts(inputs)) else {
@@ -45,7 +45,23 @@ impl Proposal {
             ledger::Error::Open(error) => AgainstError::Open(error),
             ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
         })?;
-        let is_doubtful = !lead.unsettled.is_empty() || facts.ways().len() > 1;
+        let has_two_ways = facts.ways().len() > 1;
+        for doubt in
+            inputs.disagreements.iter().filter(|it| it.new == lead.base || joined.is_some())
+        {
+            // Otherwise the ledger has its own word on the older db, or that has another history.
+            let is_passed = ledger.lines.iter().any(|it| {
+                it.place == doubt.old
+                    && it.part != "log"
+                    && it.is_tied
+                    && !it.is_open()
+                    && !it.is_outvoted
+            });
+            if is_passed && !lead.unsettled.contains(&doubt.finding) {
+                lead.unsettled.push(doubt.finding.clone());
+            }
+        }
+        let is_doubtful = !lead.unsettled.is_empty() || has_two_ways;
         Ok((!ledger.is_misjoined).then_some(Self { lead, ledger, is_doubtful }))
     }
 

@@ -1,0 +1,74 @@
+//! Applies entries that a newer db has already to an older one, so that the two can be compared. It writes no pages.
+
+use super::{Error, Line, State, kv::KeyValues, restored::keeps_alarms};
+use crate::{
+    base::progress::Progress,
+    formats::pb::{entry::Decoded, requestpb::InternalRaftRequest, wire::EntryRef},
+    formats::wal::Log,
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::Store,
+};
+
+/// An older db, and the entries that follow it.
+#[derive(Clone, Copy)]
+pub(crate) struct Rerun<'r> {
+    pub base: &'r Store<'r>,
+    /// If a restore of `base` began the log: the revision that it began with.
+    pub restored_at: Option<i64>,
+    pub entries: &'r [EntryRef<'r>],
+    /// The log that shows when the member was restarted, and the release line of its last server.
+    pub log: &'r Log<'r>,
+    pub line: Line,
+    /// Without values, the memory depends only on the keys. A request that reads a value is then an error.
+    pub with_values: bool,
+}
+
+/// A request that some servers of a cluster accept, and others refuse.
+pub(crate) struct Ambiguous<'r> {
+    pub index: u64,
+    pub request: &'r InternalRaftRequest,
+    /// The revision before it.
+    pub revision: i64,
+    /// Whether an ordinary replay accepts it.
+    pub is_accepted: bool,
+}
+
+impl<'r> Rerun<'r> {
+    /// Applies the requests. `accepts` decides each one on which servers disagree.
+    pub fn run(
+        &self,
+        accepts: &mut dyn FnMut(&Ambiguous<'_>) -> bool,
+        progress: &dyn Progress,
+    ) -> Result<State<'r>, Error> {
+        let mut keys = KeyValues::open(&KeySpace::open(self.base)?, progress)?;
+        if let Some(start) = self.restored_at.filter(|start| *start > keys.revision()) {
+            keys = keys.restarted(start, start);
+        }
+        let keys = if self.with_values { keys } else { keys.without_values() };
+        let mut state = State::on(self.base, self.line, keys)?;
+        if self.restored_at.is_some() && !keeps_alarms(self.log) {
+            state.clear_alarms();
+        }
+        let mut starts = self.line.starts(self.log).into_iter().peekable();
+        if let Some((_, next)) = starts.peek() {
+            let stored = state.meta().cluster_version.as_deref().and_then(Line::of);
+            state.start(stored.unwrap_or(*next), Some(*next));
+        }
+        for entry in self.entries {
+            progress.go_on()?;
+            while let Some((_, line)) = starts.next_if(|(at, _)| *at <= entry.index) {
+                state.start(line, starts.peek().map(|(_, next)| *next));
+            }
+            let Decoded::Request(request) =
+                Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
+            else {
+                continue;
+            };
+            let (index, revision) = (entry.index, state.keys().revision());
+            state.apply_either_way(index, &request, |is_accepted| {
+                accepts(&Ambiguous { index, request: &request, revision, is_accepted })
+            })?;
+        }
+        Ok(state)
+    }
+}
