@@ -131,6 +131,12 @@ impl Run<'_> {
             _ => rng.choice(&self.lives).expect("testdata/lives has lives"),
         };
         let drawn = draw(life, &mut rng);
+        if let Ok(wanted) = env::var("ETCDSNAP_DRAW_ONLY") {
+            let words = life.name.clone() + &String::from_iter(drawn.iter().map(Drawn::words));
+            if !wanted.split(' ').all(|word| words.contains(word)) {
+                return;
+            }
+        }
         let judge = Judge::new(life, &drawn);
         if let Some(folder) = env::var_os("ETCDSNAP_DRAW_KEEP") {
             let folder = Path::new(&folder).join(seed.to_string());
