@@ -182,9 +182,12 @@ fn only_live_keys_need_their_lease() {
         7_i64.to_be_bytes(),
         lease(7),
     );
-    assert_eq!(there.damage(), [] as [&str; 0]);
     let gone_with_its_key = history().put_with(2, 0, "a", 2, 2, 1, 7).delete(3, "a");
-    assert_eq!(gone_with_its_key.damage(), [] as [&str; 0]);
+    let detached = history().put_with(2, 0, "a", 2, 2, 1, 7).put(3, "a", 2, 2);
+    for sound in [there, gone_with_its_key, detached] {
+        assert_eq!(sound.damage(), [] as [&str; 0]);
+        assert_eq!(sound.found(Severity::Warning), [] as [&str; 0]);
+    }
     let other = history().record(bucket::LEASE, 7_i64.to_be_bytes(), lease(8));
     assert_eq!(other.damage(), ["undecodable"], "key and value name different leases");
 }

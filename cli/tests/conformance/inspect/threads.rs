@@ -28,8 +28,8 @@ pub fn trials(suite: &mut Suite) {
             Needs::lines(&[line]),
             move |dir| {
                 let set = loaded(line)?;
-                answers_agree(&set.snapshot)?;
-                answers_agree(&set.db())?;
+                answers_agree(&set.snapshot, true)?;
+                answers_agree(&set.db(), true)?;
                 files_agree(&set.snapshot, &set.data_dir, dir)
             },
         );
@@ -49,20 +49,36 @@ pub fn trials(suite: &mut Suite) {
                     bytes[place] ^= rng.u8(1..);
                 }
                 fs::write(&path, &bytes)?;
-                answers_agree(&path).with_context(|| format!("{flips} flipped bytes"))?;
+                answers_agree(&path, false).with_context(|| format!("{flips} flipped bytes"))?;
             }
             Ok(())
         },
     );
 }
 
-fn answers_agree(input: &Path) -> Result<()> {
+/// Equal failures prove nothing, so each command must also give the answer that fits the input.
+fn answers_agree(input: &Path, is_sound: bool) -> Result<()> {
     for command in LOOKING {
         for format in ["json", "simple"] {
             let mut answers = Vec::new();
             for threads in THREADS {
                 let more = ["-w", format, "--threads", threads];
                 let ran = ours::etcdsnap(&ours::words(&[command], input, &more))?;
+                let has_answered = match ran.code {
+                    Some(0) => !ran.stdout.is_empty() && (is_sound || command != "verify"),
+                    // Damage may stop any command but those that report it.
+                    Some(1) => {
+                        !is_sound
+                            && (!ran.stdout.is_empty() || !["check", "verify"].contains(&command))
+                    }
+                    _ => false,
+                };
+                ensure!(
+                    has_answered,
+                    "{command} {more:?} on {}: exit code {:?}",
+                    input.display(),
+                    ran.code
+                );
                 answers.push((ran.code, ran.stdout));
             }
             let same = answers.windows(2).all(|pair| pair[0] == pair[1]);
