@@ -110,6 +110,10 @@ pub enum Hint {
     ForRelease,
     /// Leave keys out of the restore.
     FewerKeys,
+    /// Use another backup, or accept objects that may be wrong.
+    WrongDigest,
+    /// If the file is the image of a disk, salvage the pages in it.
+    DiskImage,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

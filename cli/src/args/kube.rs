@@ -212,6 +212,9 @@ pub struct Get {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status. Sets -o yaml.
     #[arg(long)]
     pub clean: bool,
+    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    #[arg(long)]
+    pub skip_hash_check: bool,
 }
 
 /// Arguments of `kube deleted`.
@@ -235,6 +238,9 @@ pub struct Deleted {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
+    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    #[arg(long)]
+    pub skip_hash_check: bool,
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,
@@ -366,6 +372,9 @@ pub struct Export {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
+    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    #[arg(long)]
+    pub skip_hash_check: bool,
     /// Keep metadata.managedFields, which are left out by default, as by kubectl.
     #[arg(long, conflicts_with = "clean")]
     pub show_managed_fields: bool,

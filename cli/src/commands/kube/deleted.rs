@@ -32,6 +32,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     options.arguments.clone_from(&args.asked);
     options.namespace.clone_from(&args.namespace);
     options.clean = args.clean;
+    options.objects.skip_hash_check = args.skip_hash_check;
     let form = args.output.unwrap_or(if args.clean { Form::Yaml } else { Form::Table });
     let is_json = context.global.format == Format::Json;
     let render = |deleted: Deleted| match form {

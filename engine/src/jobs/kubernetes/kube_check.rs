@@ -12,7 +12,7 @@ use super::{
     kube::{Flawed, Flaws, Options, known_resources},
     kube_changes::{Change, walk},
     kube_read::{ClosedObjects, Stored, configuration, pass},
-    kube_store::{Store, ask_store},
+    kube_store::{Store, ask_checked_store},
 };
 use crate::{
     base::progress::Progress,
@@ -52,7 +52,7 @@ pub fn check(
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
     let keys = options.encryption_config.as_deref().map(configuration).transpose()?;
-    ask_store(path, (options, &options.reading), progress, |store| {
+    ask_checked_store(path, (options, &options.reading), false, progress, |store| {
         store.require_objects()?;
         store.require_namespace(options)?;
         require_one_cluster(store).map_err(|error| error.at(path))?;
@@ -65,11 +65,8 @@ pub fn check(
         pass(store.view, &listed, look, &mut found)?;
         let Gathered { objects, mut flaws, closed } = found;
         judge.add_sound_revisions(store, &mut flaws.broken, progress)?;
-        let checked =
-            Checked { revision: store.view.revision(), objects, flaws, closed: closed.list() };
-        Ok((checked, store.input.digest_damage(progress)?))
+        Ok(Checked { revision: store.view.revision(), objects, flaws, closed: closed.list() })
     })
-    .map(Answered::remarked)
 }
 
 /// Each cluster has its own definitions and keys.

@@ -7,10 +7,11 @@ use rayon::prelude::*;
 use super::kube::Options;
 use crate::{
     base::{progress::Progress, source::prefetch},
-    error::{Cause, Error},
+    error::{Cause, Error, Hint},
     input::member,
     jobs::{Answered, Input, ask, not_negative, reading::coverage::Coverage},
     keyspace::mvcc::{KeySpace, View},
+    keyspace::snapshot,
     kubernetes::kube::{Held, ObjectKey, Prefixes, default_prefix},
 };
 
@@ -257,6 +258,32 @@ pub(crate) fn ask_store<T>(
     let Answered { answer: (answer, coverage), committed, mut state } = answered;
     state.kube = coverage;
     Ok(Answered { answer, committed, state })
+}
+
+/// Like [`ask_store`], for objects that may go back into a cluster: a SHA-256 that fails becomes a remark.
+///
+/// # Errors
+/// Also if it fails and the objects are to be `clean`, because a pipe to kubectl ignores every warning.
+pub(crate) fn ask_checked_store<T>(
+    path: &Path,
+    (options, reading): (&Options, &member::Options),
+    clean: bool,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    ask_store(path, (options, reading), progress, |store| {
+        match store.input.digest_damage(progress)? {
+            Some(damage) if clean && !options.skip_hash_check => {
+                let error =
+                    Error::new(snapshot::Error::Damaged { findings: vec![damage] }).at(path);
+                Err(error
+                    .while_doing("nothing was written, because the SHA-256 does not match")
+                    .hint(Hint::WrongDigest))
+            }
+            damage => Ok((question(store)?, damage)),
+        }
+    })
+    .map(Answered::remarked)
 }
 
 /// Like [`ask_store`], for an input that is open.

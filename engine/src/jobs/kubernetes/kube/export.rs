@@ -20,7 +20,7 @@ use crate::{
     jobs::{
         Answered, Sink,
         kubernetes::kube_read::{Stored, configuration, pass},
-        kubernetes::kube_store::ask_store,
+        kubernetes::kube_store::ask_checked_store,
         reading::sink::full,
         writing::{new_directory, sources},
     },
@@ -71,6 +71,7 @@ pub struct Unreadable {
 ///
 /// # Errors
 /// If the directory exists or cannot be created, the input has no Kubernetes objects, or [`objects`](super::objects) fails.
+/// With `clean`, also if the SHA-256 of a snapshot fails; otherwise that is a remark of the state.
 pub fn export(
     path: &Path,
     target: &Path,
@@ -127,25 +128,26 @@ fn write_tree(
         };
         Some((file(&stored.key), text.map_err(|error| error.to_string())))
     };
-    let exported = ask_store(path, (options, &options.reading), progress, |store| {
-        store.require_objects()?;
-        let (mut keys, restoring) = match namespace {
-            Some(name) if clean => {
-                let (keys, restoring) =
-                    namespace::restorable(store, name, configuration, progress)?;
-                (keys, Some(restoring))
-            }
-            Some(name) => (namespace::keys(store, name)?, None),
-            None => (store.layout.objects().collect(), None),
-        };
-        keys.retain(|(_, key)| !clean || !key.is_internal());
-        // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
-        let mut tree = Tree::new(&target, dry_run);
-        (tree.written.skipped, tree.written.restoring) =
-            (store.layout.coverage.skipped(), restoring);
-        pass(store.view, &keys, render, &mut tree)?;
-        Ok(tree)
-    })?;
+    let exported =
+        ask_checked_store(path, (options, &options.reading), clean, progress, |store| {
+            store.require_objects()?;
+            let (mut keys, restoring) = match namespace {
+                Some(name) if clean => {
+                    let (keys, restoring) =
+                        namespace::restorable(store, name, configuration, progress)?;
+                    (keys, Some(restoring))
+                }
+                Some(name) => (namespace::keys(store, name)?, None),
+                None => (store.layout.objects().collect(), None),
+            };
+            keys.retain(|(_, key)| !clean || !key.is_internal());
+            // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
+            let mut tree = Tree::new(&target, dry_run);
+            (tree.written.skipped, tree.written.restoring) =
+                (store.layout.coverage.skipped(), restoring);
+            pass(store.view, &keys, render, &mut tree)?;
+            Ok(tree)
+        })?;
     let Answered { answer: mut tree, committed, state } = exported;
     tree.write().map_err(full)?;
     if let Some(stage) = tree.stage {

@@ -21,7 +21,7 @@ use crate::{
     jobs::{
         Answered, Sink,
         kubernetes::kube_read::{self, configuration},
-        kubernetes::kube_store::{Layout, Run, Store, ask_store},
+        kubernetes::kube_store::{Layout, Run, Store, ask_checked_store, ask_store},
         reading::sink::full,
     },
     kubernetes::kube::{
@@ -111,7 +111,7 @@ pub struct Got<S> {
 ///
 /// # Errors
 /// If an option is invalid, the input cannot be read, a page or record is damaged, the revision is compacted or in the
-/// future, or the sink fails.
+/// future, or the sink fails. With [`GetOptions::clean`], also if the SHA-256 of a snapshot fails.
 pub fn get<S: Sink<Vec<u8>>>(
     path: &Path,
     options: &GetOptions,
@@ -127,7 +127,11 @@ pub fn get<S: Sink<Vec<u8>>>(
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
     let reading = options.objects.reading.needing(Unpack::Records);
-    ask_store(path, (&options.objects, &reading), progress, |store| question.answer(store, begin()))
+    let answer = |store: &Store<'_>| question.answer(store, begin());
+    match options.clean {
+        true => ask_checked_store(path, (&options.objects, &reading), true, progress, answer),
+        false => ask_store(path, (&options.objects, &reading), progress, answer),
+    }
 }
 
 pub(in crate::jobs) fn refused(error: view::Error) -> Error {

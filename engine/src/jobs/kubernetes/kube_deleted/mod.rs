@@ -22,7 +22,7 @@ pub use termination::Termination;
 use super::{
     kube::{Caveats, Claim, Head, Options as Objects, add_policies},
     kube_read::configuration,
-    kube_store::{Store, ask_store},
+    kube_store::{Store, ask_checked_store},
     kube_wanted::Wanted,
 };
 use crate::{
@@ -151,7 +151,7 @@ pub struct Missing {
 ///
 /// # Errors
 /// If an argument is invalid, the input has no Kubernetes objects or cannot be read, a page or record is damaged, the
-/// revision is compacted or in the future, or the sink fails.
+/// revision is compacted or in the future, or the sink fails. With [`Options::clean`], also if the SHA-256 of a snapshot fails.
 pub fn deleted<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -167,7 +167,7 @@ pub fn deleted<T: Send, S: Sink<T>>(
         by_default: |_| true,
     };
     let reading = wanted.reading(&options.objects, options.since);
-    ask_store(path, (&options.objects, &reading), progress, |store| {
+    ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
         if in_use.is_empty() {
