@@ -128,6 +128,15 @@ pub struct Salvage {
     /// Omit alarms, which would block writes in the new cluster.
     #[arg(long)]
     pub clear_alarms: bool,
+    /// Cancel a downgrade in progress, which would otherwise continue in the new cluster.
+    #[arg(long)]
+    pub cancel_downgrade: bool,
+    /// Turn authentication off, as when the password of root is lost. Users and roles stay.
+    #[arg(long)]
+    pub disable_auth: bool,
+    /// Write the data for this earlier release of etcd, such as 3.6, after a failed upgrade. Refuses data that it cannot use.
+    #[arg(long, value_name = "VERSION")]
+    pub for_etcd: Option<ReleaseLine>,
     /// Raise the revision by this much, so that clients never see a revision twice.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub bump_revision: u64,

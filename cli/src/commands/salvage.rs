@@ -9,7 +9,11 @@ use etcdsnap_engine::{
     shell,
 };
 
-use super::{Context, written::DRY_RUN};
+use super::{
+    Context,
+    restore::{UNRAISED, unraised},
+    written::DRY_RUN,
+};
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
@@ -29,6 +33,13 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     options.dry_run = args.dry_run;
     let answer = salvage(&args.path, &destination(args)?, &options, &context.ui)?;
     context.say_replaced(&answer.output);
+    if context.global.format != Format::Simple {
+        let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
+        warnings.for_each(|finding| context.warn(&output::finding(finding)));
+        if answer.is_unraised_kubernetes {
+            context.warn(UNRAISED);
+        }
+    }
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
         Format::Simple => simple(&answer),
@@ -46,6 +57,9 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
             ("--all-members", args.all_members),
             ("--wal-dir", args.wal_dir.is_some()),
             ("--clear-alarms", args.clear_alarms),
+            ("--cancel-downgrade", args.cancel_downgrade),
+            ("--disable-auth", args.disable_auth),
+            ("--for-etcd", args.for_etcd.is_some()),
             ("--bump-revision", args.bump_revision != 0),
             ("--mark-compacted", args.mark_compacted),
         ];
@@ -73,6 +87,9 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     membership.initial_cluster_token().clone_into(&mut options.initial_cluster_token);
     options.target = target;
     options.contents.clear_alarms = args.clear_alarms;
+    options.contents.cancel_downgrade = args.cancel_downgrade;
+    options.contents.disable_auth = args.disable_auth;
+    options.contents.for_etcd = args.for_etcd;
     options.bump_revision = args.bump_revision;
     options.mark_compacted = args.mark_compacted;
     options.owner = owner;
@@ -254,7 +271,18 @@ fn other_findings(answer: &Salvaged) -> Vec<Finding> {
 
 /// Describes what was created, and the commands to run next.
 fn next(answer: &Salvaged) -> String {
-    let mut text = String::new();
+    let mut text = unraised(answer.is_unraised_kubernetes);
+    if let Some(old) = &answer.old_cluster {
+        let flags = shell::line([
+            "--all-members",
+            "--initial-cluster",
+            old,
+            "--initial-cluster-token",
+            "NEW-TOKEN",
+        ]);
+        text +=
+            &format!("to keep the members, salvage with:\n  {}\n", for_terminal(flags.as_bytes()));
+    }
     if answer.output.dry_run {
         text += &output::planned(&answer.planned);
     }

@@ -28,7 +28,7 @@ use crate::{
     output::{self, Table, escape, finding_line, wrapped},
 };
 
-const UNRAISED: &str = "warning: the revision is not raised, so kubelets and controllers that watched the old cluster can miss changes: \
+pub(super) const UNRAISED: &str = "warning: the revision is not raised, so kubelets and controllers that watched the old cluster can miss changes: \
 restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
 
 /// Creates the data dirs, and prints the commands that start their members.

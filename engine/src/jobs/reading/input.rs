@@ -182,7 +182,7 @@ impl Input {
     }
 
     /// The finding if this is a snapshot whose SHA-256 fails. That costs a pass over the file, so it is for answers that claim
-    /// absence or soundness. Our compressed snapshots need none, because each chunk has a checksum.
+    /// absence or soundness, or that are applied. Our compressed snapshots need none, because each chunk has a checksum.
     #[cfg(feature = "kube")]
     pub(crate) fn digest_damage(&self, progress: &dyn Progress) -> Result<Option<Finding>, Error> {
         use crate::base::finding::{Code, Place};
@@ -400,10 +400,14 @@ impl Input {
         }
         self.not_a_database().unwrap_or_else(|| {
             let error = Error::new(error).at(path);
-            match Pages::open(self.bytes()).sizing() {
+            let pages = Pages::open(self.bytes());
+            match pages.sizing() {
                 Sizing::Voted => {
                     error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
                 }
+                _ if pages.may_be_image() => error
+                    .while_doing("no database begins at the start of the file")
+                    .hint(Hint::DiskImage),
                 _ => error.while_doing("not an etcd database"),
             }
         })

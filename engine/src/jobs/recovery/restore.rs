@@ -1,5 +1,6 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
+mod handover;
 mod outlined;
 mod running;
 
@@ -10,13 +11,14 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
+pub(crate) use self::handover::{Handover, old_wal_dir};
 use self::running::Restoring;
 use crate::{
-    base::finding::{Code, Finding, Place},
+    base::finding::Finding,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
-    error::{Cause, Error},
+    error::Error,
     input::in_place::{Confirm, Wanted},
     input::member::{self, Committed, Unpack},
     input::v2store::Summary,
@@ -26,10 +28,10 @@ use crate::{
         reading::json,
         writing::{existing_above, restore_plan, sources},
     },
-    keyspace::mvcc::{LeaseOrphans, Orphan, Record},
-    keyspace::schema::{MetaRecords, Store, bucket, members},
+    keyspace::mvcc::{LeaseOrphans, Orphan},
+    keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
-    recovery::restore::{self, Member, Plan, Target, warnings_with_highest},
+    recovery::restore::{self, Member, Plan},
     recovery::voters::Stored,
 };
 
@@ -109,19 +111,7 @@ pub struct Restored {
 impl Restored {
     /// Warns if the log of the input was in `old`, outside a member dir.
     pub(crate) fn warn_of_wal_dir(&mut self, old: Option<&Path>) {
-        let old = old.filter(|old| !old.ends_with("member/wal"));
-        let Some((old, new)) = old.zip(self.restored.first()) else { return };
-        let or_none = match new.wal_dir.ends_with("member/wal") {
-            true => ", or remove the setting wal-dir",
-            false => "",
-        };
-        let message = format!(
-            "the log was in {}: etcd would apply it again to the new db, and serve wrong values. On every node, move the old WAL dir \
-             away. Then move the member's new one, such as {}, into its place{or_none}",
-            old.display(),
-            new.wal_dir.display()
-        );
-        self.findings.push(Finding::warning(Code::OldWalDir, Place::File, message));
+        self.findings.extend(old_wal_dir(old, &self.restored));
     }
 }
 
@@ -214,41 +204,17 @@ pub(crate) fn restore_input(
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
-    let old = members::members(&store).map_err(|error| input.explain(error))?.records;
-    if matches!(options.plan.target, Target::All { .. }) {
-        check_names(plan, &old)?;
-    }
+    let handover = Handover::new((input, &options.reading), &store, (plan, &options.plan), known)?;
     let v2 = input.v2();
-    let origin = input.raft_identity(&options.reading).map(|identity| identity.cluster);
     let restoring = Restoring { input, plan, options, known: known.verification, progress };
     // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
     let (committed, verified) = (input.committed(), restoring.covered());
     let state = StateRead::of(input);
-    let parent = plan.targets().last().map(existing_above);
-    let old_dir = input
-        .located()
-        .member
-        .as_ref()
-        .map(|_| input.located().path.as_path())
-        .filter(|dir| dir.is_dir());
-    let other_owner = plan.other_owner(&parent.into_iter().chain(old_dir).collect::<Vec<_>>());
-    let highest = known.highest_revision.max(input.archived.as_ref().map_or(0, |it| it.highest));
-    let (meta, _) = MetaRecords::read(&store).map_err(|error| input.explain(error))?;
-    let stored = known.stored.cloned().unwrap_or_else(|| Stored::of_db(old.clone(), &meta));
     let is_unraised_kubernetes = Cell::new(false);
-    let (outcome, verification, mut findings) = restoring.run(|outcome| {
-        is_unraised_kubernetes.set(plan.bump_revision == 0 && is_kubernetes(&store)?);
-        Ok(warnings_with_highest(&store, plan, outcome, origin, highest)?)
+    let (outcome, verification, findings) = restoring.run(|outcome| {
+        is_unraised_kubernetes.set(handover.is_unraised_kubernetes()?);
+        handover.warnings(outcome)
     })?;
-    let (dropped, old_cluster) = restore::dropped_members(plan, &stored.decided()).unzip();
-    findings.splice(0..0, dropped.into_iter().chain(other_owner));
-    let start = restore::start_with_quota(
-        plan,
-        &options.plan,
-        &outcome,
-        known.members.unwrap_or(&old),
-        known.quota_bytes,
-    );
     let removed = Removed {
         records: outcome.records_removed,
         keys: outcome.cut.keys_dropped,
@@ -257,7 +223,7 @@ pub(crate) fn restore_input(
     };
     Ok(Restored {
         dry_run: options.dry_run,
-        restored: data_dirs(plan, start),
+        restored: handover.data_dirs(&outcome),
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
@@ -273,59 +239,11 @@ pub(crate) fn restore_input(
         planned: Planned::new(outcome.files, outcome.space),
         findings,
         owner: plan.effective_owner(),
-        old_cluster,
+        old_cluster: handover.old_cluster,
         db_bytes: outcome.db_bytes,
         is_unraised_kubernetes: is_unraised_kubernetes.get(),
         state,
     })
-}
-
-/// Whether a verified store has the objects that an API server writes first. Few clusters ever change them all, so they stay among
-/// the oldest records, and a restore need not read the others twice.
-fn is_kubernetes(store: &Store<'_>) -> Result<bool, Error> {
-    const OLDEST: usize = 5000;
-    const FIRST: [&[u8]; 3] = [
-        b"/namespaces/default",
-        b"/namespaces/kube-public",
-        b"/priorityclasses/system-node-critical",
-    ];
-    let parts = store.bucket(bucket::KEY)?.map(|keys| keys.subtrees(1)).unwrap_or_default();
-    let oldest = parts.iter().flat_map(|part| part.items().flatten()).take(OLDEST);
-    let mut records = oldest.filter_map(|item| Record::decode(&item).ok());
-    Ok(records.any(|record| FIRST.iter().any(|end| record.kv.key.ends_with(end))))
-}
-
-/// Refuses to make one member of several old ones. `--initial-cluster` gives all URLs with the same name to one member,
-/// but the nodes of the old members would each start a cluster of their own with its data dir.
-fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
-    for member in &plan.cluster.members {
-        let is_own = |url: &String| member.peer_urls.contains(url);
-        // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same URLs.
-        let owners = old.iter().map(|one| &one.peer_urls).filter(|urls| urls.iter().any(is_own));
-        let owners = owners.collect::<std::collections::BTreeSet<_>>().len();
-        if owners > 1 {
-            let message = format!(
-                "{:?} has the URLs {} in the initial cluster, which belonged to {owners} members: give each its own name",
-                member.name,
-                member.peer_urls.join(" and "),
-            );
-            return Err(Cause::Option(message.into()).into());
-        }
-    }
-    Ok(())
-}
-
-/// Describes the data dirs of `plan`. `start` has the command line of each member, in the same order.
-pub(crate) fn data_dirs(plan: &Plan, start: Vec<Vec<String>>) -> Vec<DataDir> {
-    let members = plan.members.iter().zip(start);
-    let data_dirs = members.map(|(one, start)| DataDir {
-        name: one.member.name.clone(),
-        member_id: one.member.id,
-        data_dir: one.data_dir.clone(),
-        wal_dir: one.wal_dir(),
-        start,
-    });
-    data_dirs.collect()
 }
 
 fn orphan_leases(plan: &Plan, keys: Vec<Orphan>) -> Option<OrphanLeases> {

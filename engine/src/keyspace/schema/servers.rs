@@ -45,7 +45,7 @@ impl Server {
     }
 
     /// Major and minor version.
-    fn line(self) -> (u64, u64) {
+    pub(crate) fn line(self) -> (u64, u64) {
         match self {
             Server::V3_4 => (3, 4),
             Server::V3_5 => (3, 5),

@@ -6,7 +6,9 @@ use super::Error;
 use crate::{
     base::raw::Raw,
     keyspace::rewrite::Records,
-    keyspace::schema::{MetaRecords, SETTINGS, Store, auth, bucket, meta::Version},
+    keyspace::schema::{
+        MetaRecords, SETTINGS, Store, auth, bucket, meta::Version, servers::Server,
+    },
 };
 
 /// A release line of etcd, from 3.4 to 3.7. It is parsed from a text such as `3.6`, `3.6.16` or `v3.6.5-0`.
@@ -16,7 +18,6 @@ pub struct ReleaseLine {
 }
 
 impl ReleaseLine {
-    const OLDEST: Self = Self { minor: 4 };
     const NEWEST: Self = Self { minor: 7 };
 
     fn is_before(self, version: &str) -> bool {
@@ -66,13 +67,8 @@ impl FromStr for ReleaseLine {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let number = text.strip_prefix('v').unwrap_or(text);
-        Version::parse(number)
-            .or_else(|| Version::parse(&format!("{number}.0")))
-            .filter(|it| it.major == 3)
-            .filter(|it| (Self::OLDEST.minor..=Self::NEWEST.minor).contains(&it.minor))
-            .map(|it| Self { minor: it.minor })
-            .ok_or(Error::UnknownRelease)
+        let (_, minor) = Server::of_version(text).ok_or(Error::UnknownRelease)?.line();
+        Ok(Self { minor })
     }
 }
 

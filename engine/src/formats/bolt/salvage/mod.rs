@@ -9,6 +9,7 @@
 //! longer than others of the same size.
 
 mod found;
+mod page_size;
 mod pages;
 mod scan;
 mod walk;

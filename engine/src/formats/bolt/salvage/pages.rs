@@ -7,13 +7,12 @@ use super::{
         page::PageHeader,
     },
     found::{Found, element, table_end},
+    page_size::{Guess, USUAL, guess},
 };
 use crate::base::raw::Raw;
 
 /// Maximum length of the element table of a leaf that no tree reaches, in bytes. bbolt splits leaves at about one page.
 const TABLE: usize = 64 << 10;
-/// How many pages are checked to determine the page size.
-const VOTERS: u64 = 1 << 16;
 
 /// How the page size was determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +21,7 @@ pub enum Sizing {
     Meta,
     /// By the page ids: most pages carry their own number if the size is right.
     Voted,
-    /// Not at all: this is the most common size.
+    /// Not at all: this is the most common size, or a step that reaches the pages in the image of a disk.
     Assumed,
 }
 
@@ -44,7 +43,8 @@ const CONTESTED: usize = 256;
 pub struct Pages<'a> {
     file: Raw<'a>,
     page_size: usize,
-    sizing: Sizing,
+    /// `None` if a meta gives the page size.
+    guess: Option<Guess>,
     /// The valid metas, the newer first.
     metas: Vec<Meta>,
 }
@@ -114,31 +114,31 @@ impl<'a> Pages<'a> {
     /// Accepts any bytes. The page size comes from a valid meta, or else from the page ids in the headers.
     pub fn open(bytes: &'a [u8]) -> Self {
         let file = Raw::new(bytes);
-        if let Ok(chosen) = meta::choose(file) {
+        // Meta 0 of a db that begins one page into the file passes for meta 1.
+        let is_shifted = |size: u32| {
+            header_at(file, size as usize, PageId(1)).is_some_and(|header| header.id == 0)
+                && matches!(guess(file), Guess::Displaced(_))
+        };
+        if let Ok(chosen) = meta::choose(file)
+            && (chosen.slots.iter().all(Result::is_ok) || !is_shifted(chosen.active.page_size))
+        {
             let mut metas: Vec<Meta> =
                 chosen.slots.iter().filter_map(|slot| slot.as_ref().ok()).copied().collect();
             metas.sort_by_key(|meta| (std::cmp::Reverse(meta.txid), meta.slot));
             let page_size = chosen.active.page_size as usize;
-            return Self { file, page_size, sizing: Sizing::Meta, metas };
+            return Self { file, page_size, guess: None, metas };
         }
-        let sizes = (9..=16).map(|shift| 1_usize << shift);
-        let votes = |size: usize| {
-            let votes = (1..VOTERS).take_while(|id| *id < file.len() as u64 / size as u64);
-            votes
-                .filter(|id| {
-                    header_at(file, size, PageId(*id))
-                        .is_some_and(|header| header.id == *id && header.flags.is_known())
-                })
-                .count()
+        let guess = guess(file);
+        let page_size = match guess {
+            Guess::InPlace(size) | Guess::Displaced(size) => size,
+            Guess::Unknown | Guess::Nothing => USUAL,
         };
-        let best = sizes
-            .map(|size| (votes(size), size))
-            .max_by_key(|(votes, size)| (*votes, std::cmp::Reverse(*size)));
-        let (page_size, sizing) = match best {
-            Some((1.., size)) => (size, Sizing::Voted),
-            _ => (4096, Sizing::Assumed),
-        };
-        Self { file, page_size, sizing, metas: Vec::new() }
+        Self { file, page_size, guess: Some(guess), metas: Vec::new() }
+    }
+
+    /// Whether a database may lie somewhere within the file, as in the image of a disk.
+    pub(crate) fn may_be_image(&self) -> bool {
+        matches!(self.guess, Some(Guess::Displaced(_) | Guess::Unknown))
     }
 
     /// The page size in bytes.
@@ -148,7 +148,11 @@ impl<'a> Pages<'a> {
 
     /// How the page size was determined.
     pub fn sizing(&self) -> Sizing {
-        self.sizing
+        match self.guess {
+            None => Sizing::Meta,
+            Some(Guess::InPlace(_)) => Sizing::Voted,
+            Some(_) => Sizing::Assumed,
+        }
     }
 
     /// The valid metas, the newer first.
@@ -247,6 +251,10 @@ impl<'a> Pages<'a> {
     /// Recognises `page`, which a tree refers to, by its content. Returns `None` if it is not a tree page. `below` is
     /// the first page number that cannot belong to it.
     pub fn node(&self, page: PageId, below: u64) -> Option<NodeAt<'a>> {
+        // Among displaced pages, a reference leads to a wrong one, whose keys may well fit.
+        if matches!(self.guess, Some(Guess::Displaced(_))) {
+            return None;
+        }
         let header = self.header(page)?;
         let own_id = header.id == page.0;
         let room = below.saturating_sub(page.0).max(1);

@@ -47,6 +47,12 @@ pub struct Salvaged {
     pub cluster_id: Option<ClusterId>,
     /// The members that got a data dir.
     pub restored: Vec<DataDir>,
+    /// If the input has more voters than the new cluster has members: these voters, as `name=url,…`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_cluster: Option<String>,
+    /// Whether the data dirs have the store of a Kubernetes cluster, and its revision was not raised.
+    #[serde(skip)]
+    pub is_unraised_kubernetes: bool,
     /// How much of the saved state is known to be committed.
     #[serde(flatten)]
     pub committed: Committed,
@@ -113,6 +119,8 @@ pub(super) struct Made {
     pub(super) kind: &'static str,
     pub(super) cluster_id: Option<ClusterId>,
     pub(super) restored: Vec<DataDir>,
+    pub(super) old_cluster: Option<String>,
+    pub(super) is_unraised_kubernetes: bool,
     /// Latest and compacted revision of the data dirs, if they differ from those of the saved db.
     pub(super) revisions: Option<(i64, i64)>,
     pub(super) planned: Planned,
@@ -148,6 +156,8 @@ impl Salvaged {
             wal,
             cluster_id: made.cluster_id,
             restored: made.restored,
+            old_cluster: made.old_cluster,
+            is_unraised_kubernetes: made.is_unraised_kubernetes,
             committed: committed.unwrap_or(all),
             planned: made.planned,
             findings,

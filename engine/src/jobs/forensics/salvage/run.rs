@@ -24,10 +24,10 @@ use crate::{
     input::{archive::Unpacking, member, replay::Commit},
     jobs::{
         Input, Planned,
-        recovery::restore::data_dirs,
+        recovery::restore::{Handover, Known, old_wal_dir},
         writing::{file_or_object, restore_error},
     },
-    keyspace::schema::{Store, members},
+    keyspace::schema::Store,
     keyspace::snapshot::{Digest, Trailer},
     recovery::restore::{self, Prepared},
 };
@@ -247,7 +247,14 @@ impl Salvaging<'_> {
         // The older records of a doubtful key are evidence, so only a server may compact them.
         let plan = &mut plan.clone();
         plan.contents.keep_history = true;
-        let prepared = Prepared::new(plan, &db, self.progress).map_err(restore_error)?;
+        let store = Store::new(db);
+        let reading = member::Options {
+            wal_dir: self.options.wal_dir.clone(),
+            ..member::Options::new(self.options.access)
+        };
+        let handover =
+            Handover::new((self.input, &reading), &store, (plan, options), &Known::default())?;
+        let prepared = Prepared::new(plan, store.db(), self.progress).map_err(restore_error)?;
         let outcome = if self.options.dry_run {
             prepared.outcome(self.progress)?
         } else {
@@ -255,13 +262,14 @@ impl Salvaging<'_> {
             self.input.settle()?;
             written.publish(self.progress)?
         };
-        let store = Store::new(db);
-        let findings = restore::warnings(&store, plan, &outcome, None)?;
-        let start = restore::start(plan, options, &outcome, &members::members(&store)?.records);
+        let (mut findings, restored) = (handover.warnings(&outcome)?, handover.data_dirs(&outcome));
+        findings.extend(old_wal_dir(reading.wal_dir.as_deref(), &restored));
         Ok(Made {
             kind: "data-dir",
             cluster_id: Some(plan.cluster.id),
-            restored: data_dirs(plan, start),
+            restored,
+            is_unraised_kubernetes: handover.is_unraised_kubernetes()?,
+            old_cluster: handover.old_cluster,
             revisions: Some((outcome.revision, outcome.compact_revision)),
             planned: Planned::new(outcome.files, planned.space),
             findings,
