@@ -10,8 +10,8 @@ pub struct Line {
 
 impl Line {
     pub fn new(bytes: &[u8]) -> Self {
-        // JSON escapes quotes, once for each layer. Zeros come from UTF-16.
-        let text = String::from_utf8_lossy(bytes).replace("\\u0027", "'").replace(['\\', '\0'], "");
+        // JSON escapes quotes, once for each layer.
+        let text = String::from_utf8_lossy(bytes).replace("\\u0027", "'").replace('\\', "");
         let text = text.replace(['‘', '’'], "'").replace(['“', '”'], "\"");
         let text = Vec::from_iter(text.split_whitespace()).join(" ").to_ascii_lowercase();
         let mut followers = [0; 256];

@@ -5,7 +5,7 @@ use std::{
     cmp::Reverse,
     collections::BTreeMap,
     fs::File,
-    io::{self, BufRead, BufReader, Read as _},
+    io::{self, BufRead, BufReader},
     path::Path,
 };
 
@@ -23,8 +23,8 @@ use crate::{
     output::{self, Table, wrapped},
 };
 
-/// A longer line is searched in pieces of this size.
-const PIECE_BYTES: u64 = 1 << 20;
+/// etcd can quote a request of 1.5 MiB in a line, with four bytes for each.
+const LINE_BYTES: usize = 8 << 20;
 /// How much of a file is looked at to tell whether it is text.
 const HEAD_BYTES: usize = 64;
 /// A line without a mark of its program takes that of a line at most this far away.
@@ -78,7 +78,7 @@ pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
             !log.fill_buf()?.iter().take(HEAD_BYTES).any(|byte| (1..=8).contains(byte)),
             "this is not text; unpack a compressed log, or give a backup to `etcdsnap verify`"
         );
-        Ok(search(log)?)
+        search(log)
     };
     answer(format, &read().with_context(|| path.display().to_string())?)
 }
@@ -92,23 +92,52 @@ pub fn all(format: Format) -> Result<String> {
 }
 
 /// Returns the messages, the latest first: a long log also has troubles that are over. Symptoms follow all others.
-fn search(mut log: impl BufRead) -> io::Result<Vec<Seen>> {
+fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
     let signs = Vec::from_iter(messages::all().flat_map(|message| {
         let all = message.variants.iter().chain([&message.text]);
         all.map(move |sign| (message, Vec::from_iter(sign.split('…').map(str::to_ascii_lowercase))))
     }));
-    let (mut tally, mut piece, mut number) = (Tally::default(), Vec::new(), 1);
-    while log.by_ref().take(PIECE_BYTES).read_until(b'\n', &mut piece)? > 0 {
-        let line = Line::new(&piece);
+    let (mut tally, mut bytes, mut number, mut last_end) = (Tally::default(), Vec::new(), 0, 0);
+    while let Some(end) = next_line(&mut log, &mut bytes)? {
+        if std::mem::replace(&mut last_end, end) == b'\r' && bytes.is_empty() {
+            continue;
+        }
+        number += 1;
+        ensure!(
+            bytes.len() <= LINE_BYTES,
+            "line {number} is longer than {} MiB; if this is a log, shorten its lines with `cut -b -100000`",
+            LINE_BYTES >> 20
+        );
+        let line = Line::new(&bytes);
         let found = signs.iter().find(|(_, parts)| line.has(parts));
         tally.read(&line, number, found.map(|(message, _)| *message));
-        number += u64::from(piece.ends_with(b"\n"));
-        piece.clear();
     }
     tally.settle(None);
     let mut seen = Vec::from_iter(messages::all().filter_map(|one| tally.seen.remove(one.id)));
     seen.sort_by_key(|seen| Reverse((!seen.message.is_symptom()).then_some(seen.last_line)));
     Ok(seen)
+}
+
+/// Reads up to a CR or LF, and returns that byte. Stops early in a line that is too long.
+fn next_line(log: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<Option<u8>> {
+    line.clear();
+    loop {
+        let bytes = match log.fill_buf() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            bytes => bytes?,
+        };
+        if bytes.is_empty() || line.len() > LINE_BYTES {
+            return Ok((!line.is_empty()).then_some(b'\n'));
+        }
+        let text = bytes.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
+        // Zeros come from UTF-16, and from the hole in a log that was truncated while it was open.
+        line.extend(text.iter().filter(|byte| **byte != 0));
+        let (len, end) = (text.len(), bytes.get(text.len()).copied());
+        log.consume(len + usize::from(end.is_some()));
+        if end.is_some() {
+            return Ok(end);
+        }
+    }
 }
 
 /// Counts messages, each in the meaning that it has for the program that printed it.

@@ -16,21 +16,28 @@ pub fn describe(bytes: &[u8]) -> Option<String> {
     kind::Kind::of(bytes).map(|kind| kind.to_string())
 }
 
-/// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark.
+/// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark. A bare CR becomes LF.
 pub(crate) fn text(bytes: &[u8]) -> Option<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit))).ok()
     };
-    match bytes {
+    let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    }
+    };
+    text.as_deref().map(without_bare_returns)
+}
+
+/// systemd and YAML end a line at a CR. For systemd, LF CR is one line end.
+fn without_bare_returns(text: &str) -> String {
+    let parts = text.split("\r\n").map(|part| part.replace("\n\r", "\n").replace('\r', "\n"));
+    Vec::from_iter(parts).join("\r\n")
 }
 
 /// Like [`text`], for a file in which a comment in another encoding does no harm.
 pub(crate) fn lossy_text(bytes: &[u8]) -> String {
-    text(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())
+    text(bytes).unwrap_or_else(|| without_bare_returns(&String::from_utf8_lossy(bytes)))
 }
 
 /// Removes what nobody sees at the ends of `line`: blanks, and the characters without width that come with pasted text.
@@ -43,8 +50,6 @@ pub(crate) fn trimmed(line: &str) -> &str {
 
 /// Returns the trimmed lines that are neither empty nor comments, with their numbers from 1.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = (1..).zip(text.lines());
-    let lines =
-        lines.flat_map(|(number, line)| line.split('\r').map(move |part| (number, trimmed(part))));
+    let lines = (1..).zip(text.lines().map(trimmed));
     lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }

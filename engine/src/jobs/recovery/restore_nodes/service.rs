@@ -92,8 +92,12 @@ fn read_unit(
         return Err(refused(format!("systemd loads {} instead: give that unit", loaded.display())));
     }
     let root = installed.or(site.root());
+    let mut len_bytes = text.len();
     for drop_in in systemd::drop_ins(path, name, root)? {
         let more = small_text(&drop_in, Wanted::Named)?;
+        len_bytes += more.len();
+        Service::limit("the unit and its drop-ins", len_bytes)
+            .map_err(|error| refused(error.to_string()))?;
         if Kind::of(&more) == Some(Kind::Unit) {
             text += &format!("\n\n# From {drop_in:?}\n{more}");
         }
@@ -128,8 +132,15 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
     };
     let mut files = paths.iter().filter(|path| !path.is_dir()).peekable();
     let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
-    let texts: Result<Vec<_>, _> = files.map(|file| small_text(file, Wanted::Named)).collect();
-    Ok((first, texts.map_err(|error| io::Error::other(error.cause().to_string()))?.join("\n\n")))
+    let (mut texts, mut len_bytes) = (Vec::new(), 0);
+    for file in files {
+        let text = small_text(file, Wanted::Named)
+            .map_err(|error| io::Error::other(error.cause().to_string()))?;
+        len_bytes += text.len();
+        Service::limit("the files that match", len_bytes).map_err(io::Error::other)?;
+        texts.push(text);
+    }
+    Ok((first, texts.join("\n\n")))
 }
 
 /// Gives `node` its new directories, and the copies of its files. `members` are those of a cluster of several.

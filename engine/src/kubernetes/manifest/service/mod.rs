@@ -111,6 +111,16 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    /// Refuses `what` if it has grown to more than 2 MiB, which is what Linux usually allows a program's arguments and variables.
+    pub(crate) fn limit(what: &str, len_bytes: usize) -> Result<(), Error> {
+        if len_bytes <= 2 << 20 {
+            return Ok(());
+        }
+        let problem =
+            format!("{what} have more than 2 MiB: give a copy with only the settings of etcd");
+        Err(Error::Service { problem })
+    }
+
     /// Reads `text`, the file at `path`. The text of a unit includes its drop-ins.
     pub(crate) fn parse(
         kind: Kind,

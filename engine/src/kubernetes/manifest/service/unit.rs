@@ -4,6 +4,9 @@ use std::{ops::Range, path::Path};
 
 use super::{Error, File, Kind, Machine, Service, Variable, named_file, syntax};
 
+const MOST_ENV_FILES: usize = 100;
+const EXPANDED: &str = "the variables that ExecStart expands";
+
 /// What a unit says about etcd, besides its variables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
@@ -81,12 +84,20 @@ impl Service {
                 _ => {}
             }
         }
+        if env_files.len() > MOST_ENV_FILES {
+            let problem = format!(
+                "the unit names more than {MOST_ENV_FILES} env files: give a copy with only those of etcd"
+            );
+            return Err(Error::Service { problem });
+        }
         // Env files override the unit's own variables, wherever they stand.
         for (named, place) in env_files {
             match named_file(&file.path, Path::new(named.trim_start_matches('-')), machine) {
                 Ok((path, text)) => {
                     self.read_variables(self.files.len(), &path, &text);
                     self.files.push(File { kind: Kind::Env, path, text, named_at: Some(place) });
+                    let len_bytes = self.files.iter().map(|file| file.text.len()).sum();
+                    Self::limit("the unit and its env files", len_bytes)?;
                 }
                 Err(Error::Named { problem, .. })
                     if problem.is_empty() && named.starts_with('-') =>
@@ -104,7 +115,7 @@ impl Service {
             if self
                 .variables
                 .get(name)
-                .is_some_and(|it| word == name || word == format!("{name}={}", it.value))
+                .is_some_and(|it| word == name || word.split_once('=') == Some((name, &it.value)))
             {
                 self.variables.remove(name);
             }
@@ -121,18 +132,21 @@ impl Service {
         }
         program.clone_into(&mut unit.program);
         unit.end = words.last().map_or(0, |(_, place)| place.end);
-        let mut arguments = Vec::new();
+        let (mut arguments, mut expanded_bytes) = (Vec::new(), 0);
         for (word, place) in words.into_iter().skip(1) {
             match word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
                 Some(name) => {
                     let value = self.variables.get(name).map_or("", |variable| &variable.value);
+                    expanded_bytes += value.len();
+                    Self::limit(EXPANDED, expanded_bytes)?;
                     arguments.extend(
                         syntax::words(value, 0..value.len())
                             .into_iter()
                             .map(|(word, _)| (word, None)),
                     );
                 }
-                None => arguments.push((self.expanded(&filled(&word)?), Some(place))),
+                None => arguments
+                    .push((self.expanded(&filled(&word)?, &mut expanded_bytes)?, Some(place))),
             }
         }
         unit.flags = flags(arguments);
@@ -140,16 +154,19 @@ impl Service {
         Ok(())
     }
 
-    /// Replaces each `${NAME}` in `word`.
-    fn expanded(&mut self, word: &str) -> String {
+    /// Replaces each `${NAME}` in `word`, and adds the lengths of the values to `total_bytes`.
+    fn expanded(&mut self, word: &str, total_bytes: &mut usize) -> Result<String, Error> {
         let mut parts = word.split("${");
         let first = parts.next().unwrap_or_default().to_owned();
-        parts.fold(first, |text, part| {
+        parts.try_fold(first, |text, part| {
             let (name, rest) = part.split_once('}').unwrap_or(("", part));
             if !self.variables.contains_key(name) {
                 self.doubts.push(format!("no file sets ${{{name}}}, which is read as empty"));
             }
-            text + self.variables.get(name).map_or("", |variable| &variable.value) + rest
+            let value = self.variables.get(name).map_or("", |variable| &variable.value);
+            *total_bytes += value.len();
+            Self::limit(EXPANDED, *total_bytes)?;
+            Ok(text + value + rest)
         })
     }
 }
