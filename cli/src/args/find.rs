@@ -22,7 +22,7 @@ Example:
 pub struct Find {
     /// A data dir, a member dir, a db file, a snapshot, a continuous archive, or a folder of backups.
     pub path: PathBuf,
-    /// A regular expression. Put -- before one that begins with a dash.
+    /// A regular expression, or one on each line. Put -- before one that begins with a dash.
     pub pattern: String,
     /// PATTERN is plain text.
     #[arg(short = 'F', long)]

@@ -60,6 +60,11 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
                 "warning: {name} has a lower revision than the backup before it: the cluster was restored, or the times of the files are wrong"
             ));
         }
+        if backup.has_new_members {
+            context.warn(&format!(
+                "note: {name} has other members than the backups before it; it is taken for the same cluster after a recovery"
+            ));
+        }
     }
     let read = traced.backups.iter().filter(|it| it.gap.is_none()).count();
     let backups = counted(read as u64, "backup", "backups");
@@ -81,7 +86,8 @@ pub struct Words<'w, T> {
     pub details: &'w dyn Fn(&T) -> Vec<String>,
     /// Whether the key space of its backup has this version.
     pub is_restorable: fn(&T) -> bool,
-    /// Whether a key that is gone may still exist, with another value.
+    /// Whether a key that is gone may still exist, with another value. Only a deletion then has an undo: a search is often
+    /// for a password that was replaced on purpose.
     pub may_exist: bool,
     pub encryption_config: Option<&'w Path>,
     pub etcd_prefix: Option<&'w str>,
@@ -176,6 +182,9 @@ fn rows<'r, T>(backups: &'r [Backup], trace: &Trace<T>, words: &Words<'_, T>) ->
     let newest = backups
         .iter()
         .rposition(|it| it.time.is_some() && it.cluster.is_none_or(|own| own == trace.cluster));
+    // A cluster that only begins afterwards may have replaced this one.
+    let highest = |backups: &[Backup]| backups.iter().filter_map(|it| it.cluster).max();
+    let newest = newest.filter(|at| backups.get(..=*at).and_then(highest) == highest(backups));
     let mut events = Vec::new();
     for (at, version) in trace.versions.iter().enumerate() {
         let event = match version.change {
@@ -217,7 +226,10 @@ fn undo<T>(
     trace: &Trace<T>,
     words: &Words<'_, T>,
 ) -> Option<String> {
-    let is_gone = trace.versions.last()?.gone.is_some();
+    if words.may_exist && !trace.is_deleted {
+        return None;
+    }
+    let is_gone = trace.is_deleted || trace.versions.last()?.gone.is_some();
     let version = restorable(trace, words)?;
     let path = shell::operand(&backups[version.last].path).into_owned();
     let flag = |name: &str, value: &OsStr| [OsString::from(name), value.to_owned()];
@@ -227,7 +239,7 @@ fn undo<T>(
     let Some(object) = &trace.object else {
         let key = flag("--prefix", OsStr::from_bytes(&trace.key.0));
         let line = shell::line([path].into_iter().chain(key).chain(flags));
-        let overwrite = if words.may_exist || !is_gone { " --overwrite" } else { "" };
+        let overwrite = if is_gone { "" } else { " --overwrite" };
         return Some(format!("etcdsnap put-back {line} --exact{overwrite} --endpoints URL"));
     };
     let mut line = vec![path, format!("{}/{}", object.resource, object.name).into()];
@@ -237,11 +249,7 @@ fn undo<T>(
     line.extend(keys.iter().flat_map(|it| flag("--encryption-config", &shell::operand(it))));
     line.extend(words.etcd_prefix.iter().flat_map(|it| flag("--etcd-prefix", it.as_ref())));
     // `apply` would keep the fields that a bad change has added.
-    let verb = match (words.may_exist, is_gone) {
-        (true, _) => "apply --server-side --force-conflicts",
-        (false, true) => "create",
-        (false, false) => "replace",
-    };
+    let verb = if is_gone { "create" } else { "replace" };
     Some(format!(
         "etcdsnap kube get {} --clean | kubectl {verb} -f -",
         shell::line(line.into_iter().chain(flags))

@@ -59,7 +59,9 @@ fn week(dir: &Path) -> Result<()> {
         0,
         "appeared tue.db.gz, last seen tue.db.gz, no match wed.zst",
     )?;
-    ensure!(undo(&desk, &matched, "a key")? == "first\n");
+    ensure!(!matched.contains("undo:"), "{matched}");
+    let deleted = desk.ok("$CTL del 'a key'; etcdsnap find b second")?;
+    ensure!(undo(&desk, &deleted, "a key")? == "second\n");
     desk.expect(
         "etcdsnap history b brief",
         0,

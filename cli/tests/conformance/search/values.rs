@@ -27,6 +27,7 @@ fn packed(dir: &Path) -> Result<()> {
         printf 'needle\033]0;title\a \302\233 \342\200\256 \377' | $CTL put $'good/terminal\033[2J'
         $CTL put good/token "Bearer eyJhbGciOiJub25lIn0.$(printf '{"sub":"???needle"}' | basenc --base64url)"
         head -c 100M /dev/zero | gzip | gzip | $CTL put bomb
+        head -c 2M /dev/zero | gzip | $CTL put steep
         seq 1000 | gzip > whole; head -c 200 whole | $CTL put cut
         seq 1000 | zstd | $CTL put foreign
         echo needle > deep; for n in $(seq 30); do gzip -n deep; mv deep.gz deep; done; $CTL put deep < deep"#)?;
@@ -56,6 +57,7 @@ fn packed(dir: &Path) -> Result<()> {
     }
     for (name, reason) in [
         ("bomb", "too large"),
+        ("steep", "too large"),
         ("cut", "damaged gzip"),
         ("foreign", "zstd"),
         ("deep", "packed more"),

@@ -9,6 +9,7 @@ mod encoded;
 mod hit;
 mod loose;
 mod packed;
+mod pasted;
 mod pattern;
 mod walk;
 

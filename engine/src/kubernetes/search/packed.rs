@@ -6,6 +6,11 @@ use flate2::bufread::GzDecoder;
 
 use crate::kubernetes::kube::certs::Certificate;
 
+/// How far gzip may expand what it has read so far, beyond [`STEP_BYTES`]. A bomb reaches 1,000.
+const RATIO: usize = 100;
+const STEP_BYTES: usize = 256 << 10;
+pub(super) const TOO_LARGE: &str = "too large when unpacked";
+
 /// Content whose bytes do not show its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Packing {
@@ -31,17 +36,27 @@ impl Packing {
     }
 }
 
-/// Unpacks up to `most` bytes, and says whether they were sound.
-pub(super) fn gunzip(mut bytes: &[u8], most: usize) -> (Vec<u8>, bool) {
-    let mut plain = Vec::new();
+/// Unpacks up to `most` bytes. Also says why it stopped before that, unless it reached the end.
+pub(super) fn gunzip(packed: &[u8], most: usize) -> (Vec<u8>, Option<&'static str>) {
+    let (mut plain, mut rest) = (Vec::new(), packed);
     // Unlike `MultiGzDecoder`, this accepts other bytes after the last member.
-    while plain.len() < most && Packing::of(bytes) == Some(Packing::Gzip) {
-        let room = (most - plain.len()) as u64;
-        if GzDecoder::new(&mut bytes).take(room).read_to_end(&mut plain).is_err() {
-            return (plain, false);
+    while plain.len() < most && Packing::of(rest) == Some(Packing::Gzip) {
+        let mut member = GzDecoder::new(rest);
+        loop {
+            let room = (most - plain.len()).min(STEP_BYTES) as u64;
+            let read = member.by_ref().take(room).read_to_end(&mut plain);
+            rest = *member.get_ref();
+            let is_bomb =
+                plain.len().saturating_sub(STEP_BYTES) / RATIO > packed.len() - rest.len();
+            match read {
+                Err(_) => return (plain, Some("damaged gzip")),
+                Ok(0) => break,
+                Ok(_) if is_bomb => return (plain, Some(TOO_LARGE)),
+                Ok(_) => {}
+            }
         }
     }
-    (plain, true)
+    (plain, None)
 }
 
 /// The role of a name in a certificate, and the name.

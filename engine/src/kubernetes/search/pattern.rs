@@ -2,18 +2,26 @@
 
 use memchr::memmem;
 use regex::bytes::{Regex, RegexBuilder};
-use regex_syntax::ParserBuilder;
+use regex_syntax::{ParserBuilder, hir::Hir};
 
-use super::{encoded, loose, packed::Packing};
+use super::{encoded, loose, packed::Packing, pasted};
 use crate::kubernetes::kube::{Stored, field_names};
 
 /// In protobuf, the kind of a core object ends within so many bytes.
 const KIND_BYTES: usize = 20;
+const MOST_BYTES: usize = 64 << 10;
+/// A class such as `\w` takes kilobytes before the crate `regex` applies its own limit.
+const MOST_CLASSES: usize = 256;
+/// Loosening can make a pattern sixty times as long.
+const LOOSENED_BYTES: usize = 8 << 10;
+const DIVIDE: &str = "divide it into several searches";
 
-/// A regular expression. As in grep, `^` and `$` match at each line.
+/// Regular expressions, one on each line. As in grep, `^` and `$` match at each line.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     pub(super) exact: Regex,
+    /// For fields as kubectl prints them. `None` if no line looks like one.
+    pub(super) pasted: Option<Regex>,
     /// For stored bytes. `None` if it would be too large, so that every value is decoded.
     loose: Option<Regex>,
     pub(super) spells_number: bool,
@@ -23,24 +31,37 @@ pub(crate) struct Pattern {
 
 impl Pattern {
     /// # Errors
-    /// If `text` is no regular expression, or too large. The reason does not repeat it, because it may be a password.
+    /// If `text` is no regular expression, or too large. The message does not repeat it, because it may be a password.
     pub fn new(text: &str, is_fixed: bool, ignores_case: bool) -> Result<Self, String> {
-        let text = if is_fixed { regex::escape(text) } else { text.to_owned() };
-        let mut parser = ParserBuilder::new();
-        parser.utf8(false).multi_line(true).crlf(true).case_insensitive(ignores_case);
-        let hir = parser.build().parse(&text).map_err(|error| match error {
-            regex_syntax::Error::Parse(error) => error.kind().to_string(),
-            regex_syntax::Error::Translate(error) => error.kind().to_string(),
-            other => other.to_string(),
-        })?;
-        let mut builder = RegexBuilder::new(&text);
-        builder.multi_line(true).crlf(true).case_insensitive(ignores_case);
-        let exact = builder.build().map_err(|error| error.to_string())?;
+        if text.len() > MOST_BYTES {
+            return Err(format!("the pattern is longer than {} KiB: {DIVIDE}", MOST_BYTES >> 10));
+        }
+        if !is_fixed && count_classes(text) > MOST_CLASSES {
+            return Err(format!(
+                "the pattern has more than {MOST_CLASSES} classes of characters: {DIVIDE}"
+            ));
+        }
+        // A blank line in a list would match everything.
+        let mut lines = Vec::from_iter(text.split(['\n', '\r']).filter(|it| !it.trim().is_empty()));
+        lines.extend(lines.is_empty().then_some(text));
+        let parse = |line: &str| match is_fixed {
+            true => parse(&regex::escape(line), ignores_case),
+            false => parse(line, ignores_case),
+        };
+        let hir = Hir::alternation(lines.iter().copied().map(parse).collect::<Result<_, _>>()?);
+        let exact = compile(&lines, is_fixed, ignores_case)?;
+        // The indentation may be the operand of a repetition.
+        let core =
+            |line| pasted::core(line).map(|core| if parse(core).is_ok() { core } else { line });
+        let cores = Vec::from_iter(lines.iter().copied().filter_map(core));
+        let pasted =
+            (!cores.is_empty()).then(|| compile(&cores, is_fixed, ignores_case)).transpose()?;
         let spells_number = loose::spells_number(&hir);
         let mut words = field_names().iter().chain(&["apiVersion", "kind", "true", "false"]);
         let needs_decoding = spells_number || words.any(|word| exact.is_match(word.as_bytes()));
-        let loose = Regex::new(&loose::loosened(&hir).to_string()).ok();
-        Ok(Self { exact, loose, spells_number, needs_decoding })
+        let loose = (text.len() <= LOOSENED_BYTES).then(|| loose::loosened(&hir).to_string());
+        let loose = loose.and_then(|loose| Regex::new(&loose).ok());
+        Ok(Self { exact, pasted, loose, spells_number, needs_decoding })
     }
 
     /// False only if a search would find nothing, and leave nothing unopened.
@@ -49,6 +70,7 @@ impl Pattern {
         // Only Secrets and ConfigMaps have fields with arbitrary bytes.
         let is_opaque = match Stored::of(value) {
             Stored::Encrypted(_) | Stored::Cbor(_) => true,
+            Stored::Protobuf(_) | Stored::Json(_) if self.pasted.is_some() => true,
             Stored::Protobuf(message) => {
                 let head = message.get(..KIND_BYTES).unwrap_or(message);
                 self.needs_decoding || has(head, "Secret") || has(head, "ConfigMap")
@@ -62,4 +84,47 @@ impl Pattern {
             || self.loose.as_ref().is_none_or(|loose| loose.is_match(value))
             || self.exact.is_match(key)
     }
+}
+
+fn parse(line: &str, ignores_case: bool) -> Result<Hir, String> {
+    let mut parser = ParserBuilder::new();
+    parser.utf8(false).multi_line(true).crlf(true).case_insensitive(ignores_case);
+    parser.build().parse(line).map_err(|error| {
+        let reason = match error {
+            regex_syntax::Error::Parse(error) => error.kind().to_string(),
+            regex_syntax::Error::Translate(error) => error.kind().to_string(),
+            other => other.to_string(),
+        };
+        format!("the pattern is no regular expression: {reason}; put a backslash before the sign, or search for a fixed string")
+    })
+}
+
+/// Joins `lines`, each of which is valid alone.
+fn compile(lines: &[&str], is_fixed: bool, ignores_case: bool) -> Result<Regex, String> {
+    let part = |line: &&str| match lines.len() {
+        _ if is_fixed => regex::escape(line),
+        1 => (*line).to_owned(),
+        _ => format!("(?:{line})"),
+    };
+    let mut builder = RegexBuilder::new(&Vec::from_iter(lines.iter().map(part)).join("|"));
+    builder.multi_line(true).crlf(true).case_insensitive(ignores_case);
+    builder.build().map_err(|error| match error {
+        regex::Error::CompiledTooBig(limit) => {
+            format!(
+                "the pattern compiles to more than {} MiB: repeat less, or {DIVIDE}",
+                limit >> 20
+            )
+        }
+        _ => format!("the lines of the pattern cannot be joined: {DIVIDE}"),
+    })
+}
+
+/// Counts brackets, and escapes such as `\w` and `\pL`.
+fn count_classes(text: &str) -> usize {
+    let (mut bytes, mut count) = (text.bytes(), 0);
+    while let Some(byte) = bytes.next() {
+        let is_named = byte == b'\\' && bytes.next().is_some_and(|it| b"dDpPsSwW".contains(&it));
+        count += usize::from(is_named || byte == b'[');
+    }
+    count
 }

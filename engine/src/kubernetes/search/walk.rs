@@ -10,7 +10,8 @@ use super::{
     Hit, Pattern, Searched,
     encoded::{self, BASE64},
     hit::excerpt,
-    packed::{Packing, certificate, gunzip},
+    packed::{Packing, TOO_LARGE, certificate, gunzip},
+    pasted,
 };
 use crate::{
     base::{text::visible, time::Time},
@@ -143,7 +144,7 @@ impl<'w> Walk<'w> {
         let left = self.bytes_left;
         self.bytes_left = left.saturating_sub(len);
         if self.bytes_left == 0 {
-            self.unopened("too large when unpacked");
+            self.unopened(TOO_LARGE);
         }
         if left > 0 {
             self.step(name, |walk| {
@@ -185,7 +186,9 @@ impl<'w> Walk<'w> {
                         // Writing to a string cannot fail.
                         let _ = write!(walk.path, "[{at}]");
                     }
+                    let before = walk.matches;
                     walk.value(item);
+                    walk.printed(None, item, before);
                 });
             }),
             Value::Object(fields) => self.fields(fields),
@@ -208,13 +211,32 @@ impl<'w> Walk<'w> {
                     push_field(&mut walk.path, name);
                 }
                 walk.scope.is_binary |= name == if is_secret { "data" } else { "binaryData" };
+                let before = walk.matches;
                 walk.step("name", |walk| {
                     walk.scope.is_secret = walk.scope.has_secret_names;
                     walk.lines(name.as_bytes(), &[]);
                 });
                 walk.value(value);
+                walk.printed(Some(name), value, before);
             });
         }
+    }
+
+    /// Searches a field of an object as kubectl prints it, unless there are more matches than `before` it.
+    fn printed(&mut self, name: Option<&str>, value: &Value, before: usize) {
+        let is_due = self.scope.in_object && self.scope.layers == 0 && self.matches == before;
+        let Some(pattern) = self.pattern.pasted.as_ref().filter(|_| is_due) else { return };
+        let found = pasted::lines(name, value)
+            .iter()
+            .map(String::as_bytes)
+            .find_map(|line| Some(excerpt(line, pattern.find(line)?.range())));
+        let Some((text, _)) = found else { return };
+        if self.matches == MOST_HITS {
+            return self.unopened(format_args!("more than {MOST_HITS} matches"));
+        }
+        // The text may be the manifest of a Secret.
+        self.scope.is_secret |= value.as_str().is_some_and(|it| it.contains("\"Secret\""));
+        self.add(text, 0);
     }
 
     fn string(&mut self, text: &[u8]) {
@@ -231,11 +253,15 @@ impl<'w> Walk<'w> {
     fn content(&mut self, bytes: &[u8]) {
         match Packing::of(bytes) {
             Some(Packing::Gzip) => {
-                let (plain, is_sound) = gunzip(bytes, self.bytes_left);
-                if !is_sound {
-                    self.unopened("damaged gzip");
+                let (plain, stop) = gunzip(bytes, self.bytes_left);
+                if let Some(reason) = stop {
+                    self.unopened(reason);
                 }
                 self.layer("gzip", plain.len(), |walk| walk.content(&plain));
+                // A value can hold any number of bombs.
+                if stop == Some(TOO_LARGE) {
+                    self.bytes_left = 0;
+                }
             }
             Some(Packing::Der) => self.certificates(bytes),
             Some(Packing::Other(name)) => {

@@ -24,7 +24,7 @@ use crate::{
 pub struct Options {
     /// How the input is read.
     pub reading: member::Options,
-    /// A regular expression in the syntax of the crate `regex`.
+    /// A regular expression in the syntax of the crate `regex`. As in grep, each line is a pattern.
     pub pattern: String,
     /// Whether the pattern is plain text.
     pub fixed: bool,

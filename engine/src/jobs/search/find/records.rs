@@ -37,12 +37,7 @@ type Candidate<'a> = (Record<'a>, Place);
 impl<'f> Finder<'f> {
     pub fn new(options: &'f Options, progress: &'f dyn Progress) -> Result<Self, Error> {
         not_negative(options.revision)?;
-        let invalid = |reason| {
-            let message = format!(
-                "the pattern is no regular expression: {reason}; put a backslash before the sign, or search for a fixed string"
-            );
-            Error::new(Cause::Option(message.into()))
-        };
+        let invalid = |message: String| Error::new(Cause::Option(message.into()));
         let pattern =
             Pattern::new(&options.pattern, options.fixed, options.ignore_case).map_err(invalid)?;
         let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
@@ -86,6 +81,7 @@ impl<'f> Finder<'f> {
         report: &mut Report<'_>,
     ) -> Result<Vec<Candidate<'a>>, Error> {
         let index = KeyIndex::build(space.bucket(), revision, self.progress)?;
+        report.existing.retain(|key| !matches!(index.get(&key.0), Ok(None)));
         let has_values = !input.values().are_compressed();
         let lacks_namespace = AtomicBool::new(report.lacks_namespace);
         // Threads that share a pattern take a lock for each search.

@@ -30,6 +30,8 @@ pub(in crate::jobs) struct Report<'r> {
     unopened: BTreeMap<String, (u64, Option<KeyName>)>,
     /// The keys that were not searched completely.
     pub unknown: BTreeSet<KeyName>,
+    /// Keys that the caller asks about. The search removes those that do not exist.
+    pub existing: BTreeSet<KeyName>,
     pub count: u64,
     pub hidden: u64,
     /// Whether a namespace was chosen, and no key of it has been seen.
@@ -39,12 +41,13 @@ pub(in crate::jobs) struct Report<'r> {
 impl<'r> Report<'r> {
     pub fn new(options: &Options, push: &'r mut dyn FnMut(Match) -> io::Result<()>) -> Self {
         let listed = options.first_only.then(BTreeSet::new);
-        let (unopened, unknown) = Default::default();
+        let (unopened, unknown, existing) = Default::default();
         Self {
             push,
             listed,
             unopened,
             unknown,
+            existing,
             count: 0,
             hidden: 0,
             lacks_namespace: options.namespace.is_some(),

@@ -5,12 +5,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Backup, Onset, Shelf, Trace, Traced, Version};
+use super::{
+    Backup, Onset, Shelf, Trace, Traced, Version,
+    lineage::{Lineages, may_share},
+};
 use crate::{
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
-    input::member,
-    jobs::{Answered, Input, KeyName, find::Unopened, kube_history::ObjectName},
+    input::member::{self, Unpack},
+    jobs::{Answered, Input, KeyName, ask, find::Unopened, kube_history::ObjectName},
     keyspace::schema::{Store, members::members},
     keyspace::snapshot,
 };
@@ -22,6 +25,8 @@ pub(super) struct State<V> {
     pub keys: BTreeMap<KeyName, Seen<V>>,
     /// Keys that it may have, although `keys` lacks them.
     pub unknown: BTreeSet<KeyName>,
+    /// Keys of earlier backups that it has, whether or not they match a search.
+    pub existing: BTreeSet<KeyName>,
     pub unopened: Vec<Unopened>,
     pub lacks_namespace: bool,
     /// The backup, unless only its index was read.
@@ -34,6 +39,11 @@ pub(super) trait Content {
     fn is_encrypted(&self) -> bool {
         false
     }
+
+    /// Whether a client would read it, if it is the last one of its backup.
+    fn is_current(&self) -> bool {
+        true
+    }
 }
 
 /// One key in one backup.
@@ -45,8 +55,17 @@ pub(super) struct Seen<V> {
 
 impl<V> State<V> {
     pub fn new(revision: i64, members: BTreeSet<MemberId>) -> Self {
-        let (keys, unknown, unopened) = Default::default();
-        Self { revision, members, keys, unknown, unopened, lacks_namespace: false, input: None }
+        let (keys, unknown, existing, unopened) = Default::default();
+        Self {
+            revision,
+            members,
+            keys,
+            unknown,
+            existing,
+            unopened,
+            lacks_namespace: false,
+            input: None,
+        }
     }
 
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
@@ -59,61 +78,144 @@ impl<V> State<V> {
 /// Describes the content of a key, given the one before it. Returns `None` if both are the same.
 type Describe<'d, V, T> = &'d dyn Fn(&KeyName, Option<&V>, &V) -> Option<T>;
 
+/// Reads one backup.
+type Read<'r, V> = &'r dyn Fn(&Path, &member::Options) -> Result<Answered<State<V>>, Error>;
+
 /// Reads each backup of `shelf`. One that fails is a gap.
+///
+/// Only the end shows which clusters overlap, and which backups an undo would use. If that changes anything, all are read again.
 pub(super) fn follow<V: Content, T>(
     shelf: &Shelf,
     progress: &dyn Progress,
     read: impl Fn(&Path, &member::Options) -> Result<Answered<State<V>>, Error>,
     describe: Describe<'_, V, T>,
 ) -> Result<Traced<T>, Error> {
-    let (mut backups, mut clusters) = (Vec::new(), Vec::<Cluster<V, T>>::new());
-    for (at, (time, item)) in shelf.items.iter().enumerate() {
-        let path = &item.deltas().last().unwrap_or(&item.file).path;
-        let mut backup = Backup::unread(path.clone(), Some(*time));
-        let answered = read(&item.file.path, &item.reading(&shelf.options.reading));
-        match whole(answered.and_then(|it| checked(it, &clusters, describe, progress)))? {
-            Ok(mut state) => {
-                let place = clusters.iter().position(|it| it.has(&state)).unwrap_or(clusters.len());
-                clusters.extend((place == clusters.len()).then(|| Cluster::new(place + 1)));
-                let cluster = &mut clusters[place];
-                (backup.revision, backup.cluster) = (Some(state.revision), Some(cluster.number));
-                backup.goes_back = state.revision < cluster.revision;
-                backup.unopened = std::mem::take(&mut state.unopened);
-                backup.lacks_namespace = state.lacks_namespace;
-                cluster.add(at, state, describe);
+    let mut lineages = Lineages::new(shelf, progress);
+    let mut follower = Follower {
+        shelf,
+        progress,
+        read: &read,
+        describe,
+        members: shelf.members.iter().cloned().enumerate().collect(),
+        gaps: BTreeMap::new(),
+        checked: BTreeSet::new(),
+        checks_all: false,
+    };
+    loop {
+        let assumed = lineages.number(&follower.members);
+        let traced = follower.pass(&assumed)?;
+        let numbers = lineages.number(&follower.members);
+        progress.go_on()?;
+        if numbers.iter().all(|(backup, number)| assumed.get(backup) == Some(number)) {
+            if follower.has_sound_sources(&traced)? {
+                return Ok(traced);
             }
-            Err(why) => {
-                backup.gap = Some(why);
-                clusters.iter_mut().for_each(|cluster| cluster.unknown = None);
-            }
+            follower.checks_all = true;
         }
-        backups.push(backup);
     }
-    backups.extend(shelf.unread.iter().map(|(path, why)| Backup {
-        gap: Some((*why).to_owned()),
-        ..Backup::unread(path.clone(), None)
-    }));
-    let lives = clusters.into_iter().flat_map(|cluster| cluster.lives.into_values());
-    let traces = lives.map(|life| life.trace).filter(|it| !it.versions.is_empty()).collect();
-    let companions = shelf.companions.clone();
-    Ok(Traced { final_states_only: !shelf.options.past, backups, companions, traces })
 }
 
-/// Checks the SHA-256 of a backup in which keys are absent, gone or changed, because damage looks the same.
-fn checked<V: Content, T>(
-    mut read: Answered<State<V>>,
-    clusters: &[Cluster<V, T>],
-    describe: Describe<'_, V, T>,
-    progress: &dyn Progress,
-) -> Result<Answered<State<V>>, Error> {
-    let Some(input) = read.answer.input.take() else { return Ok(read) };
-    let state = &read.answer;
-    let cluster = clusters.iter().find(|it| it.has(state));
-    if state.keys.is_empty() || cluster.is_some_and(|it| it.loses_version(state, describe)) {
-        read.state.remarks.extend(input.digest_damage(progress)?);
-        input.settle()?;
+/// What is known about the backups, by their indexes.
+struct Follower<'f, V, T> {
+    shelf: &'f Shelf,
+    progress: &'f dyn Progress,
+    read: Read<'f, V>,
+    describe: Describe<'f, V, T>,
+    /// The members of each backup that is no gap.
+    members: BTreeMap<usize, BTreeSet<MemberId>>,
+    gaps: BTreeMap<usize, String>,
+    /// The backups whose SHA-256 needs no further check.
+    checked: BTreeSet<usize>,
+    checks_all: bool,
+}
+
+impl<V: Content, T> Follower<'_, V, T> {
+    /// `numbers` has the cluster of each backup that is no gap.
+    fn pass(&mut self, numbers: &BTreeMap<usize, usize>) -> Result<Traced<T>, Error> {
+        let shelf = self.shelf;
+        let (mut backups, mut clusters) = (Vec::new(), BTreeMap::new());
+        for (at, (time, item)) in shelf.items.iter().enumerate() {
+            let path = &item.deltas().last().unwrap_or(&item.file).path;
+            let mut backup = Backup::unread(path.clone(), Some(*time));
+            if let Some(&number) = numbers.get(&at) {
+                let cluster = clusters.entry(number).or_insert_with(|| Cluster::new(number));
+                let answered = (self.read)(&item.file.path, &item.reading(&shelf.options.reading));
+                match whole(answered.and_then(|it| self.check(at, it, cluster)))? {
+                    Ok(mut state) => {
+                        (backup.revision, backup.cluster) = (Some(state.revision), Some(number));
+                        backup.goes_back = state.revision < cluster.revision;
+                        backup.has_new_members = !may_share(&cluster.members, &state.members);
+                        backup.unopened = std::mem::take(&mut state.unopened);
+                        backup.lacks_namespace = state.lacks_namespace;
+                        self.members.insert(at, state.members.clone());
+                        cluster.add(at, state, self.describe);
+                    }
+                    Err(why) => self.add_gap(at, why),
+                }
+            }
+            backup.gap = self.gaps.get(&at).cloned();
+            if backup.gap.is_some() {
+                clusters.values_mut().for_each(|cluster| cluster.unknown = None);
+            }
+            backups.push(backup);
+        }
+        backups.extend(shelf.unread.iter().map(|(path, why)| Backup {
+            gap: Some((*why).to_owned()),
+            ..Backup::unread(path.clone(), None)
+        }));
+        let lives = clusters.into_values().flat_map(|cluster| cluster.lives.into_values());
+        let traces = lives.map(|life| life.trace).filter(|it| !it.versions.is_empty()).collect();
+        let companions = shelf.companions.clone();
+        Ok(Traced { final_states_only: !shelf.options.past, backups, companions, traces })
     }
-    Ok(read)
+
+    fn add_gap(&mut self, backup: usize, why: String) {
+        self.members.remove(&backup);
+        self.gaps.insert(backup, why);
+    }
+
+    /// Checks the SHA-256 of a backup in which keys are absent, gone or changed, because damage looks the same.
+    fn check(
+        &mut self,
+        backup: usize,
+        mut read: Answered<State<V>>,
+        cluster: &Cluster<V, T>,
+    ) -> Result<Answered<State<V>>, Error> {
+        let input = read.answer.input.take();
+        // Our compressed snapshots have a checksum for each chunk.
+        let Some(input) = input.filter(|it| it.manifest().is_none()) else {
+            self.checked.insert(backup);
+            return Ok(read);
+        };
+        let state = &read.answer;
+        let is_due =
+            self.checks_all || state.keys.is_empty() || cluster.loses_version(state, self.describe);
+        if is_due && self.checked.insert(backup) {
+            read.state.remarks.extend(input.digest_damage(self.progress)?);
+            input.settle()?;
+        }
+        Ok(read)
+    }
+
+    /// Checks the SHA-256 of the last backup before each change or deletion, from which an undo takes its value.
+    fn has_sound_sources(&mut self, traced: &Traced<T>) -> Result<bool, Error> {
+        let Self { shelf, progress, .. } = *self;
+        let newest_first = traced.traces.iter().flat_map(|it| it.versions.iter().rev().enumerate());
+        for (_, version) in newest_first.filter(|(age, it)| *age > 0 || it.gone.is_some()) {
+            let unchecked =
+                shelf.items.get(version.last).filter(|_| self.checked.insert(version.last));
+            let Some((_, item)) = unchecked else { continue };
+            let reading = item.reading(&shelf.options.reading).needing(Unpack::Records);
+            let digest = |input: &Input| Ok(((), input.digest_damage(progress)?));
+            if let Err(why) =
+                whole(ask(&item.file.path, &reading, progress, digest).map(Answered::remarked))?
+            {
+                self.add_gap(version.last, why);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// The text of an error. That of damage only counts its findings, so the first one is added.
@@ -146,6 +248,7 @@ impl Backup {
             time,
             revision,
             cluster,
+            has_new_members: false,
             goes_back: false,
             gap,
             unopened,
@@ -181,11 +284,6 @@ impl<V: Content, T> Cluster<V, T> {
         }
     }
 
-    fn has(&self, state: &State<V>) -> bool {
-        let (ours, theirs) = (&self.members, &state.members);
-        ours.is_empty() || theirs.is_empty() || !ours.is_disjoint(theirs)
-    }
-
     /// Whether a key is gone or changed in `state`.
     fn loses_version(&self, state: &State<V>, describe: Describe<'_, V, T>) -> bool {
         self.lives.iter().filter(|(_, life)| life.content.is_some()).any(|(key, life)| {
@@ -196,6 +294,10 @@ impl<V: Content, T> Cluster<V, T> {
 
     fn add(&mut self, backup: usize, state: State<V>, describe: Describe<'_, V, T>) {
         for (key, life) in &mut self.lives {
+            let was_there = life.content.as_ref().is_some_and(V::is_current);
+            let now = state.keys.get(key).and_then(|seen| seen.writes.last()?.1.as_ref());
+            let is_there = now.is_some_and(V::is_current) || state.existing.contains(key);
+            life.trace.is_deleted = !is_there && (was_there || life.trace.is_deleted);
             if !state.keys.contains_key(key) && !state.unknown.contains(key) {
                 life.end(backup);
             }
@@ -204,7 +306,13 @@ impl<V: Content, T> Cluster<V, T> {
         for (key, Seen { object, writes }) in state.keys {
             let mut was_absent = self.unknown.as_ref().is_some_and(|keys| !keys.contains(&key));
             let life = self.lives.entry(key.clone()).or_insert_with(|| {
-                let trace = Trace { key, object, cluster: self.number, versions: Vec::new() };
+                let trace = Trace {
+                    key,
+                    object,
+                    cluster: self.number,
+                    versions: Vec::new(),
+                    is_deleted: false,
+                };
                 Life { trace, content: None }
             });
             let mut writes = writes.into_iter().peekable();

@@ -1,6 +1,10 @@
 //! Follows the matches of a search through a shelf.
 
-use std::{collections::BTreeMap, mem};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use serde::Serialize;
 
@@ -38,6 +42,7 @@ pub fn matches(
     let (reading, past) = (shelf.options.reading.clone(), shelf.options.past);
     let options = find::Options { reading, past, revision: 0, ..options.clone() };
     let finder = Finder::new(&options, progress)?;
+    let matched = RefCell::new(BTreeSet::new());
     let search = |input: &Input| {
         let mut found = BTreeMap::<_, Vec<_>>::new();
         let mut push = |one: Match| {
@@ -45,9 +50,12 @@ pub fn matches(
             Ok(())
         };
         let mut report = Report::new(&options, &mut push);
+        report.existing.clone_from(&matched.borrow());
         let mut state = State::of(input, finder.run(input, &mut report)?)?;
+        state.existing = mem::take(&mut report.existing);
         state.lacks_namespace = report.lacks_namespace;
         (state.unknown, state.unopened) = (mem::take(&mut report.unknown), report.unopened());
+        matched.borrow_mut().extend(found.keys().cloned());
         for (key, matches) in found {
             let object = matches.iter().find_map(|one| one.object.clone());
             state.keys.insert(key, Seen { object, writes: vec![(state.revision, Some(matches))] });
@@ -65,7 +73,11 @@ pub fn matches(
     )
 }
 
-impl Content for Vec<Match> {}
+impl Content for Vec<Match> {
+    fn is_current(&self) -> bool {
+        self.iter().any(|one| one.location.place == find::Place::Current)
+    }
+}
 
 /// A match stays the same if its key is written again.
 fn gist(one: &Match) -> (&str, Option<&str>, find::Place) {

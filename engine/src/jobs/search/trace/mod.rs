@@ -5,6 +5,7 @@
 
 mod follow;
 mod keys;
+mod lineage;
 mod matches;
 mod objects;
 mod records;
@@ -66,8 +67,11 @@ pub struct Backup {
     pub time: Option<Time>,
     /// Its latest revision; `None` for a gap.
     pub revision: Option<i64>,
-    /// Numbers the clusters from 1. Backups belong together if they share a member. `None` for a gap.
+    /// Numbers the clusters from 1. Backups belong together if they share a member, or if a recovery lies between them.
+    /// `None` for a gap.
     pub cluster: Option<usize>,
+    /// Whether it has no member of the backups before it in its cluster, as after a recovery.
+    pub has_new_members: bool,
     /// Whether the backup before it has a higher revision: the cluster was restored, or the times are wrong.
     pub goes_back: bool,
     /// Why it could not be read. It then says nothing about any key.
@@ -93,6 +97,10 @@ pub struct Trace<T> {
     pub cluster: usize,
     /// Its versions, the oldest first.
     pub versions: Vec<Version<T>>,
+    /// Whether the key was deleted after a backup had it as a current version, and did not come back. For a search, a key that
+    /// only stops matching is not deleted.
+    #[serde(skip)]
+    pub is_deleted: bool,
 }
 
 /// One content of a key, and the backups that have it.

@@ -1,10 +1,13 @@
 //! The backups of a folder, in the order of their times.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::Options;
 use crate::{
-    base::{progress::Progress, time::Time},
+    base::{ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error},
     input::member::{self, InputKind},
     jobs::{
@@ -18,6 +21,8 @@ use crate::{
 pub struct Shelf {
     /// The oldest first.
     pub(super) items: Vec<(Time, Item)>,
+    /// The members of each item, where they are known without unpacking it.
+    pub(super) members: Vec<BTreeSet<MemberId>>,
     /// What may hold backups but is not read, and why.
     pub(super) unread: Vec<(PathBuf, &'static str)>,
     pub(super) companions: Vec<Companion>,
@@ -60,12 +65,13 @@ impl Shelf {
         if known.is_empty() {
             return refuse("none of its backups is from that period: choose a longer one");
         }
-        let items = known.into_iter().map(|it| (it.time, it.item.clone())).collect();
+        let (items, members) =
+            known.into_iter().map(|it| ((it.time, it.item.clone()), it.origin.members)).unzip();
         let (unread, companions): (Vec<_>, _) =
             found.companions.into_iter().partition(Companion::may_hold_backup);
         let archive = |path| (path, "a continuous archive, which is read by its own path");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
-        Ok(Some(Self { items, unread, companions, options: options.clone() }))
+        Ok(Some(Self { items, members, unread, companions, options: options.clone() }))
     }
 }

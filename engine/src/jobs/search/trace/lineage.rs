@@ -1,0 +1,142 @@
+//! Decides which backups form one history. A recovery gives a cluster new members, and its history goes on.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{DefaultHasher, Hash, Hasher as _},
+    path::Path,
+};
+
+use super::{
+    Shelf,
+    records::{Chosen, Keys, Reader},
+};
+use crate::{
+    base::{ids::MemberId, progress::Progress},
+    input::shelf::{Name, shape},
+    jobs::keys::Which,
+};
+
+/// So many records of two backups are compared.
+const SAMPLE: usize = 128;
+
+/// Backups with common members, by their indexes.
+struct Group {
+    members: BTreeSet<MemberId>,
+    first: usize,
+    last: usize,
+    all: Vec<usize>,
+}
+
+pub(super) struct Lineages<'l> {
+    shelf: &'l Shelf,
+    progress: &'l dyn Progress,
+    samples: BTreeMap<usize, BTreeSet<u64>>,
+}
+
+impl<'l> Lineages<'l> {
+    pub fn new(shelf: &'l Shelf, progress: &'l dyn Progress) -> Self {
+        Self { shelf, progress, samples: BTreeMap::new() }
+    }
+
+    /// Numbers the histories from 1, and returns the number of each backup. `members` has those of each backup that counts.
+    pub fn number(
+        &mut self,
+        members: &BTreeMap<usize, BTreeSet<MemberId>>,
+    ) -> BTreeMap<usize, usize> {
+        // The newest group of each history.
+        let (mut ends, mut numbers) = (BTreeMap::new(), BTreeMap::new());
+        for group in groups(members) {
+            let number = self.continued_by(&group, &ends).unwrap_or(ends.len() + 1);
+            numbers.extend(group.all.iter().map(|backup| (*backup, number)));
+            ends.insert(number, group);
+        }
+        numbers
+    }
+
+    /// The history that ended before `next` began, and has a common record or the same job.
+    fn continued_by(&mut self, next: &Group, ends: &BTreeMap<usize, Group>) -> Option<usize> {
+        let time = |backup: usize| self.shelf.items.get(backup).map(|(time, _)| time.whole());
+        let ended =
+            Vec::from_iter(ends.iter().filter(|(_, end)| time(end.last) < time(next.first)));
+        let common = ended
+            .iter()
+            .map(|(number, end)| (self.common(end.last, next.first), end.last, **number));
+        if let (1.., _, number) = common.max()? {
+            return Some(number);
+        }
+        // Single backups of several clusters follow each other too.
+        let mut of_job = ended.iter().filter(|(_, end)| {
+            end.all.len().max(next.all.len()) > 1 && self.job(end.last) == self.job(next.first)
+        });
+        of_job.next().filter(|_| of_job.next().is_none()).map(|(number, _)| **number)
+    }
+
+    /// What the paths of one job have in common. Our own names change with the id of the cluster.
+    fn job(&self, backup: usize) -> Option<String> {
+        let (_, item) = self.shelf.items.get(backup)?;
+        let path: &Path = &item.file.path;
+        Some(Name::of(path).and(path.parent()).map_or_else(|| item.shape.clone(), shape))
+    }
+
+    /// Counts the sampled records that two backups share.
+    fn common(&mut self, one: usize, other: usize) -> usize {
+        let Self { shelf, progress, samples } = self;
+        let [one, other] = [one, other].map(|backup| {
+            let read = || sample(shelf, backup, *progress).unwrap_or_default();
+            samples.entry(backup).or_insert_with(read).clone()
+        });
+        one.intersection(&other).count()
+    }
+}
+
+/// Whether both may be the members of one cluster.
+pub(super) fn may_share(one: &BTreeSet<MemberId>, other: &BTreeSet<MemberId>) -> bool {
+    one.is_empty() || other.is_empty() || !one.is_disjoint(other)
+}
+
+fn groups(members: &BTreeMap<usize, BTreeSet<MemberId>>) -> Vec<Group> {
+    let mut groups = Vec::<Group>::new();
+    for (&at, own) in members {
+        match groups.iter_mut().find(|group| may_share(&group.members, own)) {
+            Some(group) => {
+                group.members.extend(own);
+                group.all.push(at);
+                group.last = at;
+            }
+            None => groups.push(Group { members: own.clone(), first: at, last: at, all: vec![at] }),
+        }
+    }
+    groups
+}
+
+/// The hashes of some records of a backup. A restore keeps their revisions.
+fn sample(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Option<BTreeSet<u64>> {
+    let (_, item) = shelf.items.get(backup)?;
+    let reader = Reader {
+        which: &Which::default(),
+        choose: &|keys| Ok(lowest(keys)),
+        past: false,
+        progress,
+    };
+    let state = reader.read(&item.file.path, &item.reading(&shelf.options.reading)).ok()?.answer;
+    let hashes = state.keys.iter().filter_map(|(key, seen)| {
+        let (revision, record) = seen.writes.last()?;
+        Some(hash((&key.0, revision, &record.as_ref()?.value)))
+    });
+    Some(hashes.collect())
+}
+
+/// The keys with the lowest hashes, so that similar backups choose the same ones.
+fn lowest<'k>(keys: &Keys<'k>) -> Chosen<'k> {
+    let mut chosen = keys.sorted.to_vec();
+    chosen.sort_by_cached_key(|key| hash(key));
+    chosen.truncate(SAMPLE);
+    chosen.sort_unstable();
+    chosen.into_iter().map(|key| (key, None)).collect()
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
