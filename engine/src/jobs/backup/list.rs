@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-pub use super::shelved::Companion;
-use super::shelved::{Depth, Item, Role, Shelf};
+pub use super::catalog::Companion;
+use super::catalog::{Depth, Item, Role, Shelf};
 use crate::{
     base::finding::{Code, Severity},
     base::ids::ClusterId,
@@ -102,11 +102,11 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
         if backup.facts.is_none()
             && backup.problem.is_none()
-            && (!is_url(dir) || item.role == Role::Ruin)
+            && (!is_url(dir) || item.role == Role::Corrupt)
         {
             backup.read_content(&item.reading(reading), progress)?;
         }
-        backup.damaged |= item.role == Role::Ruin && backup.is_other;
+        backup.damaged |= item.role == Role::Corrupt && backup.is_other;
         // The size and the note belong to the file that the directory listed, which must be the one that was read.
         if !is_url(dir)
             && reading

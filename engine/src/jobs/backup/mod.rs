@@ -1,5 +1,6 @@
 //! Jobs that take, verify, convert and shelve backups.
 
+pub(super) mod catalog;
 pub mod compact;
 pub mod convert;
 mod freshness;
@@ -9,6 +10,5 @@ pub mod moments;
 pub mod prune;
 pub mod receive;
 pub mod save;
-pub(super) mod shelved;
 pub mod verify;
 pub mod verify_many;

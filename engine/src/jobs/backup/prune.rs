@@ -10,9 +10,9 @@ use std::{
 use serde::Serialize;
 
 use super::{
+    catalog::{Depth, Item, Origin, Role, Shelf, series},
     list::Backup,
     save::Saved,
-    shelved::{Depth, Item, Origin, Role, Shelf, series},
     verify,
 };
 use crate::{

@@ -10,8 +10,8 @@ use std::{
 
 pub use super::freshness::Job;
 use super::{
+    catalog::{Companion, Depth, Role, Shelf},
     freshness::Jobs,
-    shelved::{Companion, Depth, Role, Shelf},
     verify::{self, Verified, verify},
 };
 use crate::{

@@ -24,7 +24,7 @@ use crate::{
     input::v2store::Summary,
     jobs::{
         Input, Planned, Removed, StateRead,
-        backup::shelved::name_newest,
+        backup::catalog::name_newest,
         reading::json,
         writing::{existing_above, restore_plan, sources},
     },

@@ -11,7 +11,7 @@ use crate::{
     input::in_place::{Confirm, Note, Wanted},
     input::member::{LogClaim, Opened, Options, until_still},
     input::{clock, datadir},
-    jobs::{Input, Words, backup::shelved::name_newest, reading::input::refused},
+    jobs::{Input, Words, backup::catalog::name_newest, reading::input::refused},
     keyspace::schema::servers::Server,
     recovery::diagnose::cluster::{Answer, Examined, Given, Launch, Recovered, recovered},
 };

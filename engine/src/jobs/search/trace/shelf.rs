@@ -11,7 +11,7 @@ use crate::{
     error::{Cause, Error},
     input::member::{self, InputKind},
     jobs::{
-        backup::shelved::{self, Depth, Item, series},
+        backup::catalog::{self, Depth, Item, series},
         list::Companion,
     },
 };
@@ -45,7 +45,7 @@ impl Shelf {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let reading = &options.reading;
-        let found = shelved::Shelf::of(path, Depth::All, reading, progress)?;
+        let found = catalog::Shelf::of(path, Depth::All, reading, progress)?;
         if found.items.is_empty() {
             return Ok(None);
         }

@@ -59,7 +59,7 @@ pub(in crate::jobs) enum Role {
     /// Its content shows that it is a backup, or it is encrypted.
     Backup,
     /// It should be one, but is something else or cannot be read.
-    Ruin,
+    Corrupt,
     DataDir,
 }
 
@@ -180,7 +180,7 @@ impl Survey<'_> {
         let mut folder = match self.reading.unpacking.folder(dir, self.depth == Depth::All) {
             Ok(folder) => folder,
             // Its backups are unknown, so it must not pass in silence.
-            Err(_) if level > 0 && is_local(dir) => return self.directory(dir, Role::Ruin),
+            Err(_) if level > 0 && is_local(dir) => return self.directory(dir, Role::Corrupt),
             Err(archive::Error::Io(error)) if is_local(dir) => {
                 return Err(IoError::at("list", dir)(error).into());
             }
@@ -190,12 +190,12 @@ impl Survey<'_> {
         let (chains, orphans) = chains(&folder.files);
         for delta in orphans {
             match chains.is_empty() {
-                true => self.shelf.items.push(self.item(delta, Role::Ruin)),
+                true => self.shelf.items.push(self.item(delta, Role::Corrupt)),
                 false => self.skip(delta.path, "a delta that is older than every full snapshot"),
             }
         }
         for chain in chains {
-            let role = self.role(&chain.full.path)?.unwrap_or(Role::Ruin);
+            let role = self.role(&chain.full.path)?.unwrap_or(Role::Corrupt);
             let item = self.item(chain.full.clone(), role);
             self.shelf.items.push(Item { chain: Some(Arc::new(chain)), ..item });
         }
@@ -266,7 +266,7 @@ impl Survey<'_> {
         }
         match self.role(path)? {
             Ok(role) => self.shelf.items.push(self.item(file, role)),
-            Err(reason) => self.strangers.push((self.item(file, Role::Ruin), reason)),
+            Err(reason) => self.strangers.push((self.item(file, Role::Corrupt), reason)),
         }
         Ok(())
     }
@@ -291,7 +291,7 @@ impl Survey<'_> {
                 promise == NameHint::Backup
             }
         };
-        Ok(if is_ruin { Ok(Role::Ruin) } else { Err("holds no database") })
+        Ok(if is_ruin { Ok(Role::Corrupt) } else { Err("holds no database") })
     }
 
     fn item(&self, file: Stored, role: Role) -> Item {
