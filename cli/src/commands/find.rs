@@ -113,8 +113,8 @@ fn on_shelf(context: &Context, args: &Find, shelf: &Shelf, options: &Options) ->
 }
 
 /// Also with `--quiet`, because it changes what the answer means.
-fn say_unopened(input: &str, Unopened { reason, values, first, .. }: &Unopened) {
-    let values = counted(*values, "value", "values");
+fn say_unopened(input: &str, Unopened { reason, values, first, file, .. }: &Unopened) {
+    let values = file.clone().unwrap_or_else(|| counted(*values, "value", "values"));
     let first = first.as_ref().map(|key| format!("; the first is {}", for_terminal(&key.0)));
     let line =
         format!("warning: {input}{values} not searched: {reason}{}", first.unwrap_or_default());

@@ -158,3 +158,64 @@ fn a_line_that_kubectl_prints_finds_its_field() {
         assert!(lines.inspect(|line| assert_ne!(fields(line), json!([]), "{line}")).count() > 8);
     }
 }
+
+#[test]
+fn every_backup_in_a_folder_is_searched_or_named() {
+    let dir = case("find-skips-files");
+    let dir = dir.path();
+    let find =
+        |path: &str, code| shown(dir, &format!("find {path} -qF leaked-pw-4711 --past"), code);
+    assert!(find("link", 0).contains("link/2025/old.db"));
+    assert!(find("hidden", 0).contains("hidden/.old/old.db"));
+    assert!(find("part", 2).contains("part/old.db.part"));
+    assert!(shown(dir, "history part /app/password -q", 1).contains("part/old.db.part"));
+    for folder in ["link", "hidden", "part"] {
+        assert!(!shown(dir, &format!("verify {folder} -q"), 0).contains("old.db"));
+        sh(dir, &format!("tar chf all.tar {folder}"));
+        assert!(find("all.tar", 2).contains("old.db"));
+    }
+    sh(
+        dir,
+        "rm -r elsewhere; cd part; : > old.db.part; ln -s new.db latest.db; ln -s . again; mkdir .git; date > .git/HEAD",
+    );
+    assert!(find("link", 2).contains("link/2025"));
+    assert_eq!(find("part", 1), "");
+}
+
+#[test]
+fn data_beside_a_member_is_searched_or_named() {
+    for (change, name, now, past) in [
+        (":", "snapshot.db", 2, 0),
+        ("gzip snapshot.db; mv *.gz member/snap", "snapshot.db.gz", 2, 2),
+        ("mkdir member/.old; mv snapshot.db member/.old/x", ".old/x", 2, 0),
+        (
+            "$E restore snapshot.db --data-dir r; mv r/member member.bak; rm snapshot.db",
+            "member.bak",
+            2,
+            0,
+        ),
+        ("mv snapshot.db member/snap/db.tmp.1", "db.tmp.1", 1, 0),
+        ("mkdir etcdsnap-old-20261229T050907Z; mv snapshot.db etcdsnap-*", "etcdsnap-old", 1, 2),
+        ("rm snapshot.db; date > notes.txt; mkdir member/empty", "", 1, 1),
+    ] {
+        let dir = case("find-skips-files");
+        sh(
+            dir.path(),
+            &format!("(cd data; {change}); mkdir a b; tar cSf b/data.tar data; mv data a"),
+        );
+        for (flag, code) in [("", now), ("--past", past)] {
+            let line = |path: &str| format!("find {path} -qF leaked-pw-4711 {flag}");
+            for path in ["a/data", "b/data.tar"] {
+                let told = shown(dir.path(), &line(path), code);
+                assert!(
+                    if code == 1 { told.is_empty() } else { told.contains(name) },
+                    "{change}: {told}"
+                );
+            }
+            for folder in ["a", "b"].into_iter().filter(|_| code == past) {
+                let ran = run(dir.path(), &line(folder));
+                assert_eq!(ran.status.code() == Some(1), code == 1, "{change}: {folder}: {ran:?}");
+            }
+        }
+    }
+}

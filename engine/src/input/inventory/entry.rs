@@ -46,7 +46,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(path: PathBuf, kind: EntryKind) -> Self {
+    pub fn new(path: PathBuf, kind: EntryKind) -> Self {
         Self { path, kind, bytes: None, modified: None, is_linked: false }
     }
 
@@ -77,6 +77,14 @@ impl Entry {
                 !(self.path.ends_with("lost+found") || (is_small && hint == NameHint::Other))
             }
         }
+    }
+
+    /// Whether a server left it among its own files.
+    pub fn is_left_by_server(&self) -> bool {
+        let is_in_snap = self.path.parent().is_some_and(|dir| dir.ends_with("snap"));
+        let is_broken =
+            [".wal.broken", ".snap.broken"].iter().any(|end| name(&self.path).ends_with(end));
+        self.bytes.is_some() && (is_broken || (is_in_snap && is_server_copy(&self.path)))
     }
 
     /// Whether it is a db or a backup in one file, or may be one.

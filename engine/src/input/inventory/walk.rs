@@ -24,6 +24,8 @@ pub(crate) struct Inventory<'i> {
     unpacking: &'i Unpacking,
     progress: &'i dyn Progress,
     is_wanted: &'i dyn Fn(&Path) -> bool,
+    sift: Option<&'i mut dyn FnMut(&mut Folder)>,
+    with_folders: bool,
     entries: Vec<Entry>,
     pending: VecDeque<PathBuf>,
     links: VecDeque<PathBuf>,
@@ -42,6 +44,8 @@ impl<'i> Inventory<'i> {
             unpacking,
             progress,
             is_wanted: &|_| true,
+            sift: None,
+            with_folders: true,
             entries: Vec::new(),
             pending: VecDeque::new(),
             links: VecDeque::new(),
@@ -57,13 +61,19 @@ impl<'i> Inventory<'i> {
         Self { is_wanted, ..self }
     }
 
+    /// Lets `sift` take things out of each folder before they are opened. It must also limit the depth. A store is only asked
+    /// for subfolders `with_folders`.
+    pub fn sifted(self, sift: &'i mut dyn FnMut(&mut Folder), with_folders: bool) -> Self {
+        Self { sift: Some(sift), with_folders, ..self }
+    }
+
     /// Everything below `dir`, sorted by path.
     ///
     /// # Errors
     /// If `dir` itself cannot be listed, or the work was interrupted.
     pub fn below(mut self, dir: &Path) -> Result<Vec<Entry>, Error> {
         self.visited.insert(real(dir));
-        self.folder(self.unpacking.folder(dir, true)?)?;
+        self.folder(self.unpacking.folder(dir, self.with_folders)?)?;
         Ok(self.finish()?)
     }
 
@@ -111,6 +121,7 @@ impl<'i> Inventory<'i> {
         folder.files.retain(|file| is_listed(&file.path));
         folder.folders.retain(|path| is_listed(path));
         folder.others.retain(|path| is_listed(path));
+        self.sift.iter_mut().for_each(|sift| sift(&mut folder));
         for file in folder.files {
             self.progress.go_on()?;
             self.file(file);
@@ -136,7 +147,7 @@ impl<'i> Inventory<'i> {
             EntryKind::SetAside
         } else if Run::format_of(&dir).is_some() {
             EntryKind::Run
-        } else if self.visited.len() > FOLDERS {
+        } else if self.sift.is_none() && self.visited.len() > FOLDERS {
             EntryKind::Unread(format!("the search ends after {FOLDERS} folders"))
         } else if self.unpacking.is_member(&dir) {
             self.snap_dirs.insert(dir.join("snap"));

@@ -141,6 +141,11 @@ impl<'a> Pages<'a> {
         matches!(self.guess, Some(Guess::Displaced(_) | Guess::Unknown))
     }
 
+    /// Whether the pages do not lie where their ids say. A reference then leads to a wrong one, whose keys may well fit.
+    pub(super) fn are_displaced(&self) -> bool {
+        matches!(self.guess, Some(Guess::Displaced(_)))
+    }
+
     /// The page size in bytes.
     pub fn page_size(&self) -> usize {
         self.page_size
@@ -251,10 +256,6 @@ impl<'a> Pages<'a> {
     /// Recognises `page`, which a tree refers to, by its content. Returns `None` if it is not a tree page. `below` is
     /// the first page number that cannot belong to it.
     pub fn node(&self, page: PageId, below: u64) -> Option<NodeAt<'a>> {
-        // Among displaced pages, a reference leads to a wrong one, whose keys may well fit.
-        if matches!(self.guess, Some(Guess::Displaced(_))) {
-            return None;
-        }
         let header = self.header(page)?;
         let own_id = header.id == page.0;
         let room = below.saturating_sub(page.0).max(1);

@@ -232,7 +232,8 @@ impl<'a> Walker<'_, 'a> {
         if self.reached.contains(page) {
             return Err(Why::Again);
         }
-        let node = self.pages.node(page, self.high_water_mark).ok_or(Why::NoNode)?;
+        let node = self.pages.node(page, self.high_water_mark);
+        let node = node.filter(|_| !self.pages.are_displaced()).ok_or(Why::NoNode)?;
         let (own_id, id, bytes) = match &node {
             NodeAt::Leaf(leaf) => (leaf.own_id, leaf.page, leaf.bytes()),
             NodeAt::Branch(branch) => (branch.own_id, branch.page, branch.bytes()),

@@ -4,6 +4,7 @@
 mod newest;
 mod origin;
 mod series;
+mod sieve;
 mod survey;
 
 pub(in crate::jobs) use newest::name_newest;

@@ -1,34 +1,36 @@
-//! Accounts for every file in a folder: a backup, a ruined backup, or a companion.
+//! Gives each entry in the inventory of a folder its role: a backup, a corrupt backup, or a companion.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use serde::Serialize;
 
+use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED, is_unfinished};
 use crate::{
     base::progress::Progress,
-    base::staging::{IoError, final_name, in_use},
+    base::staging::IoError,
     base::time::Time,
     error::Error,
-    input::archive::{self, Holds, Stored, is_local},
+    input::archive::{self, Folder, Holds, Stored, is_local},
     input::continuous::Run,
-    input::datadir::{Located, is_member, locate, size_bytes},
+    input::datadir::{Located, locate, size_bytes},
+    input::inventory::{Entry, EntryKind, Inventory},
     input::member,
-    input::shelf::{self, Chain, Link, Name, NameHint, chains},
+    input::shelf::{self, Chain, Link, Name, NameHint},
     jobs::reading::{input::of_archive, json, sibling_backups},
 };
-
-/// How many levels of subfolders are searched. kOps stores its backups five levels below its bucket.
-const LEVELS: usize = 6;
 
 /// Whether to look into subfolders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Depth {
     Top,
     All,
+    /// Also into hidden folders and members, and behind links.
+    Hidden,
 }
 
 /// A file or folder on a shelf that is no backup.
@@ -40,18 +42,12 @@ pub struct Companion {
     pub path: PathBuf,
     /// Why it was skipped, as a phrase.
     pub reason: &'static str,
+    #[serde(skip)]
+    pub(in crate::jobs) may_hold_data: bool,
 }
 
+const UNREAD: &str = "cannot be read";
 const FOREIGN: &str = "not checked: another program must unpack or decrypt it";
-const TOO_DEEP: &str = "a folder that lies too deep";
-
-#[cfg(feature = "search")]
-impl Companion {
-    /// Whether it was skipped although it may be a backup, or have some.
-    pub(in crate::jobs) fn may_hold_backup(&self) -> bool {
-        [FOREIGN, TOO_DEEP].contains(&self.reason)
-    }
-}
 
 /// What an item is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,24 +125,34 @@ impl Shelf {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let mut survey = Survey {
-            is_wanted,
-            top: dir,
-            depth,
-            reading,
-            progress,
-            shelf: Self::default(),
-            strangers: Vec::new(),
-        };
-        survey.folder(dir, 0)?;
+        let (sieve, mut sifted) =
+            (Sieve { is_wanted, top: dir, depth, progress }, Sifted::default());
+        let entries = entries(&sieve, reading, &mut sifted)?;
+        let Sifted { mut companions, chains, orphans, unwanted } = sifted;
+        let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
+        let members = BTreeSet::from_iter(members.map(|entry| entry.path.clone()));
+        let is_in_member = |path: &Path| path.ancestors().skip(1).any(|dir| members.contains(dir));
+        let is_shown = |path: &Path| depth == Depth::Hidden || !is_in_member(path);
+        companions.retain(|it| is_shown(&it.path));
+        let has_more = unwanted.iter().any(|path| is_shown(path));
+        let shelf = Self { companions, has_more, ..Self::default() };
+        let mut survey = Survey { sieve, reading, chains, shelf, strangers: Vec::new() };
+        for delta in orphans {
+            survey.shelf.items.push(survey.item(delta, Role::Corrupt));
+        }
+        for entry in entries.into_iter().filter(|entry| is_shown(&entry.path)) {
+            if !(entry.is_left_by_server() && is_in_member(&entry.path)) {
+                survey.add(entry)?;
+            }
+        }
         let Survey { mut shelf, strangers, .. } = survey;
         // Whatever a file of a series has become, it should have been a backup.
         let backups = shelf.items.iter().filter(|item| item.role == Role::Backup);
         let shapes: BTreeSet<String> = backups.map(|item| item.shape.clone()).collect();
-        for (item, reason) in strangers {
+        for (item, companion) in strangers {
             match shapes.contains(&item.shape) {
                 true => shelf.items.push(item),
-                false => shelf.companions.push(Companion { path: item.file.path, reason }),
+                false => shelf.companions.push(companion),
             }
         }
         shelf.items.sort_by(|one, other| one.file.path.cmp(&other.file.path));
@@ -155,94 +161,90 @@ impl Shelf {
     }
 }
 
+fn entries(
+    sieve: &Sieve<'_>,
+    reading: &member::Options,
+    sifted: &mut Sifted,
+) -> Result<Vec<Entry>, Error> {
+    let Sieve { top, depth, progress, .. } = *sieve;
+    if Run::format_of(top).is_some() {
+        return Ok(vec![Entry::new(top.to_owned(), EntryKind::Run)]);
+    }
+    let mut sift = |folder: &mut Folder| sieve.sift(folder, sifted);
+    let inventory =
+        Inventory::new(&reading.unpacking, progress).sifted(&mut sift, depth != Depth::Top);
+    let entries = inventory.below(top);
+    progress.go_on()?;
+    entries.map_err(|error| match error {
+        archive::Error::Io(error) if is_local(top) => IoError::at("list", top)(error).into(),
+        error => of_archive(top)(error),
+    })
+}
+
 struct Survey<'s> {
-    is_wanted: &'s dyn Fn(&Path) -> bool,
-    top: &'s Path,
-    depth: Depth,
+    sieve: Sieve<'s>,
     reading: &'s member::Options,
-    progress: &'s dyn Progress,
+    chains: BTreeMap<PathBuf, Arc<Chain>>,
     shelf: Shelf,
     /// The files that are no backups, and whose names alone promise none.
-    strangers: Vec<(Item, &'static str)>,
+    strangers: Vec<(Item, Companion)>,
 }
 
 impl Survey<'_> {
-    fn folder(&mut self, dir: &Path, level: usize) -> Result<(), Error> {
-        // Its bases look like backups, but its pieces need them.
-        if Run::format_of(dir).is_some() {
-            self.shelf.archives.extend(dir.parent().map(Path::to_owned));
-            self.skip(
-                dir.to_owned(),
-                "a part of a continuous archive, which is verified on its own",
-            );
-            return Ok(());
-        }
-        let mut folder = match self.reading.unpacking.folder(dir, self.depth == Depth::All) {
-            Ok(folder) => folder,
+    fn add(&mut self, entry: Entry) -> Result<(), Error> {
+        let (path, may_hold_data) = (entry.path.as_path(), entry.may_hold_data());
+        let companion =
+            |reason, may_hold_data| Companion { path: path.to_owned(), reason, may_hold_data };
+        let skipped = match (&entry.kind, entry.bytes.zip(entry.modified)) {
+            (kind, Some((bytes, modified)))
+                if self.chains.contains_key(path) || !is_unfinished(path) =>
+            {
+                let (file, role) =
+                    (Stored { path: path.to_owned(), bytes, modified }, role(path, kind));
+                let item = self.item(file, role.unwrap_or(Role::Corrupt));
+                match role.err().filter(|_| item.chain.is_none()) {
+                    Some(reason) => self.strangers.push((item, companion(reason, may_hold_data))),
+                    None => self.shelf.items.push(item),
+                }
+                return Ok(());
+            }
+            (_, Some(_)) => companion(UNFINISHED, may_hold_data),
+            // Its bases look like backups, but its pieces need them.
+            (EntryKind::Run, _) => {
+                self.shelf.archives.extend(path.parent().map(Path::to_owned));
+                companion("a part of a continuous archive, which is verified on its own", false)
+            }
+            (EntryKind::SetAside, _) => companion("data that was set aside", true),
+            (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {
+                companion("a copy of the v2 store without keys", false)
+            }
+            (EntryKind::Member, _) => {
+                let data_dir = path.parent().filter(|_| path.ends_with("member"));
+                return self.directory(data_dir.unwrap_or(path), Role::DataDir);
+            }
+            (EntryKind::Unread(_), _) if self.sieve.depth == Depth::Hidden => {
+                companion(UNREAD, may_hold_data)
+            }
             // Its backups are unknown, so it must not pass in silence.
-            Err(_) if level > 0 && is_local(dir) => return self.directory(dir, Role::Corrupt),
-            Err(archive::Error::Io(error)) if is_local(dir) => {
-                return Err(IoError::at("list", dir)(error).into());
+            (EntryKind::Unread(_), _) if is_local(path) => {
+                return self.directory(path, Role::Corrupt);
             }
-            Err(error) => return Err(of_archive(dir)(error)),
+            (EntryKind::Unread(why), _) => {
+                return Err(IoError::at("list", path)(io::Error::other(why.clone())).into());
+            }
+            (EntryKind::Special | EntryKind::File(_), _) => companion(SPECIAL, false),
         };
-        folder.files.retain(|file| self.wants(&file.path));
-        let (chains, orphans) = chains(&folder.files);
-        for delta in orphans {
-            match chains.is_empty() {
-                true => self.shelf.items.push(self.item(delta, Role::Corrupt)),
-                false => self.skip(delta.path, "a delta that is older than every full snapshot"),
-            }
-        }
-        for chain in chains {
-            let role = self.role(&chain.full.path)?.unwrap_or(Role::Corrupt);
-            let item = self.item(chain.full.clone(), role);
-            self.shelf.items.push(Item { chain: Some(Arc::new(chain)), ..item });
-        }
-        for file in folder.files.into_iter().filter(|file| Link::of(&file.path).is_none()) {
-            self.file(file)?;
-        }
-        folder.others.into_iter().for_each(|path| self.skip(path, "a link or a special file"));
-        folder.folders.into_iter().try_for_each(|path| self.subfolder(path, level + 1))
-    }
-
-    fn wants(&mut self, path: &Path) -> bool {
-        let is_wanted = (self.is_wanted)(path);
-        self.shelf.has_more |= !is_wanted;
-        is_wanted
-    }
-
-    fn subfolder(&mut self, path: PathBuf, level: usize) -> Result<(), Error> {
-        let name = path.file_name().unwrap_or_default();
-        // Only `member` ends the search, because scripts put snapshots beside it in the data dir.
-        let is_member = is_local(&path) && is_member(&path);
-        let reason = match () {
-            () if Link::of_chunks(&path).is_some() => "the chunks of an upload",
-            () if self.depth == Depth::Top => "a subfolder",
-            () if name.as_encoded_bytes().starts_with(b".") || name == "lost+found" => {
-                "a hidden folder"
-            }
-            () if final_name(name).is_some() => "unfinished",
-            () if level > LEVELS => TOO_DEEP,
-            () if !is_member => return self.folder(&path, level),
-            () if self.is_empty_beside_backup(&path) => "a copy of the v2 store without keys",
-            () => {
-                return self.directory(
-                    path.parent().filter(|_| name == "member").unwrap_or(&path),
-                    Role::DataDir,
-                );
-            }
-        };
-        self.skip(path, reason);
+        self.shelf.companions.push(skipped);
         Ok(())
     }
 
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
-        !sibling_backups::instead_of(member, self.reading, self.progress).is_empty()
+        !sibling_backups::instead_of(member, self.reading, self.sieve.progress).is_empty()
     }
 
     fn directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
-        if !self.wants(path) {
+        if !(self.sieve.is_wanted)(path) {
+            self.shelf.has_more = true;
             return Ok(());
         }
         let db = locate(path).ok().map(|Located { db, .. }| db).filter(|db| db.exists());
@@ -253,57 +255,31 @@ impl Survey<'_> {
         Ok(())
     }
 
-    fn file(&mut self, file: Stored) -> Result<(), Error> {
-        let path = &file.path;
-        let is_ours = path.file_name().and_then(final_name).is_some();
-        if is_ours && !in_use(path) {
-            self.progress.remains(path);
-        }
-        // etcdctl writes to a name with `.part` until it is done.
-        if is_ours || path.extension().is_some_and(|extension| extension == "part") {
-            self.skip(file.path, "unfinished");
-            return Ok(());
-        }
-        match self.role(path)? {
-            Ok(role) => self.shelf.items.push(self.item(file, role)),
-            Err(reason) => self.strangers.push((self.item(file, Role::Corrupt), reason)),
-        }
-        Ok(())
-    }
-
-    /// Returns the role of a file, or the reason to skip it if neither its content nor its name suggests a backup.
-    fn role(&self, path: &Path) -> Result<Result<Role, &'static str>, Error> {
-        let (unpacking, promise) = (&self.reading.unpacking, NameHint::of(path));
-        let holds = unpacking.holds(path, self.progress);
-        self.progress.go_on()?;
-        let is_ruin = match holds {
-            Ok(Holds::Secret) if promise == NameHint::Other => false,
-            Ok(Holds::Backup | Holds::Secret) => return Ok(Ok(Role::Backup)),
-            Ok(Holds::Foreign) if promise == NameHint::Possible => {
-                return Ok(Err(FOREIGN));
-            }
-            Ok(Holds::Blank | Holds::Ruin | Holds::Unknown) if shelf::is_packed(path) => {
-                promise != NameHint::Other
-            }
-            Err(_) if promise == NameHint::Other => return Ok(Err("cannot be read")),
-            Ok(Holds::Blank | Holds::Ruin) | Err(_) => promise != NameHint::Other,
-            Ok(Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta | Holds::Segment) => {
-                promise == NameHint::Backup
-            }
-        };
-        Ok(if is_ruin { Ok(Role::Corrupt) } else { Err("holds no database") })
-    }
-
     fn item(&self, file: Stored, role: Role) -> Item {
-        let below = file.path.strip_prefix(self.top).unwrap_or(&file.path);
+        let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
         // The suffixes of gardener's snapshots follow its settings.
         let shape = shelf::shape(
             &Link::of(below).map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
         );
-        Item { file, role, shape, chain: None }
+        Item { chain: self.chains.get(&file.path).cloned(), file, role, shape }
     }
+}
 
-    fn skip(&mut self, path: PathBuf, reason: &'static str) {
-        self.shelf.companions.push(Companion { path, reason });
-    }
+/// Returns the role of a file, or the reason to skip it if neither its content nor its name suggests a backup.
+fn role(path: &Path, kind: &EntryKind) -> Result<Role, &'static str> {
+    let hint = NameHint::of(path);
+    let EntryKind::File(holds) = kind else {
+        return if hint == NameHint::Other { Err(UNREAD) } else { Ok(Role::Corrupt) };
+    };
+    let is_corrupt = match holds {
+        Holds::Secret if hint == NameHint::Other => false,
+        Holds::Backup | Holds::Secret => return Ok(Role::Backup),
+        Holds::Foreign if hint == NameHint::Possible => return Err(FOREIGN),
+        Holds::Unknown if shelf::is_packed(path) => hint != NameHint::Other,
+        Holds::Blank | Holds::Ruin => hint != NameHint::Other,
+        Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta | Holds::Segment => {
+            hint == NameHint::Backup
+        }
+    };
+    if is_corrupt { Ok(Role::Corrupt) } else { Err("holds no database") }
 }

@@ -3,6 +3,7 @@
 mod past;
 mod records;
 mod report;
+pub(super) mod strays;
 
 use std::path::{Path, PathBuf};
 
@@ -111,6 +112,9 @@ pub struct Unopened {
     /// The key of the first one, if it has any.
     #[serde(flatten)]
     pub first: Option<KeyName>,
+    /// The file or folder, if all of it was left out. It counts as one value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 /// The result of a search. Without a match, the text is only absent if nothing is unopened, and the state has no
@@ -151,7 +155,8 @@ pub fn find<T, S: Sink<T>>(
         let mut sink = begin();
         let mut push = |found| sink.push(render(found));
         let mut report = Report::new(options, &mut push);
-        let revision = finder.run(input, &mut report)?;
+        let strays = strays::of(input, options.past, progress)?;
+        let revision = finder.run(input, &strays, &mut report)?;
         let lacks_namespace = report.lacks_namespace;
         let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
         let damage = if count == 0 { input.digest_damage(progress)? } else { None };

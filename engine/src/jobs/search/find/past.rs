@@ -3,7 +3,11 @@
 //! Whatever can be read as a record or a request is searched like a value. The bytes that remain are searched as they are, so
 //! damage here costs the key of a match, and not the match.
 
-use std::{ops::Range, path::Path};
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    path::{Path, PathBuf},
+};
 
 use memchr::memmem;
 use rayon::prelude::*;
@@ -18,6 +22,9 @@ use crate::{
         pb::{requestpb::KeyWrite, wire::KeyValueRef},
         wal::{Log, LoggedEntry, Segment, SegmentName},
     },
+    input::archive::{HEAD, Holds, is_database},
+    input::datadir::{MemberFiles, foreign},
+    input::inventory::{Entry, EntryKind},
     input::member::DbState,
     jobs::{Input, forensics::carve, reading::input::moved},
     keyspace::{
@@ -31,6 +38,7 @@ pub(super) fn search(
     finder: &Finder<'_>,
     input: &Input,
     space: &KeySpace<'_>,
+    strays: &[Entry],
     report: &mut Report<'_>,
 ) -> Result<(), Error> {
     // The state of these inputs is built in memory, and has other free pages than their files.
@@ -42,16 +50,44 @@ pub(super) fn search(
     match files.filter(|_| input.located().member.is_some()) {
         // Applying the WAL has changed the pages in memory.
         Some(files) => {
-            paths.extend((input.db_state() != Some(DbState::Missing)).then_some(&files.db))
+            paths.extend((input.db_state() != Some(DbState::Missing)).then(|| files.db.clone()))
         }
         None => File::new(finder, space, &input.located().db, input.bytes()).search(report)?,
     }
-    if let Some(files) = files {
-        paths.extend(files.segments.iter().map(|(_, path)| path));
-        paths.extend(files.snapfiles.iter().map(|(_, path)| path));
-        paths.extend(files.received.iter().map(|(_, path)| path).chain(&files.leftovers));
+    let unpacking = &input.unpacking;
+    // The inventory has the content of a folder.
+    let may_be_file = |path: &PathBuf| !matches!(unpacking.stored(path), Ok(None));
+    let beside_db = |files: &MemberFiles| {
+        let segments = files.segments.iter().map(|(_, path)| path);
+        let snapfiles = files.snapfiles.iter().map(|(_, path)| path);
+        let received = files.received.iter().map(|(_, path)| path);
+        let leftovers = files.leftovers.iter().filter(|path| may_be_file(path));
+        Vec::from_iter(segments.chain(snapfiles).chain(received).chain(leftovers).cloned())
+    };
+    paths.extend(files.into_iter().flat_map(beside_db));
+    let is_plain = |path: &Path| {
+        let head = unpacking.head(path, HEAD, finder.progress).unwrap_or_default();
+        is_database(&head) || foreign(&head).is_some_and(|file| file.is_segment())
+    };
+    for entry in strays {
+        match entry.kind {
+            EntryKind::Member => match unpacking.member_files(&entry.path, None) {
+                Ok(files) => paths.extend(
+                    Some(files.db.clone()).filter(may_be_file).into_iter().chain(beside_db(&files)),
+                ),
+                Err(_) => report.skip(entry),
+            },
+            EntryKind::File(holds)
+                if is_plain(&entry.path)
+                    || (entry.is_left_by_server() && holds != Holds::Backup) =>
+            {
+                paths.push(entry.path.clone())
+            }
+            _ => report.skip(entry),
+        }
     }
-    for path in paths {
+    let mut seen = BTreeSet::new();
+    for path in paths.iter().filter(|path| seen.insert(*path)) {
         match input.open_beside(path, finder.options.reading.access) {
             Ok(source) => {
                 File::new(finder, space, path, source.bytes()).search(report)?;

@@ -8,6 +8,7 @@ use super::{Location, Options, Place, Report, past, report::Outcome};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error},
+    input::inventory::Entry,
     input::member::{self, Changes, Unpack},
     jobs::{Input, kubernetes::kube_read::configuration, not_negative},
     keyspace::mvcc::{
@@ -54,8 +55,13 @@ impl<'f> Finder<'f> {
         }
     }
 
-    /// Searches `input`, and returns its revision.
-    pub fn run(&self, input: &Input, report: &mut Report<'_>) -> Result<i64, Error> {
+    /// Searches `input`, and returns its revision. The `strays` beside it are searched with the past, or named.
+    pub fn run(
+        &self,
+        input: &Input,
+        strays: &[Entry],
+        report: &mut Report<'_>,
+    ) -> Result<i64, Error> {
         let space = input.key_space(self.progress)?;
         let revision = space.readable(Some(self.options.revision))?;
         let mut candidates = self.candidates(input, &space, revision, report)?;
@@ -66,8 +72,11 @@ impl<'f> Finder<'f> {
             self.each(&candidates, report, |one| self.candidate(one, one.0.kv.value))?;
         }
         if self.options.past {
-            past::search(self, input, &space, report)?;
-        } else if let keys @ 1.. = input.v2().keys {
+            past::search(self, input, &space, strays, report)?;
+            return Ok(revision);
+        }
+        strays.iter().for_each(|entry| report.skip(entry));
+        if let keys @ 1.. = input.v2().keys {
             report.leave("in the v2 store, which only a search of the past reads", keys, None);
         }
         Ok(revision)

@@ -5,9 +5,10 @@ use std::{
     io,
 };
 
-use super::{Location, Match, Options, Place, Unopened};
+use super::{Location, Match, Options, Place, Unopened, strays};
 use crate::{
     error::Error,
+    input::inventory::Entry,
     jobs::{KeyName, kube_history::ObjectName, reading::sink::full},
     kubernetes::search::{Hit, Searched},
 };
@@ -28,6 +29,7 @@ pub(in crate::jobs) struct Report<'r> {
     /// The keys with a match, if only the first one counts.
     listed: Option<BTreeSet<KeyName>>,
     unopened: BTreeMap<String, (u64, Option<KeyName>)>,
+    skipped: Vec<Unopened>,
     /// The keys that were not searched completely.
     pub unknown: BTreeSet<KeyName>,
     /// Keys that the caller asks about. The search removes those that do not exist.
@@ -48,6 +50,7 @@ impl<'r> Report<'r> {
             unopened,
             unknown,
             existing,
+            skipped: Vec::new(),
             count: 0,
             hidden: 0,
             lacks_namespace: options.namespace.is_some(),
@@ -86,8 +89,14 @@ impl<'r> Report<'r> {
         self.unopened.entry(reason.to_owned()).or_insert((0, first)).0 += values;
     }
 
+    /// Names a file or folder that was not searched.
+    pub(super) fn skip(&mut self, entry: &Entry) {
+        let (reason, file) = (strays::reason(entry), Some(entry.path.display().to_string()));
+        self.skipped.push(Unopened { reason, values: 1, first: None, file });
+    }
+
     pub fn unopened(self) -> Vec<Unopened> {
-        let one = |(reason, (values, first))| Unopened { reason, values, first };
-        self.unopened.into_iter().map(one).collect()
+        let one = |(reason, (values, first))| Unopened { reason, values, first, file: None };
+        self.unopened.into_iter().map(one).chain(self.skipped).collect()
     }
 }

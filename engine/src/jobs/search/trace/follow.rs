@@ -13,7 +13,11 @@ use crate::{
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member::{self, Unpack},
-    jobs::{Answered, Input, KeyName, ask, find::Unopened, kube_history::ObjectName},
+    jobs::{
+        Answered, Input, KeyName, ask,
+        find::{Unopened, strays},
+        kube_history::ObjectName,
+    },
     keyspace::schema::{Store, members::members},
     keyspace::snapshot,
 };
@@ -99,6 +103,7 @@ pub(super) fn follow<V: Content, T>(
         members: shelf.members.iter().cloned().enumerate().collect(),
         gaps: BTreeMap::new(),
         checked: BTreeSet::new(),
+        strays: BTreeMap::new(),
         checks_all: false,
     };
     loop {
@@ -127,6 +132,8 @@ struct Follower<'f, V, T> {
     /// The backups whose SHA-256 needs no further check.
     checked: BTreeSet<usize>,
     checks_all: bool,
+    /// The data beside the members in tar and zip archives, and why it is not read. The shelf lists that in directories.
+    strays: BTreeMap<PathBuf, String>,
 }
 
 impl<V: Content, T> Follower<'_, V, T> {
@@ -159,10 +166,9 @@ impl<V: Content, T> Follower<'_, V, T> {
             }
             backups.push(backup);
         }
-        backups.extend(shelf.unread.iter().map(|(path, why)| Backup {
-            gap: Some((*why).to_owned()),
-            ..Backup::unread(path.clone(), None)
-        }));
+        let unread = shelf.unread.iter().map(|(path, why)| (path.clone(), (*why).to_owned()));
+        let gap = |(path, why)| Backup { gap: Some(why), ..Backup::unread(path, None) };
+        backups.extend(unread.chain(self.strays.clone()).map(gap));
         let lives = clusters.into_values().flat_map(|cluster| cluster.lives.into_values());
         let traces = lives.map(|life| life.trace).filter(|it| !it.versions.is_empty()).collect();
         let companions = shelf.companions.clone();
@@ -187,6 +193,11 @@ impl<V: Content, T> Follower<'_, V, T> {
             self.checked.insert(backup);
             return Ok(read);
         };
+        if input.is_packed_member() {
+            let entries = strays::of(&input, true, self.progress)?;
+            let entries = entries.iter().filter(|it| !it.is_left_by_server());
+            self.strays.extend(entries.map(|it| (it.path.clone(), strays::reason(it))));
+        }
         let state = &read.answer;
         let is_due =
             self.checks_all || state.keys.is_empty() || cluster.loses_version(state, self.describe);

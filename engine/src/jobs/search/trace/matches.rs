@@ -51,7 +51,7 @@ pub fn matches(
         };
         let mut report = Report::new(&options, &mut push);
         report.existing.clone_from(&matched.borrow());
-        let mut state = State::of(input, finder.run(input, &mut report)?)?;
+        let mut state = State::of(input, finder.run(input, &[], &mut report)?)?;
         state.existing = mem::take(&mut report.existing);
         state.lacks_namespace = report.lacks_namespace;
         (state.unknown, state.unopened) = (mem::take(&mut report.unknown), report.unopened());

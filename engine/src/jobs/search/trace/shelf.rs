@@ -45,7 +45,7 @@ impl Shelf {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let reading = &options.reading;
-        let found = catalog::Shelf::of(path, Depth::All, reading, progress)?;
+        let found = catalog::Shelf::of(path, Depth::Hidden, reading, progress)?;
         if found.items.is_empty() {
             return Ok(None);
         }
@@ -68,7 +68,7 @@ impl Shelf {
         let (items, members) =
             known.into_iter().map(|it| ((it.time, it.item.clone()), it.origin.members)).unzip();
         let (unread, companions): (Vec<_>, _) =
-            found.companions.into_iter().partition(Companion::may_hold_backup);
+            found.companions.into_iter().partition(|it| it.may_hold_data);
         let archive = |path| (path, "a continuous archive, which is read by its own path");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();

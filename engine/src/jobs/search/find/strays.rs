@@ -1,0 +1,28 @@
+//! The data in a data dir that is no part of its member's state, such as `snapshot.db` or `member.bak`.
+
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::inventory::{Entry, EntryKind},
+    jobs::Input,
+};
+
+/// What a server has left behind, or our commands have set aside, belongs to the `past`.
+pub(in crate::jobs) fn of(
+    input: &Input,
+    past: bool,
+    progress: &dyn Progress,
+) -> Result<Vec<Entry>, Error> {
+    let is_past = |entry: &Entry| entry.is_left_by_server() || entry.kind == EntryKind::SetAside;
+    let mut entries = input.inventory(progress)?;
+    entries.retain(|entry| entry.may_hold_data() && (past || !is_past(entry)));
+    Ok(entries)
+}
+
+/// Why `entry` is not read.
+pub(in crate::jobs) fn reason(entry: &Entry) -> String {
+    match &entry.kind {
+        EntryKind::Unread(why) => why.clone(),
+        _ => "no server reads it, but it may hold data; give its own path".to_owned(),
+    }
+}
