@@ -6,6 +6,7 @@ mod chain;
 mod job;
 mod names;
 mod own;
+mod pair;
 mod policy;
 mod state;
 
@@ -14,5 +15,6 @@ pub use job::Shard;
 pub(crate) use job::job;
 pub(crate) use names::{NameHint, has_other_extension, is_packed, shape};
 pub(crate) use own::Name;
+pub(crate) use pair::{backup_of, is_node_files, node_files_of};
 pub use policy::{Age, Policy};
 pub use state::{Note, State};
