@@ -321,6 +321,9 @@ impl Recovering<'_> {
                 loss.message.split_at(loss.message.find(": ").map_or(0, |at| at + 2));
             text += &wrapped(lead, &escape(words));
         }
+        if !self.recovery.is_whole() {
+            text += &doctor::settle(&self.found.answer);
+        }
         if let Some(Recovery { revision, keys: Some(keys), .. }) = &self.found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
             text += &wrapped(

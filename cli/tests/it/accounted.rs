@@ -247,7 +247,7 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     let dir = dir.path();
     assert!(
         shown(dir, "doctor n1/member/snap/db", 1)
-            .starts_with("RECOVERABLE-WITH-LOSS: later writes")
+            .starts_with("RECOVERABLE-WITH-DOUBT: later writes")
     );
     assert!(
         shown(dir, "recover n1 --rev 5 --data-dir past", 0)

@@ -3,6 +3,7 @@
 
 mod accounted;
 mod advice;
+mod backup_folders;
 mod benching;
 mod beside;
 mod bridged;
@@ -27,6 +28,7 @@ mod hostile;
 mod hostile_logs;
 mod html;
 mod inside;
+mod inventory;
 mod joining;
 mod judged;
 mod kube;

@@ -195,7 +195,7 @@ fn a_db_that_a_leader_sent_to_an_empty_member_can_be_used() {
     let shown = String::from_utf8(output.stdout).unwrap();
     let flat = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(flat.contains(&format!("({bytes} bytes)")), "{shown}");
-    assert!(flat.contains(&format!("to remove it: rm -r -- {}", text(&received))), "{shown}");
+    assert!(flat.contains("Do not remove it") && !flat.contains("rm -r"), "{shown}");
     let next = next(&data);
     assert!(next[0].1.starts_with(&format!("etcdsnap save {} ", text(&received))), "{next:?}");
     let out = dir.path().join("out.db");

@@ -15,7 +15,7 @@ use etcdsnap_engine::{
     shell,
 };
 
-pub use self::render::{cause, render, steps};
+pub use self::render::{cause, render, settle, steps};
 use super::{Context, deletion::opening};
 use crate::{
     args::{self, Format, Reading},

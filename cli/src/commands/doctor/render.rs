@@ -72,7 +72,10 @@ fn is_calm(answer: &Answer) -> bool {
 /// The verdict, and the first of `steps` with its command. If the steps are listed below, a command that does not fit the line is left
 /// to them.
 fn head(answer: &Answer, steps: &[Step], are_listed: bool) -> String {
-    let verdict = output::coloured(&answer.verdict.to_uppercase(), tone(answer.verdict));
+    let verdict = match answer.doubt {
+        true => output::coloured("RECOVERABLE-WITH-DOUBT", Tone::Uneasy),
+        false => output::coloured(&answer.verdict.to_uppercase(), tone(answer.verdict)),
+    };
     let mut text = wrapped("", &format!("{verdict}: {}", escape(&answer.summary)));
     let Some((what, first)) = answer.next_step.as_deref().map(escape).zip(steps.first()) else {
         return text + "next: nothing to do with these files\n";
@@ -147,13 +150,14 @@ fn simple(answer: &Answer, verbose: bool) -> String {
     for finding in answer.findings.iter().filter(|finding| !of_one(finding)) {
         text += &found("", finding, verbose);
     }
+    text += &settle(answer);
     if !text.is_empty() {
         text += "\n";
     }
     let next = if verbose { &answer.next } else { &answer.next_short };
     text = format!("{}\n{text}", head(answer, next, true));
     for member in &answer.members {
-        text += &paragraph(member, answer.recovery.is_some(), verbose);
+        text += &paragraph(member, answer, verbose);
     }
     text += &refusals(answer);
     let several = answer.members.len() > 1;
@@ -171,6 +175,14 @@ fn simple(answer: &Answer, verbose: bool) -> String {
         text += &wrapped("", "--verbose prints the manual steps, as for etcd in a container");
     }
     text
+}
+
+/// Lists the commands that settle the doubts.
+pub fn settle(answer: &Answer) -> String {
+    let way = |step: &Step| {
+        wrapped("to settle it: ", &escape(&step.why)) + &folded("     ", &step.command)
+    };
+    answer.settle.iter().map(way).collect()
 }
 
 /// Lists the steps, with each command on one line.
@@ -238,7 +250,7 @@ fn tone(verdict: &str) -> Tone {
     }
 }
 
-fn paragraph(member: &MemberAnswer, has_ledger: bool, verbose: bool) -> String {
+fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
     let verdict = output::coloured(&member.verdict.to_uppercase(), tone(member.verdict));
     let mut text = format!("{}: {verdict}\n", escape(&member.path));
     if let Some(error) = &member.error {
@@ -275,7 +287,10 @@ fn paragraph(member: &MemberAnswer, has_ledger: bool, verbose: bool) -> String {
     if !facts.is_empty() {
         text += &wrapped("  ", &facts.join(", "));
     }
-    for finding in &member.findings {
+    let has_ledger = answer.recovery.is_some();
+    // The lines above have named these files with their writes.
+    let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
+    for finding in member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData)) {
         text += &found("  ", &if has_ledger { cause(finding) } else { finding.clone() }, verbose);
     }
     text

@@ -80,8 +80,9 @@ fn all(dir: &Path) -> Result<()> {
             "{name}"
         );
         if name != "gardener" {
+            desk.expect("etcdsnap doctor DIR --identity key", 0, &[&format!("recover {newest}")])?;
             desk.expect(
-                "etcdsnap doctor DIR --identity key",
+                "etcdsnap restore DIR --identity key --data-dir other",
                 2,
                 &[&format!("the newest sound one is {newest}")],
             )?;

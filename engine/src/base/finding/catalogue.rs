@@ -98,7 +98,7 @@ catalogue! {
         "Take a snapshot on a machine of the same kind, or copy the keys from a server that runs there.", [SnapshotFromServer]),
     /// A server set a file aside as broken.
     BrokenFile("broken-file", Member, [Note],
-        "A server renamed a file that it could not use, and continued without it. The member does not need this file.",
+        "A server renamed a file that it could not use, and continued without it.",
         "Keep the file until you know that the member is healthy, then remove it.", []),
     /// A bucket cannot be read.
     Bucket("bucket", Pages, [Damage],
@@ -510,7 +510,7 @@ catalogue! {
         "Check the path. Run the diagnosis for this dir separately.", [Diagnose]),
     /// A file that no server reads has data that the member lacks.
     StrayData("stray-data", Member, [Damage, Warning],
-        "No server reads this file or directory, but it has data that the member lacks: a server cut it off its log, or someone copied or renamed it.",
+        "No server reads this file or directory, but it has or may have data that the member lacks: a server cut it off its log, or someone copied or renamed it.",
         "Do not remove it. Make a copy of the data dir, put the file back there under its original name, and run the diagnosis for the copy.", [Diagnose]),
     /// There are extra bytes between the database and its digest.
     Surplus("surplus", Snapshot, [Note],
@@ -554,7 +554,7 @@ catalogue! {
         "Find out what wrote it. Otherwise no action is needed.", [Buckets]),
     /// The data dir contains a file that is not etcd's.
     UnknownFile("unknown-file", Member, [Note],
-        "There is a file among the member's files that etcd did not write. Servers ignore it.",
+        "The data dir has a file or folder that etcd did not put there. Servers ignore it.",
         "Find out who put it there, and move it away if nobody needs it.", []),
     /// Elements of a page overlap.
     Unpacked("unpacked", Pages, [Damage],
@@ -728,4 +728,8 @@ catalogue! {
     NewlyFounded("newly-founded", Member, [Warning],
         "etcd founds a new cluster if it starts without its data dir, and the API server fills that with its defaults. The files are sound, but have none of the earlier objects.",
         "If the cluster is new, do nothing. Otherwise let this node join the other members again, or restore a backup if there are none.", [DiagnoseAll]),
+    /// One backup of a folder was taken as the input.
+    BackupChosen("backup-chosen", Snapshot, [Warning, Note],
+        "It is the sound backup of this cluster that reaches furthest. Later backups were compared with the result, and earlier ones were not read.",
+        "To use another backup, give its path. If the finding names damaged backups, check the job that writes them.", [Verify]),
 }

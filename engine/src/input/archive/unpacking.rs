@@ -56,6 +56,10 @@ impl Unpacking {
         self.entry = name;
     }
 
+    pub(crate) fn has_entry(&self) -> bool {
+        self.entry.is_some()
+    }
+
     /// Sets how many bytes a file may expand to. With `None`, that depends on its length and its meta pages.
     pub fn limit(&mut self, most_bytes: Option<u64>) {
         self.most_bytes = most_bytes;

@@ -42,6 +42,7 @@ impl InputKind {
     }
 
     /// Whether `path` is a directory or a prefix that has none of these kinds.
+    #[cfg(feature = "search")]
     pub fn is_plain_folder(path: &Path, options: &Options) -> bool {
         match Self::of(path, options) {
             Ok(Self::File) => is_url(path) && matches!(options.unpacking.stored(path), Ok(None)),

@@ -30,6 +30,8 @@ pub(crate) struct Stated {
     /// Raft index of its last entry.
     pub index: Option<u64>,
     pub cluster: Option<ClusterId>,
+    /// The member that it was taken from.
+    pub member: Option<MemberId>,
     pub members: BTreeSet<MemberId>,
 }
 
@@ -53,6 +55,7 @@ impl Stated {
                 revision: Some(facts.revision),
                 index: facts.consistent_index,
                 cluster: facts.cluster_id.or(stated.cluster),
+                member: facts.member_id,
                 members: facts.members.iter().copied().collect(),
                 ..stated
             };
@@ -87,13 +90,8 @@ impl Stated {
         by_id.or(have_members.then(|| !self.members.is_disjoint(&other.members)))
     }
 
-    /// The order in which backups were taken. A copy can give all files the same time.
-    pub fn order(&self) -> impl Ord + use<> {
-        (
-            self.time.map(Time::whole),
-            self.revision.unwrap_or(i64::MAX),
-            self.index,
-            self.path.clone(),
-        )
+    /// The order in which backups were taken. If a copy has given all files the same time, their names have the dates.
+    pub fn order(&self) -> (Option<Time>, PathBuf) {
+        (self.time.map(Time::whole), self.path.clone())
     }
 }

@@ -45,9 +45,8 @@ pub(super) fn within(
     if is_own(top) {
         return Ok(Vec::new());
     }
-    let is_chunks =
-        |path: &Path| Link::of_chunks(path).is_some() && matches!(unpacking.stored(path), Ok(None));
-    let is_other = |path: &Path| !is_own(path) && !is_chunks(path);
+    let is_chunk = |path: &Path| path.parent().and_then(Link::of_chunks).is_some();
+    let is_other = |path: &Path| !is_own(path) && !is_chunk(path);
     let entries = Inventory::new(unpacking, progress).only(&is_other).below(top);
     progress.go_on()?;
     let entries = match entries {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::{
+ recovery::diagnose::stray_warnings,
     base::finding::{self, Code, Finding, Severity, counted},
     base::limits::Limits,
     base::progress::Progress,
@@ -101,6 +102,10 @@ pub fn verify(
             compared.transpose()?.flatten().or_else(|| options.against_log.then(none))
         {
             verification.add("against-wal", detail, findings);
+        }
+        let strays = stray_warnings(input, options.reading.access, progress)?;
+        if !strays.is_empty() {
+            verification.add("strays", "other files in the data dir may hold more".to_owned(), strays);
         }
         remarks(input, &mut verification);
         Ok(Verified::of(path, verification))

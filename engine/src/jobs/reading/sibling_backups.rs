@@ -9,8 +9,8 @@ use crate::{
     base::progress::{Progress, Silent},
     error::{Cause, Error},
     input::archive::Unpacking,
-    input::inventory::{Entry, Inventory},
-    input::member::Options,
+    input::inventory::{Entry, EntryKind, Inventory},
+    input::member::{Opened, Options},
     jobs::Input,
 };
 
@@ -35,7 +35,21 @@ fn beside(member: &Path, unpacking: &Unpacking) -> Vec<PathBuf> {
     }
 }
 
-impl Input {
+/// The backups that can take the place of an empty member, because its data dir holds no other data.
+pub(crate) fn in_place_of(opened: &Opened) -> Vec<PathBuf> {
+    let backups = opened.sibling_backups();
+    let is_other = |entry: &Entry| {
+        entry.may_hold_data()
+            && entry.kind != EntryKind::SetAside
+            && !(entry.bytes.is_some() && backups.contains(&entry.path))
+    };
+    let is_all = !backups.is_empty()
+        && !backups.iter().any(|path| path.is_dir())
+        && opened.inventory(&Silent).is_ok_and(|all| !all.iter().any(is_other));
+    if is_all { backups } else { Vec::new() }
+}
+
+impl Opened {
     /// The backups that the user probably means, because no key was ever written to this member.
     pub(crate) fn sibling_backups(&self) -> Vec<PathBuf> {
         let is_empty = || self.known_revisions().is_none_or(|(revision, _)| revision <= 1);
@@ -57,7 +71,9 @@ impl Input {
                     && requests.all(|request| request.writes().next().is_none()))
         })
     }
+}
 
+impl Input {
     /// Refuses an empty store that has a backup beside it.
     pub(crate) fn require_keys_here(&self) -> Result<(), Error> {
         let backups: Vec<String> =

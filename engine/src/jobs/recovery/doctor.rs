@@ -2,12 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{doctor_launch::launch, several_inputs::Examiner};
+use super::{
+    doctor_launch::launch,
+    several_inputs::{Examiner, Known},
+};
 use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
     input::member::{self, LogClaim},
-    jobs::{Words, reading::sibling_backups},
+    jobs::Words,
 };
 
 pub use crate::keyspace::schema::servers::Server;
@@ -43,9 +46,14 @@ pub struct Options {
     pub manifest: Option<PathBuf>,
 }
 
-#[cfg(feature = "kube")]
 impl Options {
+    pub(super) fn known(&self) -> Known {
+        let Self { restored_with_bump, quota_bytes, salvage, .. } = *self;
+        Known { restored_with_bump, quota_bytes, salvage }
+    }
+
     /// Unless it has WAL dirs, takes them from the `manifests` whose data dirs are among `paths`.
+    #[cfg(feature = "kube")]
     pub fn find_logs(&mut self, paths: &[PathBuf], manifests: &[PathBuf]) {
         let log_of = |path: &PathBuf| super::restore_nodes::log_of(path, manifests);
         if self.wal_dirs.is_empty() && paths.iter().any(|path| log_of(path).is_some()) {
@@ -122,16 +130,14 @@ pub fn doctor_with(
         paths.iter().map(|path| absolute(path).unwrap_or_else(|| path.clone())).collect()
     };
     let options = Options { wal_dirs: placed(&options.wal_dirs), ..options.clone() };
-    let (paths, readings) = readings(&placed(paths), &options, progress)?;
+    let paths = placed(paths);
+    let readings = readings(&paths, &options)?;
     let launch = placed(options.manifest.as_slice()).first().and_then(|file| launch(file));
     let mut examiner = Examiner::new(&paths, &readings, progress, words)
         .for_release(options.release)
         .for_node(launch)
         .in_place();
-    let mut answer = examiner
-        .recovered((options.restored_with_bump, options.quota_bytes, options.salvage))?
-        .1
-        .answer;
+    let mut answer = examiner.recovered(options.known())?.1.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
         let why = "leave the data dir: the next commands write to the current directory".to_owned();
         let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);
@@ -148,13 +154,11 @@ fn outside(path: &Path) -> Option<PathBuf> {
     current.canonicalize().ok()?.starts_with(&path).then(|| path.parent().map(Path::to_path_buf))?
 }
 
-/// Returns the inputs, and how to read each. The data dirs among them use the WAL dirs in order. Backups take the place of an
-/// empty data dir that they lie beside.
+/// Returns how to read each input. The data dirs among them use the WAL dirs in order.
 pub(crate) fn readings(
     paths: &[PathBuf],
     options: &Options,
-    progress: &dyn Progress,
-) -> Result<(Vec<PathBuf>, Vec<member::Options>), Error> {
+) -> Result<Vec<member::Options>, Error> {
     let Options { reading, wal_dirs, .. } = options;
     // With several inputs, the logs belong to the members.
     let has_log =
@@ -169,19 +173,9 @@ pub(crate) fn readings(
         return Err(Cause::Option(message.into()).into());
     }
     let mut wal_dirs = wal_dirs.iter();
-    let mut inputs = Vec::new();
-    for path in paths {
+    let reading = |path| {
         let own = if has_log(path) { wal_dirs.next().cloned() } else { None };
-        let own =
-            member::Options { wal_dir: own.or_else(|| reading.wal_dir.clone()), ..reading.clone() };
-        let meant = sibling_backups::instead_of(path, &own, progress);
-        inputs.extend(meant.is_empty().then(|| (path.clone(), own)));
-        inputs.extend(
-            meant
-                .into_iter()
-                .filter(|file| !paths.contains(file))
-                .map(|file| (file, reading.for_file())),
-        );
-    }
-    Ok(inputs.into_iter().unzip())
+        member::Options { wal_dir: own.or_else(|| reading.wal_dir.clone()), ..reading.clone() }
+    };
+    Ok(paths.iter().map(reading).collect())
 }

@@ -1,5 +1,6 @@
 //! Jobs that judge members and write data dirs.
 
+mod backup_folder;
 pub mod doctor;
 mod doctor_launch;
 #[cfg(feature = "kube")]

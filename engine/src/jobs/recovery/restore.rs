@@ -31,6 +31,7 @@ use crate::{
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
+    recovery::diagnose::stray_warnings,
     recovery::restore::{self, Member, Plan},
     recovery::voters::Stored,
 };
@@ -174,10 +175,11 @@ pub(super) fn restore_adjusted(
     let reading = options.reading.at_revision(plan.contents.revision.unwrap_or_default());
     Input::work_on(path, &reading.needing(unpack), progress, |input| {
         input.require_sound(&options.reading, progress)?;
+        let strays = stray_warnings(input, reading.access, progress)?;
         adjust(input, &mut plan);
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
         restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
-        restored.findings.extend(restored.state.findings());
+        restored.findings.extend(restored.state.findings().into_iter().chain(strays));
         Ok(restored)
     })
     .map_err(|error| name_newest(error, &options.reading, progress))

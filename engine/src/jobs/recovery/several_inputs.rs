@@ -5,30 +5,56 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::backup_folder::{BackupFolder, Preference};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
     input::in_place::{Confirm, Note, Wanted},
     input::member::{LogClaim, Opened, Options, until_still},
     input::{clock, datadir},
-    jobs::{Input, Words, backup::catalog::name_newest, reading::input::refused},
+    jobs::{
+        Input, Words,
+        backup::catalog::name_newest,
+        reading::{input::refused, sibling_backups},
+    },
     keyspace::schema::servers::Server,
-    recovery::diagnose::cluster::{Answer, Examined, Given, Launch, Recovered, recovered},
+    recovery::diagnose::cluster::{
+        Answer, Examined, Given, Launch, LedgerLine, Recovered, recovered,
+    },
 };
 
-/// What no file shows: the bump of an earlier restore, the quota of the servers, and whether holes are acceptable.
-pub(crate) type Known = (Option<u64>, Option<u64>, bool);
+/// What no file shows.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Known {
+    pub restored_with_bump: Option<u64>,
+    pub quota_bytes: Option<u64>,
+    /// Whether holes are acceptable.
+    pub salvage: bool,
+}
+
+/// One path, and what is known about it so far.
+struct Slot {
+    path: PathBuf,
+    reading: Options,
+    /// Why it cannot be read.
+    refused: Option<Error>,
+    folder: Option<BackupFolder>,
+}
+
+impl Slot {
+    fn new((path, reading): (PathBuf, Options)) -> Self {
+        Self { path, reading, refused: None, folder: None }
+    }
+}
 
 /// Examines inputs, as often as a running server changes them. An input that never holds still is refused, and the
 /// others are judged without it.
 pub(crate) struct Examiner<'e> {
-    paths: &'e [PathBuf],
-    /// How to read each path.
-    readings: &'e [Options],
+    slots: Vec<Slot>,
     progress: &'e dyn Progress,
     words: &'e dyn Words,
-    /// Why an input cannot be read, for each path.
-    refused: Vec<Option<Error>>,
+    /// Which backup of a folder to take. `None` if each path must stand for itself.
+    preference: Option<Preference>,
     /// Whether to find the times of the revisions, and the releases that start.
     diagnoses: bool,
     /// The release that is to start, if the caller knows it.
@@ -43,18 +69,16 @@ pub(crate) struct Examiner<'e> {
 
 impl<'e> Examiner<'e> {
     pub fn new(
-        paths: &'e [PathBuf],
-        readings: &'e [Options],
+        paths: &[PathBuf],
+        readings: &[Options],
         progress: &'e dyn Progress,
         words: &'e dyn Words,
     ) -> Self {
-        let refused = paths.iter().map(|_| None).collect();
         Self {
-            paths,
-            readings,
+            slots: paths.iter().cloned().zip(readings.iter().cloned()).map(Slot::new).collect(),
             progress,
             words,
-            refused,
+            preference: None,
             diagnoses: true,
             release: None,
             launch: None,
@@ -80,7 +104,7 @@ impl<'e> Examiner<'e> {
 
     /// Like [`Examiner::in_place`], for a caller that will unpack the state itself. A single input is that state.
     pub fn for_pages(self) -> Self {
-        Self { is_in_place: self.paths.len() > 1, needs_pages: true, ..self }
+        Self { is_in_place: self.slots.len() > 1, needs_pages: true, ..self }
     }
 
     /// Spares the passes that find the times of the revisions, and the releases that start.
@@ -90,6 +114,26 @@ impl<'e> Examiner<'e> {
 
     /// Examines the inputs and builds their best state, until their files hold still.
     pub fn recovered(&mut self, known: Known) -> Result<(Vec<Examined>, Recovered), Error> {
+        let fits = |(_, recovered): &(_, Recovered)| {
+            let is_misfit = |line: &LedgerLine| line.is_open() && line.path == line.input;
+            recovered.answer.recovery.as_ref().is_some_and(|it| !it.ledger.iter().any(is_misfit))
+        };
+        let first = self.recovered_with(Preference::HighestRevision, known)?;
+        let mut folders = self.slots.iter().filter_map(|slot| slot.folder.as_ref());
+        if fits(&first) || self.slots.len() == 1 || !folders.any(BackupFolder::is_mixed) {
+            return Ok(first);
+        }
+        // The members may have another history than the highest revision.
+        let second = self.recovered_with(Preference::Latest, known)?;
+        Ok(if fits(&second) { second } else { first })
+    }
+
+    fn recovered_with(
+        &mut self,
+        preference: Preference,
+        known: Known,
+    ) -> Result<(Vec<Examined>, Recovered), Error> {
+        self.preference = Some(preference);
         until_still(|is_last| {
             let attempt = self.examine().map(|mut all| (self.compare_packed(&mut all, known), all));
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
@@ -98,20 +142,25 @@ impl<'e> Examiner<'e> {
         })
     }
 
+    /// The paths that were read, and how.
+    pub fn inputs(&self) -> (Vec<PathBuf>, Vec<Options>) {
+        self.slots.iter().map(|slot| (slot.path.clone(), slot.reading.clone())).unzip()
+    }
+
     /// The error of the first input that was refused and may hold data.
     pub fn into_unread(mut self) -> Option<Error> {
         let place = self.unread().into_iter().next()?;
-        self.refused.get_mut(place)?.take()
+        self.slots.get_mut(place)?.refused.take()
     }
 
     /// The inputs that were refused and may hold data. An empty directory and a ruined file hold none.
     fn unread(&self) -> Vec<usize> {
-        let may_hold = |(place, path): &(usize, &PathBuf)| {
-            self.refused(*place).is_some_and(|error| {
-                error.kind() == ErrorKind::Cannot && !datadir::is_empty_dir(path)
+        let may_hold = |(_, slot): &(usize, &Slot)| {
+            slot.refused.as_ref().is_some_and(|error| {
+                error.kind() == ErrorKind::Cannot && !datadir::is_empty_dir(&slot.path)
             })
         };
-        self.paths.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
+        self.slots.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
     }
 
     /// Examines all inputs that were not refused before.
@@ -120,51 +169,99 @@ impl<'e> Examiner<'e> {
     /// If no input can be read, or the work was interrupted.
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
         let mut examined = BTreeMap::new();
-        // Making an outline takes twice its memory for a moment. That is best over before the logs take theirs.
-        let mut inputs = Vec::from_iter(self.paths.iter().zip(self.readings).enumerate());
-        inputs.sort_by_cached_key(|(_, (path, _))| path.is_dir());
-        for (place, (path, reading)) in inputs {
-            if self.refused(place).is_none() {
-                match self.examine_still(path, reading) {
-                    Ok(one) => {
-                        examined.insert(place, one);
-                        continue;
-                    }
-                    Err(error) if self.progress.interrupted() => return Err(error),
-                    Err(error) => self.refuse(place, error),
+        while let Some((place, slot)) = self.next(&examined) {
+            let examine = |path: &Path| self.examine_still(path, &slot.reading);
+            let result = match (&slot.refused, slot.folder.as_ref().zip(self.preference)) {
+                (Some(error), _) => Ok(self.unreadable(&slot.path, error)),
+                (None, Some((folder, preference))) => {
+                    let others = Vec::from_iter(examined.values().filter(|it| it.opened.is_some()));
+                    folder.take((&others, preference), self.progress, examine)
                 }
+                (None, None) => examine(&slot.path),
+            };
+            match result {
+                Ok(one) if self.replace_by_backups(place, &one) => examined.clear(),
+                Ok(one) => drop(examined.insert(place, one)),
+                Err(error) if self.progress.interrupted() => return Err(error),
+                Err(error) => self.list_or_refuse(place, error),
             }
-            let problem = self.refused(place).map(|error| self.words.sentence(error));
-            let mut unread = Examined::unreadable(path, problem.unwrap_or_default());
-            if let Some(Cause::Locate(datadir::Error::NoDatabase { nearby, .. })) =
-                self.refused(place).map(Error::cause)
-            {
-                unread.facts.inside = nearby.meant().map(Path::to_path_buf);
-            }
-            examined.insert(place, unread);
         }
-        if self.refused.iter().any(Option::is_none) {
+        if self.slots.iter().any(|slot| slot.refused.is_none()) {
             return Ok(examined.into_values().collect());
         }
-        let last = self.refused.pop().flatten();
+        let last = self.slots.pop().and_then(|slot| slot.refused);
         self.report_refused();
         Err(last.unwrap_or_else(no_path))
     }
 
-    /// Reports each input that was refused.
-    pub fn report_refused(&self) {
-        for (path, refused) in self.paths.iter().zip(&self.refused) {
-            refused.iter().for_each(|error| self.words.refused(path, error));
+    /// The next input to examine. Making an outline takes twice its memory for a moment, which is best over before the logs take
+    /// theirs. But a mixed folder needs the other inputs.
+    fn next(&self, examined: &BTreeMap<usize, Examined>) -> Option<(usize, &Slot)> {
+        let open = self.slots.iter().enumerate().filter(|(place, _)| !examined.contains_key(place));
+        open.min_by_key(|(_, Slot { path, folder, .. })| {
+            (
+                folder.as_ref().is_some_and(BackupFolder::is_mixed),
+                path.join("member").is_dir(),
+                path.is_dir(),
+            )
+        })
+    }
+
+    /// Lets backups take the place of an empty data dir that they lie beside. Returns whether it did.
+    fn replace_by_backups(&mut self, place: usize, examined: &Examined) -> bool {
+        let is_given = self.slots.get(place).is_some_and(|slot| slot.folder.is_none());
+        let opened = examined.opened.as_ref().filter(|_| is_given && self.preference.is_some());
+        let backups = opened.map(sibling_backups::in_place_of).unwrap_or_default();
+        if backups.is_empty() {
+            return false;
+        }
+        let reading = self.slots.remove(place).reading;
+        self.insert(place, backups, &reading);
+        true
+    }
+
+    /// An input that cannot be opened may be a folder of backups.
+    fn list_or_refuse(&mut self, place: usize, error: Error) {
+        let Some(slot) = self.slots.get_mut(place) else { return };
+        let may_list = self.preference.is_some() && slot.folder.is_none();
+        let list = || BackupFolder::list(&slot.path, &error, &slot.reading, self.progress);
+        match may_list.then(list).flatten() {
+            Some(folder) => {
+                let (archives, reading) = (folder.archives(), slot.reading.clone());
+                slot.folder = Some(folder);
+                self.insert(self.slots.len(), archives, &reading);
+            }
+            None => slot.refused = Some(name_newest(error, &slot.reading, self.progress)),
         }
     }
 
-    fn refused(&self, place: usize) -> Option<&Error> {
-        self.refused.get(place)?.as_ref()
+    /// Adds those of `paths` that are no inputs yet.
+    fn insert(
+        &mut self,
+        place: usize,
+        paths: impl IntoIterator<Item = PathBuf>,
+        reading: &Options,
+    ) {
+        let new = paths.into_iter().filter(|path| self.slots.iter().all(|it| it.path != *path));
+        let new = Vec::from_iter(new.map(|path| Slot::new((path, reading.for_file()))));
+        self.slots.splice(place..place, new);
     }
 
-    fn refuse(&mut self, place: usize, error: Error) {
-        if let Some(refused) = self.refused.get_mut(place) {
-            *refused = Some(error);
+    fn unreadable(&self, path: &Path, error: &Error) -> Examined {
+        let mut unread = Examined::unreadable(path, self.words.sentence(error));
+        unread.facts.inside = match error.cause() {
+            Cause::Locate(datadir::Error::NoDatabase { nearby, .. }) => {
+                nearby.meant().map(Path::to_path_buf)
+            }
+            _ => None,
+        };
+        unread
+    }
+
+    /// Reports each input that was refused.
+    pub fn report_refused(&self) {
+        for Slot { path, refused, .. } in &self.slots {
+            refused.iter().for_each(|error| self.words.refused(path, error));
         }
     }
 
@@ -197,7 +294,7 @@ impl<'e> Examiner<'e> {
     /// What to read of a compressed snapshot. The only input of a recovery is its state, whose values will be written.
     fn wanted(&self) -> Wanted {
         Wanted {
-            values: !self.diagnoses && self.paths.len() == 1,
+            values: !self.diagnoses && self.slots.len() == 1,
             sums: true,
             note: self.diagnoses.then_some(clock::note as Note),
             confirm: Confirm::Digest,
@@ -207,9 +304,9 @@ impl<'e> Examiner<'e> {
     fn compare(
         &self,
         examined: &[Examined],
-        (restored_with_bump, quota_bytes, salvage): Known,
+        Known { restored_with_bump, quota_bytes, salvage }: Known,
     ) -> Result<Recovered, Error> {
-        let reading = self.readings.first().map(Options::for_file).unwrap_or_default();
+        let reading = self.slots.first().map(|slot| slot.reading.for_file()).unwrap_or_default();
         let with_neighbours = self.diagnoses && self.release.is_none();
         let given = Given {
             reading,
@@ -217,6 +314,7 @@ impl<'e> Examiner<'e> {
             restored_with_bump,
             quota_bytes,
             salvage,
+            is_recovery: !self.diagnoses,
             unread: self.unread(),
             launch: self.launch.clone(),
         };
@@ -234,8 +332,8 @@ impl<'e> Examiner<'e> {
         for (place, opened) in opened.enumerate().filter_map(|(place, one)| Some((place, one?))) {
             let Err(error) = opened.check() else { continue };
             still = false;
-            if is_last {
-                self.refuse(place, refused(&opened.located().db, error));
+            if let Some(slot) = self.slots.get_mut(place).filter(|_| is_last) {
+                slot.refused = Some(refused(&opened.located().db, error));
             }
         }
         still
@@ -251,11 +349,10 @@ impl<'e> Examiner<'e> {
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
         let alone = reading.for_file();
-        let is_alone = self.paths.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
+        let is_alone = self.slots.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
         let reading = if is_alone { &alone } else { reading };
         let outlined = self.is_in_place.then(|| reading.outlined(self.wanted()));
-        let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)
-            .map_err(|error| name_newest(error, reading, self.progress))?;
+        let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
         if input.files().is_none()
             && let Err(error) = input.file_db()
             && error.kind() != ErrorKind::Damage

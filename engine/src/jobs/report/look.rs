@@ -36,8 +36,13 @@ pub fn report<T>(
     let mut examiner = Examiner::new(paths, &readings, progress, words);
     let look = |(number, one)| look(number, one, &keys, progress, words, &show);
     let (answer, looked) = until_still(|is_last| {
-        let attempt = examiner.examine().map(|examined| {
-            (examiner.answer(&examined), Vec::from_iter(examined.into_iter().enumerate().map(look)))
+        let attempt = examiner.examine().map(|mut examined| {
+            let answer = examiner.answer(&examined);
+            // The comparison has added what it found about each input.
+            for (one, member) in examined.iter_mut().zip(answer.iter().flat_map(|it| &it.members)) {
+                one.facts.judged.iter_mut().for_each(|it| it.findings.clone_from(&member.findings));
+            }
+            (answer, Vec::from_iter(examined.into_iter().enumerate().map(look)))
         });
         let inputs = attempt.iter().flat_map(|(_, looked)| looked);
         examiner.held_still(is_last, inputs.map(|one| one.input.as_deref())).then_some(attempt)

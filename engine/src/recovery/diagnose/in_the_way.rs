@@ -50,3 +50,11 @@ pub fn in_the_way(opened: &Opened, from_wal: bool) -> Option<Vec<PathBuf>> {
     }
     Some(aside)
 }
+
+/// Whether the member dir has a name such as `member.bak`. A server on its node would start on other files, or empty.
+pub(super) fn is_renamed(opened: &Opened) -> bool {
+    let name = opened.files().and_then(|files| files.member.file_name()?.to_str());
+    let suffix = name.and_then(|name| name.strip_prefix("member"));
+    // Copies from several nodes have names such as `member-2`.
+    suffix.is_some_and(|it| ["bak", "back", "bkp", "old", "orig", "save"].iter().any(|word| it.contains(word)))
+}

@@ -8,13 +8,15 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
-    base::shell,
-    input::datadir::{foreign_lock, size_bytes},
-    input::member::{DbState, Opened, Stray, StrayKind},
+    base::progress::{Interrupted, Progress},
+    base::source::Access,
+    input::datadir::foreign_lock,
+    input::inventory::{Entry, EntryKind},
+    input::member::{self, DbState, Opened, Stray, StrayKind},
     input::replay::Base,
 };
 
-/// Adds findings about leftover files, and about a running server.
+/// Adds findings about data that the member lacks, and about a running server.
 pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
     if evidence.running == Some(true) {
         found.add(Verdict::Healthy, Finding::warning(Code::Running, Place::File, RUNNING));
@@ -26,32 +28,9 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         );
         found.warn(Verdict::Recoverable, Code::DbLocked, message);
     }
-    for path in &files.leftovers {
-        let stray = evidence.strays.iter().find(|stray| stray.path == *path);
-        if let Some(stray) = stray.filter(|stray| stray.is_needed) {
-            let (verdict, finding) = needed(evidence.opened, stray);
-            found.add(verdict, finding);
-            continue;
-        }
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let (code, what) = if name.starts_with("db.tmp.") {
-            (Code::InterruptedDefrag, "left by an interrupted defragmentation; the db is unchanged")
-        } else if name.contains(".broken") {
-            (Code::BrokenFile, "set aside by a server as broken")
-        } else if name.starts_with("tmp") || name == "wal.tmp" {
-            (Code::PartialFile, "left by interrupted work")
-        } else {
-            let what = match stray.map(|stray| stray.kind) {
-                Some(StrayKind::Db(_)) => {
-                    "a database that no server reads; the member's own is at least as new"
-                }
-                Some(StrayKind::DataDir(_)) => "another data dir; this one is at least as new",
-                Some(StrayKind::Log { .. }) => "a part of a log; the member's log has its entries",
-                None => "not an etcd file",
-            };
-            (Code::UnknownFile, what)
-        };
-        found.note(code, format!("{}: {what}; {}", sized(path), to_remove(path)));
+    for stray in evidence.strays.iter().filter(|stray| stray.is_needed) {
+        let (verdict, finding) = needed(evidence.opened, stray);
+        found.add(verdict, finding);
     }
     for received in evidence.received {
         let what = match received.contents {
@@ -63,23 +42,19 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         let base = evidence.opened.report().map(|report| report.base);
         let used = base == Some(Base::Received(received.index));
         let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
-            "a server uses it when it starts, and so does every command here".to_owned()
+            "a server uses it when it starts, and so does every command here"
         } else if used {
             "every command here uses it. No server starts on these files, because the member's own db cannot be opened. A \
              server that tries may delete the received db"
-                .to_owned()
         } else if received.is_newer {
-            format!(
-                "it is newer than the rest of the member's data, and no server reads it. Do not remove it before a running member \
-                 has its data; {}",
-                to_remove(&received.path)
-            )
+            "it is newer than the rest of the member's data, and no server reads it. Do not remove it before a running member \
+             has its data"
         } else {
-            to_remove(&received.path)
+            "no server reads it"
         };
         let message = format!(
             "{}: a db that the leader sent, with entries up to {}: {what}; {then}",
-            sized(&received.path),
+            sized(evidence.opened, &received.path),
             received.index
         );
         let severity = if received.is_newer && !used { Severity::Warning } else { Severity::Note };
@@ -93,7 +68,7 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
     let what = match stray.kind {
         StrayKind::Db(has) => format!("a database with {}", revision(has)),
         StrayKind::DataDir(has) => format!(
-            "another data dir, probably copied into an existing one by mistake, with {}",
+            "the files of a member that somebody renamed or copied here, with {}",
             has.map_or_else(|| "an unreadable db".to_owned(), revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
@@ -104,7 +79,8 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
             format!("a part of a log with entries {first} to {last}, which the member's log lacks")
         }
     };
-    let message = format!("{}: {what}. No server reads it. Do not remove it", sized(&stray.path));
+    let message =
+        format!("{}: {what}. No server reads it. Do not remove it", sized(opened, &stray.path));
     // A leader sends a follower what it has lost.
     let alone = opened.report().is_none_or(|report| report.target.alone);
     let lost = alone && matches!(stray.kind, StrayKind::Log { .. });
@@ -113,12 +89,78 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
     (verdict, Finding::new(severity, Code::StrayData, Place::File, message))
 }
 
-/// A path with the bytes that it holds.
-fn sized(path: &Path) -> String {
-    format!("{} ({} bytes)", path.display(), size_bytes(path))
+/// Describes the stray files that are not among the `needed` ones. Without a ledger, nothing shows that one of them can go.
+pub(super) fn unjudged(
+    opened: &Opened,
+    needed: &[Stray],
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, Interrupted> {
+    let received = opened
+        .files()
+        .iter()
+        .flat_map(|files| &files.received)
+        .map(|(_, path)| path)
+        .collect::<Vec<_>>();
+    let finding = |entry: Entry| {
+        let path = &entry.path;
+        if received.contains(&path) || needed.iter().any(|it| it.is_needed && it.path == *path) {
+            return None;
+        }
+        let (code, message) = described(opened, path);
+        let more = match &entry.kind {
+            EntryKind::Unread(why) if entry.may_hold_data() => {
+                let message =
+                    format!("{}: it cannot be read ({why}), and may hold data", path.display());
+                return Some(Finding::warning(Code::StrayData, Place::File, message));
+            }
+            EntryKind::SetAside => "; etcdsnap set it aside on request; to use it, give its path",
+            _ if entry.may_hold_data() => "; it may hold data, so keep it",
+            _ if is_among_own(opened, path) => "",
+            _ => return None,
+        };
+        Some(Finding::note(code, Place::File, message + more))
+    };
+    Ok(opened.inventory(progress)?.into_iter().filter_map(finding).collect())
 }
 
-fn to_remove(path: &Path) -> String {
-    let remove = shell::line([Path::new("rm"), "-r".as_ref(), "--".as_ref(), path]);
-    format!("to remove it: {remove}")
+/// The warnings about stray data for the jobs that have no ledger. `spoiled` has those that are damage.
+pub(crate) fn stray_warnings(
+    opened: &Opened,
+    access: Access,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, member::Error> {
+    let strays = opened.strays(access)?;
+    let mut findings = unjudged(opened, &strays, progress)?;
+    findings.extend(strays.iter().filter(|it| it.is_needed).map(|it| needed(opened, it).1));
+    findings.retain(|finding| finding.severity == Severity::Warning);
+    Ok(findings)
+}
+
+/// Whether `path` lies in the member dir, or directly in its WAL dir.
+pub(super) fn is_among_own(opened: &Opened, path: &Path) -> bool {
+    opened
+        .files()
+        .is_some_and(|it| path.starts_with(&it.member) || path.parent() == Some(&it.wal_dir))
+}
+
+/// Says who left the file at `path`, by its name.
+pub(super) fn described(opened: &Opened, path: &Path) -> (Code, String) {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let (code, what) = if name.starts_with("db.tmp.") {
+        (Code::InterruptedDefrag, "left by an interrupted defragmentation; the db is unchanged")
+    } else if name.contains(".broken") {
+        (Code::BrokenFile, "set aside by a server as broken")
+    } else if name.starts_with("tmp") || path.ancestors().take(2).any(|it| it.ends_with("wal.tmp"))
+    {
+        (Code::PartialFile, "left by interrupted work")
+    } else {
+        (Code::UnknownFile, "no server reads it")
+    };
+    (code, format!("{}: {what}", sized(opened, path)))
+}
+
+/// A path with the bytes that it holds.
+fn sized(opened: &Opened, path: &Path) -> String {
+    let bytes = opened.size_of(path).map(|bytes| format!(" ({bytes} bytes)"));
+    format!("{}{}", path.display(), bytes.unwrap_or_default())
 }

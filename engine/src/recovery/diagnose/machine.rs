@@ -12,15 +12,17 @@ use crate::{
     base::os::{self, MetadataExt as _},
     base::shell,
     formats::wal::SEGMENT_BYTES,
-    input::datadir::{Kind, MemberFiles, size_bytes},
+    input::datadir::{Kind, MemberFiles},
     input::member::Opened,
 };
 
 /// The file that a server prepared as its next segment, if it did not get its space.
-pub(super) fn unallocated(files: &MemberFiles) -> Option<PathBuf> {
+pub(super) fn unallocated(opened: &Opened) -> Option<PathBuf> {
+    let files = opened.files()?;
     let prepared = ["0.tmp", "1.tmp"].map(|name| files.wal_dir.join(name));
-    let prepared: Vec<PathBuf> = prepared.into_iter().filter(|path| path.is_file()).collect();
-    let is_short = |path: &PathBuf| size_bytes(path) < SEGMENT_BYTES;
+    let prepared: Vec<PathBuf> =
+        prepared.into_iter().filter(|path| opened.size_of(path).is_some()).collect();
+    let is_short = |path: &PathBuf| opened.size_of(path) < Some(SEGMENT_BYTES);
     prepared.iter().all(is_short).then(|| prepared.into_iter().next()).flatten()
 }
 

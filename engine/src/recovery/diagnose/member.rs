@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{
     base::finding::{self, Code, Finding, Place, Purpose, Severity, counted},
+    base::progress::Silent,
     formats::bolt,
     formats::wal::{At, LogEnd, SEGMENT_BYTES},
-    input::datadir::size_bytes,
     input::member::{DbState, Lacking, NotReplayed, Opened, ReceivedDb, Stray, WalFacts},
     input::replay::{Base, BootError, Error, Line, RaftFiles, Report},
     input::v2store,
@@ -42,6 +42,17 @@ pub struct Evidence<'e> {
 /// # Errors
 /// If a page of a db that the verification found sound is damaged.
 pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
+    let mut diagnosis = without_stray_notes(evidence)?;
+    // Nothing interrupts silent work.
+    diagnosis
+        .findings
+        .extend(leftovers::unjudged(evidence.opened, evidence.strays, &Silent).unwrap_or_default());
+    finding::sort(&mut diagnosis.findings);
+    Ok(diagnosis)
+}
+
+/// Like [`diagnose`], for a caller that leaves the stray files to the ledger.
+pub(super) fn without_stray_notes(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
     let mut found =
         Found { findings: Vec::new(), verdict: Verdict::Healthy, ways: vec![Way::Plain] };
     if is_empty(evidence) {
@@ -293,7 +304,7 @@ fn replaced(opened: &Opened, found: &mut Found) {
 
 /// Describes a db without content.
 fn blank(opened: &Opened) -> &'static str {
-    let is_empty = opened.files().is_some_and(|files| size_bytes(&files.db) == 0);
+    let is_empty = opened.files().is_some_and(|files| opened.size_of(&files.db) == Some(0));
     if is_empty { "the db is empty (0 bytes)" } else { "the db is all zeros" }
 }
 
@@ -413,7 +424,7 @@ fn log(opened: &Opened, found: &mut Found) {
 
 /// Adds a finding about a log whose last segment is full.
 fn full(opened: &Opened, at: &At, found: &mut Found) {
-    if let Some(prepared) = opened.files().and_then(machine::unallocated) {
+    if let Some(prepared) = machine::unallocated(opened) {
         let message = format!(
             "the last WAL segment is full, and {} shows that the server got no space for the next one. It stopped there, so no \
              write is missing. It starts again with {SEGMENT_BYTES} bytes free",
@@ -451,7 +462,7 @@ fn cut_to(opened: &Opened, at: &At) -> Option<u64> {
     let (_, path) = files.segments.iter().find(|(name, _)| *name == at.segment)?;
     let mut repaired = path.clone().into_os_string();
     repaired.push(".broken");
-    let bytes = size_bytes(path);
+    let bytes = opened.size_of(path)?;
     (bytes < SEGMENT_BYTES && !files.leftovers.iter().any(|path| *path == repaired))
         .then_some(bytes)
 }

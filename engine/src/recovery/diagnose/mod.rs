@@ -27,6 +27,7 @@ pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Outcome;
+pub(crate) use leftovers::stray_warnings;
 pub use member::{Evidence, diagnose, log_findings};
 pub(crate) use records::fingerprint;
 pub use shown::shown_findings;

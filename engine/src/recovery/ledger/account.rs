@@ -4,12 +4,13 @@ use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
     align::{Fit, fit},
-    line::{LedgerLine, LedgerStatus},
+    line::{LedgerLine, LedgerStatus, Part},
     logs::{HIGHEST, highest_named},
     parts::{Error, Holder, Input},
     proof::{Joint, Proof, Reach},
     remains::Remains,
     stored::Stored,
+    strays::Strays,
     trail::Trail,
 };
 use crate::{
@@ -108,7 +109,7 @@ impl Ledger {
                 for delta in input.opened.iter().flat_map(|opened| &opened.deltas) {
                     ledger.add(
                         delta,
-                        "delta",
+                        Part::Delta,
                         LedgerLine::contained("the state contains the db that it was applied to"),
                     );
                 }
@@ -116,7 +117,8 @@ impl Ledger {
             match input.opened {
                 Ok(opened) => {
                     ledger.lost_commit(&proof, holder, opened, options)?;
-                    ledger.inside(&proof, (opened, is_whole), inputs, options)?;
+                    let (proof, owner, given) = (&proof, opened, inputs);
+                    ledger.inside(&Strays { proof, owner, is_whole, given, options, depth: 0 })?;
                 }
                 Err(why) => ledger.unread(input.path, why),
             }
@@ -252,7 +254,7 @@ impl Ledger {
                         *db =
                             LedgerLine { revisions: db.revisions, is_forked: db.is_forked, ..line };
                     }
-                    db.part = "db and log";
+                    db.kind = Part::DbAndLog;
                 }
                 _ if !line.is_open() && !lines.is_empty() => {}
                 _ => lines.push(line),
@@ -271,7 +273,7 @@ impl Ledger {
             self.saw(remains.highest.unwrap_or_default());
             self.is_unbounded |= line.is_open();
             match db.as_ref().is_some_and(LedgerLine::is_open) {
-                true if line.is_open() => self.add(&holder.path, "db", line),
+                true if line.is_open() => self.add(&holder.path, Part::Db, line),
                 true => {}
                 false => db = Some(line),
             }
@@ -279,15 +281,20 @@ impl Ledger {
             db = db.filter(LedgerLine::is_open);
         }
         if let Some(line) = db {
-            let part = if holder.is_archived { "history" } else { line.part.max("db") };
+            let part = if holder.is_archived { Part::History } else { line.kind };
             self.add(&holder.path, part, line);
         }
-        lines.into_iter().for_each(|line| self.add(&holder.path, "log", line));
+        lines.into_iter().for_each(|line| self.add(&holder.path, Part::Log, line));
         Ok(is_whole)
     }
 
-    pub(super) fn add(&mut self, path: &Path, part: &'static str, line: LedgerLine) {
-        self.lines.push(LedgerLine { path: path.display().to_string(), part, ..line });
+    pub(super) fn add(&mut self, path: &Path, kind: Part, line: LedgerLine) {
+        self.lines.push(LedgerLine {
+            path: path.display().to_string(),
+            kind,
+            part: kind.as_str(),
+            ..line
+        });
     }
 
     pub(super) fn saw(&mut self, revision: i64) {
@@ -300,7 +307,7 @@ impl Ledger {
         self.is_unbounded |= !is_empty;
         self.add(
             path,
-            "file",
+            Part::File,
             match is_empty {
                 true => LedgerLine::contained("it is an empty directory"),
                 false => LedgerLine::unknown(format!("it cannot be read: {why}")),

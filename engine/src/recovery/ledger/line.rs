@@ -30,6 +30,49 @@ pub enum LedgerStatus {
     Unknown,
     /// It lacks some of them.
     LeftOut,
+    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup in a folder.
+    Skipped,
+}
+
+/// The kinds of parts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Part {
+    #[default]
+    Db,
+    Log,
+    DbAndLog,
+    History,
+    Delta,
+    File,
+}
+
+impl Part {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Db => "db",
+            Self::Log => "log",
+            Self::DbAndLog => "db and log",
+            Self::History => "history",
+            Self::Delta => "delta",
+            Self::File => "file",
+        }
+    }
+}
+
+/// Where a part was found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// It makes up the state of its input.
+    #[default]
+    Input,
+    /// In an archive or a chain, outside its state.
+    Unapplied,
+    /// In a data dir, where no server reads it.
+    Stray,
+    /// In a data dir, and it could not be read.
+    Unread,
+    /// In the folder from which the input was taken.
+    Sibling,
 }
 
 /// What became of one part of an input.
@@ -59,6 +102,11 @@ pub struct LedgerLine {
     pub keys: Vec<KeyName>,
     /// The first of the leases, users and roles that they change, and the switch of authentication.
     pub others: Vec<String>,
+    /// What `part` names.
+    #[serde(skip)]
+    pub(crate) kind: Part,
+    #[serde(skip)]
+    pub(crate) origin: Origin,
     /// Index of the input.
     #[serde(skip)]
     pub(crate) place: usize,
@@ -91,6 +139,10 @@ impl LedgerLine {
 
     pub(super) fn unknown(reason: impl Into<String>) -> Self {
         Self::new(LedgerStatus::Unknown, reason)
+    }
+
+    pub(super) fn skipped(reason: impl Into<String>) -> Self {
+        Self::new(LedgerStatus::Skipped, reason)
     }
 
     pub(super) fn left_out(reason: impl Into<String>) -> Self {

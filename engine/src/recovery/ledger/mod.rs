@@ -10,8 +10,8 @@
 //! | two dbs share records, and no key contradicts | that one continues the other, unless a restore lies between | `records` |
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
 //!
-//! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`
-//! and `inside` give the lines.
+//! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`,
+//! `inside` and `strays` give the lines.
 
 mod account;
 mod align;
@@ -26,11 +26,13 @@ mod proof;
 mod records;
 mod remains;
 mod stored;
+mod strays;
 mod subjects;
 mod trail;
 mod vanished;
 
 pub use account::{Ledger, State};
 pub use line::{LedgerLine, LedgerStatus};
+pub(crate) use line::{Origin, Part};
 pub use parts::{Error, Input};
 pub use proof::Joint;

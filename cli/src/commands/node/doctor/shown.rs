@@ -83,7 +83,7 @@ impl Seen<'_> {
             .filter(|it| it.severity == Severity::Warning && it.code != Code::Running);
         facts.extend(
             warnings
-                .filter(|_| advice.command.is_none())
+                .filter(|it| advice.command.is_none() || it.code == Code::StrayData)
                 .take(MOST_WARNINGS)
                 .map(|it| ("warning: ", it.message.clone())),
         );

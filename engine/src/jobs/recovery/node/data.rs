@@ -1,15 +1,17 @@
 //! What a node holds: its cluster, its revision and the other voters, also while etcd writes and if the db is damaged.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, path::{Path, PathBuf}};
 
 use serde::Serialize;
 
 use super::{Node, settings::DEFAULT_PEER_URL};
 use crate::{
     base::ids::{ClusterId, MemberId},
-    base::{limits::Limits, progress::Progress, source::Source},
+    base::{limits::Limits, progress::{Progress, Silent}, source::Source},
     error::{Error, ErrorKind},
     input::datadir::{self, MemberFiles},
+    input::archive::Unpacking,
+ input::inventory::{EntryKind, Inventory},
     input::member::Options,
     jobs::{
         Input, KeyName, ask_about_few,
@@ -93,6 +95,14 @@ pub struct NewerWrites {
 }
 
 impl Node {
+    /// The member dir that somebody has renamed within the data dir, if there is exactly one.
+    pub fn renamed_member(&self) -> Option<PathBuf> {
+        let (unpacking, is_other) = (Unpacking::default(), |path: &Path| path != self.member_dir());
+        let all = Inventory::new(&unpacking, &Silent).only(&is_other).below(&self.data_dir).ok()?;
+        let mut members = all.into_iter().filter(|entry| entry.kind == EntryKind::Member);
+        members.next().filter(|_| members.next().is_none()).map(|entry| entry.path)
+    }
+
     /// Those of `voters` that are not this node, each once. `own` is the member in its WAL.
     pub fn others(&self, voters: Vec<Voter>, own: Option<MemberId>) -> Vec<Voter> {
         let shares = |one: &[String], other: &[String]| one.iter().any(|url| other.contains(url));

@@ -105,7 +105,7 @@ impl Node {
         let mut given = std::mem::take(&mut options.wal_dirs).into_iter();
         let has_wal_dirs = given.len() > 0 || (with_own && self.wal_dir.is_some());
         if with_own {
-            inputs.push(self.member_dir());
+            inputs.push(self.data_dir.clone());
             options.wal_dirs.push(self.log_dir());
         }
         for path in paths {
@@ -121,9 +121,8 @@ impl Node {
         options.wal_dirs.retain(|_| has_wal_dirs);
         options.quota_bytes = Some(self.quota_bytes);
         options.only_data_dirs = true;
-        let own = self.member_dir();
         (!inputs.is_empty())
-            .then(|| recover::find_beside(&inputs, Some(&own), &options, progress, words))
+            .then(|| recover::find_beside(&inputs, Some(&self.data_dir), &options, progress, words))
             .transpose()
     }
 

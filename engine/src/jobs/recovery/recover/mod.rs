@@ -98,7 +98,7 @@ pub fn find(
     find_beside(paths, None, options, progress, words)
 }
 
-/// Like [`find`], but a server may be using the path `served`.
+/// Like [`find`], but a server may be using the data dir `served`.
 pub(super) fn find_beside(
     paths: &[PathBuf],
     served: Option<&Path>,
@@ -106,12 +106,12 @@ pub(super) fn find_beside(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Found, Error> {
-    let (paths, readings) = readings(paths, options, progress)?;
-    let examiner = Examiner::new(&paths, &readings, progress, words).only_for_state();
+    let readings = readings(paths, options)?;
+    let examiner = Examiner::new(paths, &readings, progress, words).only_for_state();
     let mut examiner =
         if options.only_data_dirs { examiner.in_place() } else { examiner.for_pages() };
-    let (mut examined, recovered) =
-        examiner.recovered((options.restored_with_bump, options.quota_bytes, options.salvage))?;
+    let (mut examined, recovered) = examiner.recovered(options.known())?;
+    let (paths, readings) = examiner.inputs();
     if let Some(error) = examiner.into_unread() {
         return Err(error);
     }
@@ -140,6 +140,8 @@ pub(super) fn find_beside(
     if let Some(opened) = opened.as_mut().filter(|_| !options.only_data_dirs) {
         require_pages(opened, progress)?;
     }
+    // The next data of a node waits in its data dir.
+    let protected = |path: PathBuf| if served == Some(&path) { path.join("member") } else { path };
     let others = options.wal_dirs.iter().chain(&options.reading.unpacking.identities.files);
     Ok(Found {
         state: opened.filter(|_| recovered.answer.recovery.is_some()).map(Input::from),
@@ -148,7 +150,7 @@ pub(super) fn find_beside(
         #[cfg(feature = "kube")]
         voters,
         reading: readings.get(recovered.base).unwrap_or(&options.reading).clone(),
-        sources: paths.iter().chain(others).cloned().collect(),
+        sources: paths.into_iter().map(protected).chain(others.cloned()).collect(),
         cluster: recovered.cluster,
         members: recovered.members,
         stored: recovered.stored,
@@ -193,6 +195,9 @@ impl Found {
         };
         let mut warnings: Vec<Finding> =
             self.answer.findings.iter().filter(|it| matters(it) && !is_told(it)).cloned().collect();
+        let of_inputs = self.answer.members.iter().flat_map(|one| &one.findings);
+        warnings.retain(|it| it.code != Code::BackupChosen);
+        warnings.splice(0..0, of_inputs.filter(|it| it.code == Code::BackupChosen).cloned());
         let has_log = self
             .state
             .as_ref()

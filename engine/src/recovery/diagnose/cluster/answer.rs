@@ -20,6 +20,11 @@ pub struct Answer {
     /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several paths without a majority are
     /// never `healthy`.
     pub verdict: &'static str,
+    /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but nothing excludes that.
+    pub doubt: bool,
+    /// The commands that settle the doubts about the chosen state. Each stands alone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub settle: Vec<Step>,
     /// Explains the verdict in a few words.
     pub summary: String,
     /// What the first of the steps does, in a few words.

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     input::replay::restored::Unsure,
     recovery::diagnose::AgainstError,
-    recovery::ledger::{LedgerLine, LedgerStatus},
+    recovery::ledger::{LedgerLine, LedgerStatus, Origin, Part},
 };
 
 /// The decision.
@@ -101,7 +101,8 @@ fn cost(one: &Proposal, place: usize) -> (usize, usize) {
     let lines = || one.ledger.open().filter(|line| line.place == place);
     let weight = |line: &LedgerLine| 1 + usize::from(line.status == LedgerStatus::LeftOut);
     let own = lines().filter(|line| {
-        line.path == line.input && (line.part.starts_with("db") || line.part == "history")
+        line.origin == Origin::Input
+            && matches!(line.kind, Part::Db | Part::DbAndLog | Part::History)
     });
     let doubt = usize::from(one.is_doubtful && one.lead.base == place);
     (own.map(weight).sum(), lines().map(weight).sum::<usize>() + doubt)

@@ -29,8 +29,10 @@ use crate::{
     },
     keyspace::snapshot::{Verification, verify},
     recovery::diagnose::{
-        AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, diagnose, downgrade,
-        founded::newly_founded, in_the_way::in_the_way, member::advised,
+        AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
+        founded::newly_founded,
+        in_the_way::{in_the_way, is_renamed},
+        member::{advised, without_stray_notes},
     },
 };
 
@@ -159,7 +161,7 @@ fn examine(
                 || has_times.then(|| Clock::read(opened, &Beside(progress))),
             );
             let against = against?;
-            let diagnosis = diagnose(&Evidence {
+            let diagnosis = without_stray_notes(&Evidence {
                 opened,
                 verification: verification.as_ref(),
                 store: store.as_ref(),
@@ -241,7 +243,7 @@ fn examine(
     };
     let from_wal = judged.ways.first() == Some(&Way::FromWal);
     let usable = judged.verdict <= Verdict::Recoverable;
-    let starts = if usable { in_the_way(opened, from_wal) } else { None };
+    let starts = if usable && !is_renamed(opened) { in_the_way(opened, from_wal) } else { None };
     let mut facts = Facts {
         starts,
         path: path.to_path_buf(),

@@ -5,7 +5,11 @@ use super::{
     inputs::{Inputs, space},
     proposal::Proposal,
 };
-use crate::{keyspace::mvcc::Error, recovery::diagnose::compare, recovery::ledger::LedgerStatus};
+use crate::{
+    keyspace::mvcc::Error,
+    recovery::diagnose::compare,
+    recovery::ledger::{LedgerStatus, Part},
+};
 
 /// The relation between a snapshot file and the chosen state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,10 +59,9 @@ pub(super) fn beside(inputs: &Inputs<'_>, one: &Proposal) -> Result<Vec<FileStan
         let ahead =
             (own > other && !one.has(place)).then(|| Held::behind(&file, other)).transpose()?;
         let behind = (other > own).then(|| Held::behind(&state, own)).transpose()?;
-        let mut lines =
-            one.ledger.lines.iter().filter(|line| {
-                line.place == place && line.path == line.input && line.part != "log"
-            });
+        let mut lines = one.ledger.lines.iter().filter(|line| {
+            line.place == place && line.path == line.input && line.kind != Part::Log
+        });
         let line = lines.next().filter(|line| line.is_open() || line.is_outvoted);
         let difference =
             line.map(|_| compare(&state, &file, inputs.progress)).transpose()?.flatten();

@@ -12,11 +12,12 @@ use super::{
     judge::judge_checked,
     pair::Again,
     roster::Roster,
+    stray_notes::with_notes,
     task::Task,
 };
 use crate::{
     base::{ids::ClusterId, progress::Progress},
-    input::member::Opened,
+    input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
     recovery::voters::Stored,
@@ -64,12 +65,19 @@ pub(crate) fn recovered(
     let checked = check(&inputs, &best)?;
     let built = best.chosen.as_ref().and_then(|one| one.lead.built.as_ref());
     built.iter().try_for_each(|(opened, _)| opened.check())?;
+    let noted = |input| with_notes(&inputs, input, checked.recovery.as_ref());
+    let facts = inputs.facts.iter().enumerate().map(noted).collect::<Result<Vec<_>, _>>();
+    let paired = best.chosen.as_ref().zip(built).map(|(one, (_, facts))| (one.lead.base, facts));
+    let (facts, paired) = (
+        facts.map_err(member::Error::from)?,
+        paired.map(noted).transpose().map_err(member::Error::from)?,
+    );
     let gathered = Gathered {
-        facts: &inputs.facts,
+        facts: &facts,
         survey: &best.survey,
         contents: &best.contents,
         alone: &checked.alone,
-        paired: built.map(|(_, facts)| facts),
+        paired: paired.as_ref(),
         files: &best.files,
         command,
     };

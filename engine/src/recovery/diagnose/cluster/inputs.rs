@@ -30,6 +30,8 @@ pub(crate) struct Given {
     pub with_neighbours: bool,
     /// The inputs that could not be read, and may hold more than the others.
     pub unread: Vec<usize>,
+    /// Whether the caller will write the state, rather than describe it.
+    pub is_recovery: bool,
     /// The settings of one node.
     pub launch: Option<Launch>,
 }

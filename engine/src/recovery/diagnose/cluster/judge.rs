@@ -8,10 +8,11 @@ use super::{
     facts::Facts,
     gathered::Gathered,
     inputs::Given,
-    losses::{is_superseded, losses},
+    losses::losses,
     nodes::{CONTAINERS, is_bitnami},
     recovery::Recovery,
     roster::Roster,
+    settle::settle,
     steps,
     summary::{summary, verdict},
     survey::{Alone, Discount, Kinship, Quorum, Role},
@@ -79,7 +80,9 @@ pub(super) fn judge_checked(
     each(gathered, &mut found);
     checks(gathered, checked, &mut found);
     found.extend(losses(gathered, checked));
-    alone(gathered, checked, &mut found);
+    if checked.recovery.as_ref().is_none_or(|it| it.ledger.is_empty()) {
+        alone(gathered, checked, &mut found);
+    }
     files(gathered, checked, &mut found);
     let alone_path = gathered.facts.len() == 1;
     let subject = gathered.chosen().or(gathered.facts.first().filter(|_| alone_path));
@@ -88,7 +91,7 @@ pub(super) fn judge_checked(
     }
     let mut seen = Vec::new();
     found.retain(|finding| {
-        let new = !seen.contains(finding) && !is_superseded(finding, checked);
+        let new = !seen.contains(finding);
         seen.push(finding.clone());
         new
     });
@@ -105,8 +108,13 @@ pub(super) fn judge_checked(
     let next = steps::next(gathered, checked, given, logged);
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let initial_cluster = roster.initial_cluster(&voters);
+    let has_no_loss = |it: &Recovery| it.left_out.is_empty() && it.holes.is_empty();
+    let doubt = verdict == Verdict::RecoverableWithLoss
+        && checked.recovery.as_ref().is_some_and(has_no_loss);
     Answer {
         verdict: verdict.as_str(),
+        doubt,
+        settle: settle(gathered, checked, given, doubt),
         choices: checked.choices.clone(),
         summary,
         next_step: next.first,
@@ -501,15 +509,9 @@ fn revisions_behind(gathered: &Gathered<'_>, place: usize) -> Option<i64> {
         .then(|| chosen.revision.saturating_sub(own.revision).max(0))
 }
 
-/// Adds findings about data that the chosen path lacks, unless a later term overruled it or the check has named it.
+/// Adds findings about data that the chosen path lacks, unless a later term overruled it. A ledger takes their place.
 fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
-    for (alone, held) in gathered.alone {
-        let mut named = checked.recovery.iter().flat_map(|recovery| &recovery.left_out);
-        if is_overruled(gathered, alone)
-            || named.any(|one| one.held_by == gathered.path(alone.place))
-        {
-            continue;
-        }
+    for (alone, held) in gathered.alone.iter().filter(|(alone, _)| !is_overruled(gathered, alone)) {
         let histories = gathered.survey.kinship != Kinship::One;
         let standing = gathered.survey.standings.get(alone.place);
         let diverged = standing.is_some_and(|standing| standing.diverged.is_some()) && !histories;
@@ -673,12 +675,7 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             entries_behind: standing.behind,
             revisions_behind: revisions_behind(gathered, place),
             running: one.running,
-            findings: one
-                .findings()
-                .iter()
-                .filter(|it| !is_superseded(it, checked))
-                .cloned()
-                .collect(),
+            findings: one.findings().to_vec(),
         }
     };
     gathered.facts.iter().zip(standings).enumerate().map(one).collect()

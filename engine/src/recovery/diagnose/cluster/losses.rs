@@ -3,7 +3,7 @@
 use super::{check::Checked, gathered::Gathered, recovery::Choice, words::listed};
 use crate::{
     base::finding::{self, Code, Finding, Place, counted},
-    recovery::ledger::{LedgerLine, LedgerStatus},
+    recovery::ledger::{LedgerLine, LedgerStatus, Part},
 };
 
 /// Maximum number of paths in one sentence.
@@ -50,23 +50,6 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     found
 }
 
-/// Whether a finding about one input only repeats an open line of the ledger, or calls its file needless.
-pub(super) fn is_superseded(finding: &Finding, checked: &Checked) -> bool {
-    const REPEATING: [Code; 6] = [
-        Code::ArchiveHistory,
-        Code::BrokenFile,
-        Code::DeltasLeftOut,
-        Code::PartLeftOut,
-        Code::PartialFile,
-        Code::UnknownFile,
-    ];
-    let mut lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    REPEATING.contains(&finding.code)
-        && lines.any(|line| {
-            line.is_open() && line.path != line.input && finding.message.contains(&line.path)
-        })
-}
-
 /// The inputs of a choice, with its revision and its keys.
 pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
     let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
@@ -91,7 +74,11 @@ fn told(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
         let is_same = |known: &LedgerLine| {
             *known
                 == LedgerLine {
-                    revisions: if loss.part == "delta" { known.revisions } else { loss.revisions },
+                    revisions: if loss.kind == Part::Delta {
+                        known.revisions
+                    } else {
+                        loss.revisions
+                    },
                     ..loss.clone()
                 }
         };

@@ -50,12 +50,14 @@ mod route;
 mod rules;
 #[cfg(all(test, feature = "zstd"))]
 mod sabotaged;
+mod settle;
 #[cfg(test)]
 mod simulated;
 mod space;
 mod states;
 mod step;
 mod steps;
+mod stray_notes;
 mod summary;
 mod survey;
 mod task;

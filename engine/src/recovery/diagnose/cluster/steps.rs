@@ -27,6 +27,7 @@ use crate::{
     input::member::StrayKind,
     keyspace::schema::members::Member,
     recovery::diagnose::{Verdict, Way},
+    recovery::ledger::Part,
 };
 
 /// The steps, the least expensive first.
@@ -251,10 +252,20 @@ fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
         if gathered.facts.iter().zip(&gathered.survey.standings).any(has_them) {
             continue;
         }
+        let folder = stray.path.parent().filter(|dir| Some(*dir) != one.wal_dir.as_deref());
+        if let Some(folder) = folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string()))) {
+            let why = format!("{} has entries that the member lacks: check that log", folder.display());
+            let check = step(why, doctor(one.path.clone(), Some(folder.to_owned())));
+            steps.extend(Some(check).filter(|it| !steps.contains(it)));
+            continue;
+        }
         // The log is in the data dir, or in a directory of its own.
         let mut dirs = [one.given_wal_dir.as_ref(), Some(&one.path)].into_iter().flatten();
         let within = dirs.find_map(|dir| Some((dir, stray.path.strip_prefix(dir).ok()?)));
+        // The files of an archive cannot be moved.
+        let within = within.filter(|(dir, _)| dir.is_dir());
         let (Some(name), Some((dir, inside))) = (name, within) else { continue };
+        let Some(Ok(wal_dir)) = one.wal_dir.as_ref().map(|it| it.strip_prefix(dir)) else { continue };
         let mut copy = dir.clone().into_os_string();
         copy.push(".whole");
         let copy = PathBuf::from(copy);
@@ -269,7 +280,7 @@ fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
             format!(
                 "cp -r {} && mv {}",
                 words([dir, &copy]),
-                words([&found, &found.with_file_name(name.to_string())]),
+                words([&found, &copy.join(wal_dir).join(name.to_string())]),
             ),
         ));
         let with_log = dir != &one.path;
@@ -412,8 +423,8 @@ fn nothing_chosen(
 /// A step for each run of an archive that has writes of its own.
 fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    let runs =
-        lines.filter(|line| line.is_open() && line.part == "history" && line.path != line.input);
+    let runs = lines
+        .filter(|line| line.is_open() && line.kind == Part::History && line.path != line.input);
     let why = "if the cluster did not leave this history on purpose, recover from it instead";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()

@@ -5,11 +5,13 @@ use super::{
     displaced::displaced,
     facts::Facts,
     gathered::Gathered,
+    recovery::Recovery,
     survey::{Kinship, Role},
 };
 use crate::{
-    base::finding::{Code, counted},
+    base::finding::{Code, counted, listed},
     recovery::diagnose::Verdict,
+    recovery::ledger::{LedgerStatus, Origin},
 };
 
 /// The verdict on the chosen state. If there is none, at best `recoverable-with-loss`.
@@ -83,16 +85,19 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         (Some(Obstacle::TwoStates), _) => Some("db and log give different states".to_owned()),
         (Some(Obstacle::Empty), _) => Some("the store has no keys".to_owned()),
         (None, Some(recovery)) if !recovery.left_out.is_empty() || !recovery.holes.is_empty() => {
-            Some("some writes cannot be recovered".to_owned())
+            Some(match only_elsewhere(recovery) {
+                Some(path) => format!("the state lacks writes that {path} holds"),
+                None => "some writes cannot be recovered".to_owned(),
+            })
         }
         (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
             Some("some values are in doubt".to_owned())
         }
         (None, Some(recovery)) if !recovery.is_whole() => {
-            let mut places =
-                Vec::from_iter(recovery.ledger.iter().filter(|it| it.is_open()).map(|it| it.place));
-            places.dedup();
-            Some(format!("{} cannot be accounted for", gathered.paths(&places)))
+            let open = recovery.ledger.iter().filter(|it| it.is_open());
+            let mut paths = Vec::from_iter(open.map(|it| &it.path));
+            paths.dedup();
+            Some(format!("nothing shows that the state has every write of {}", listed(paths, 2)))
         }
         (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
             Some("later writes may be in none of these files".to_owned())
@@ -124,6 +129,13 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         .flatten()
         .collect::<Vec<_>>()
         .join("; ")
+}
+
+/// The first stray file with writes that the state lacks, unless an input's own files have such writes too.
+fn only_elsewhere(recovery: &Recovery) -> Option<&str> {
+    let lost = || recovery.ledger.iter().filter(|it| it.status == LedgerStatus::LeftOut);
+    let is_all = recovery.holes.is_empty() && lost().all(|it| it.origin == Origin::Stray);
+    lost().next().filter(|_| is_all).map(|line| line.path.as_str())
 }
 
 fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {

@@ -1,0 +1,177 @@
+//! Every file below an input counts, alike in a directory and in its tar. Guards against exit code 0 beside data that nobody
+//! looked at, and against alarms for harmless files.
+
+use std::{fs, path::Path, process::Command};
+
+use serde_json::Value;
+
+use crate::{
+    facts::case,
+    parts::sh,
+    recover::{said, shown},
+};
+
+/// The statuses of the ledger's lines for the path with this `end`.
+pub fn statuses<'a>(answer: &'a Value, end: &str) -> Vec<&'a str> {
+    let lines = answer["recovery"]["ledger"].as_array().unwrap().iter();
+    let own = lines.filter(|line| line["path"].as_str().unwrap().ends_with(end));
+    own.map(|line| line["status"].as_str().unwrap()).collect()
+}
+
+pub fn state(answer: &Value) -> (u64, u64) {
+    let number = |name: &str| answer["recovery"][name].as_u64().unwrap();
+    (number("revision"), number("keys"))
+}
+
+/// The arguments of a printed command.
+pub fn arguments(step: &Value) -> &str {
+    step["command"].as_str().unwrap().strip_prefix("etcdsnap ").unwrap()
+}
+
+/// Recovers `data` as a directory and as two kinds of tar.
+fn in_all_forms(dir: &Path, more: &str, code: i32) -> [Value; 3] {
+    sh(dir, "tar cSf outer.tar data; tar cSf inner.tar -C data .");
+    ["data", "outer.tar", "inner.tar"]
+        .map(|input| said(dir, &format!("recover {input} {more} --output o.db"), code))
+}
+
+#[test]
+fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
+    for (name, more, revision) in
+        [("member-set-aside", "backup.db", 1203), ("member-set-aside-no-backup", "", 61)]
+    {
+        let dir = case(name);
+        let dir = dir.path();
+        for answer in in_all_forms(dir, more, 1) {
+            assert_eq!(statuses(&answer, "member.bak"), ["left-out"], "{answer}");
+        }
+        for input in ["data", "outer.tar"] {
+            let found = said(dir, &format!("doctor {input}"), 1);
+            assert!(found["summary"].as_str().unwrap().contains("data/member.bak"), "{found}");
+            // A start would serve the empty member.
+            let next = &said(dir, arguments(&found["next"][0]), 0)["next"][0];
+            assert_eq!(state(&said(dir, &format!("{} --dry-run", arguments(next)), 0)).0, revision);
+        }
+        for command in ["verify data", "restore data --data-dir new"] {
+            assert!(shown(dir, command, 0).contains("data/member.bak"), "{command}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_beside_the_member_counts_only_if_it_is_newer() {
+    let dir = case("newer-users-same-revision");
+    let dir = dir.path();
+    sh(dir, "mv cp3 data; gzip < mon.db > data/monday; echo x | tee data/ca.key data/db.sha256; ln -s . data/here");
+    for answer in in_all_forms(dir, "", 0) {
+        assert_eq!(statuses(&answer, "monday"), ["contained"]);
+    }
+    assert!(!shown(dir, "doctor data --verbose", 0).contains("rm -r"));
+    sh(dir, "mkdir -p data/.keep/deep; gzip < tue.db > data/.keep/deep/notes.txt");
+    for answer in in_all_forms(dir, "", 1) {
+        assert_eq!(statuses(&answer, "notes.txt"), ["left-out"]);
+    }
+    sh(dir, "mv data/.keep kept; ln -s ../kept data/linked");
+    assert_eq!(statuses(&said(dir, "doctor data", 1), "linked/deep/notes.txt"), ["left-out"]);
+}
+
+#[test]
+fn what_our_commands_set_aside_is_a_note() {
+    let dir = case("member-set-aside-no-backup");
+    let dir = dir.path();
+    let old = "etcdsnap-old-20261229T050907Z";
+    sh(dir, &format!("mkdir data/{old}; mv data/member.bak data/{old}/member"));
+    for answer in in_all_forms(dir, "", 0) {
+        assert_eq!((state(&answer), statuses(&answer, old)), ((3, 2), vec!["skipped"]));
+    }
+    let told = shown(dir, "doctor data --verbose", 0);
+    assert!(told.contains(&format!("note: data/{old}")) && !told.contains("rm -r"), "{told}");
+    assert_eq!(state(&said(dir, &format!("recover data/{old} --output o.db"), 0)), (61, 60));
+}
+
+#[test]
+fn a_tar_shows_the_log_that_a_server_cut() {
+    let dir = case("tar-hides-broken-log");
+    let dir = dir.path();
+    for input in ["data", "data.tar.gz"] {
+        let told = shown(dir, &format!("recover {input} --output o.db"), 1);
+        assert_eq!(told.matches("entries 15 to 35").count(), 1, "{told}");
+        assert!(told.contains("21 writes in entries 15 to 35"), "{told}");
+        for command in ["verify", "doctor", "restore --data-dir new"] {
+            let told = shown(dir, &format!("{command} {input}"), 1);
+            assert_eq!(told.matches("entries 15 to 35").count(), 1, "{told}");
+        }
+    }
+}
+
+#[test]
+fn what_cannot_be_read_is_named() {
+    let dir = case("unreadable-counts-as-absent");
+    let dir = dir.path();
+    let first = &said(dir, "doctor data", 1)["next"][0];
+    assert_eq!(state(&said(dir, arguments(first), 0)).0, 33);
+
+    fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), dir.join("etcdsnap")).unwrap();
+    sh(dir, "chmod -R a+rwX .; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain");
+    let as_user = match rustix::process::geteuid().is_root() {
+        true => "setpriv --reuid=65534 --regid=65534 --clear-groups",
+        false => "",
+    };
+    for (line, code, words) in [
+        ("restore backup --data-dir x", 2, "backup/snapshot.db"),
+        ("recover backup --data-dir x", 2, "backup/snapshot.db"),
+        ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
+        ("recover chain/Full-*51-* --output p.db", 1, "chain: the folder cannot be searched"),
+        ("status chain/Full-*51-*", 0, "chain: the folder cannot be searched"),
+    ] {
+        let script = format!("{as_user} ./etcdsnap {line} 2>&1");
+        let output = Command::new("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
+        let told = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.code() == Some(code) && told.contains(words), "{line}: {output:?}");
+    }
+    sh(dir, "chmod 755 chain data/member/wal.bak");
+}
+
+#[test]
+fn the_only_db_is_to_be_kept() {
+    let dir = case("advice-removes-only-copy");
+    let dir = dir.path();
+    let found = said(dir, "doctor data", 1);
+    assert!(found["findings"].to_string().contains("data/member/snap.bak/db"), "{found}");
+    let both = said(dir, arguments(&found["next"][0]), 1);
+    assert_eq!(state(&both), (185, 18));
+    assert!(!format!("{found}{both}").contains("rm -r"), "{found}{both}");
+}
+
+#[test]
+fn a_segment_that_its_member_repaired_long_ago_is_no_alarm() {
+    let dir = case("old-broken-segment");
+    let dir = dir.path();
+    sh(dir, "mv cp1 data");
+    assert_eq!(said(dir, "doctor data", 0)["verdict"], "healthy");
+    for answer in in_all_forms(dir, "", 0) {
+        assert_eq!(state(&answer), (635, 102));
+        assert_eq!(answer["recovery"]["bumpRevision"], 1_000_000_000);
+    }
+    // In any other place, it may come from another life of this member.
+    sh(dir, "mv data/member/wal/*.broken data");
+    let found = said(dir, "doctor data", 1);
+    sh(dir, found["settle"][0]["command"].as_str().unwrap());
+    assert_eq!(said(dir, "doctor data", 0)["doubt"], false);
+}
+
+#[test]
+fn a_doubt_is_not_called_a_loss_and_its_command_settles_it() {
+    let dir = case("members-replaced-since-backup");
+    let dir = dir.path();
+    let found = said(dir, "doctor cp1 cp2 cp3 last.db", 1);
+    assert!(found["verdict"] == "recoverable-with-loss" && found["doubt"] == true, "{found}");
+    for command in ["doctor", "recover --all-members new"] {
+        let told = shown(dir, &format!("{command} cp1 cp2 cp3 last.db"), 1);
+        let first = told.lines().next().unwrap();
+        assert!(first.contains("DOUBT") && !first.to_lowercase().contains("los"), "{told}");
+        let next = told.lines().skip_while(|line| !line.starts_with("to settle it")).nth(1);
+        let next = next.unwrap().trim().strip_prefix("etcdsnap ").unwrap();
+        assert_eq!(state(&said(dir, next, 0)), (786, 183));
+    }
+}
