@@ -42,7 +42,7 @@ fn the_log_continues_the_newest_backup_and_earlier_ones_are_not_read() {
         let answer = recover(dir, paths, 0);
         assert_eq!((state(&answer), statuses(&answer, OLDEST)), ((635, 163), vec!["skipped"]));
     }
-    sh(dir, "mv backups cp1");
+    sh(dir, "rm backups/*.part; mv backups cp1");
     assert_eq!(state(&recover(dir, "cp1 cp1/backups", 0)), (635, 163));
     assert_eq!(statuses(&recover(dir, &format!("cp1 cp1/{NEWEST}"), 0), OLDEST), ["skipped"]);
 }

@@ -55,6 +55,8 @@ fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
         for command in ["verify data", "restore data --data-dir new"] {
             assert!(shown(dir, command, 0).contains("data/member.bak"), "{command}");
         }
+        sh(dir, "rm -r data/member");
+        assert_eq!(in_all_forms(dir, "", 0).map(|it| state(&it).0), [revision; 3]);
     }
 }
 
@@ -62,7 +64,10 @@ fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
 fn a_snapshot_beside_the_member_counts_only_if_it_is_newer() {
     let dir = case("newer-users-same-revision");
     let dir = dir.path();
-    sh(dir, "mv cp3 data; gzip < mon.db > data/monday; echo x | tee data/ca.key data/db.sha256; ln -s . data/here");
+    sh(
+        dir,
+        "mv cp3 data; gzip < mon.db > data/monday; echo x | tee data/ca.key > data/db.sha256; ln -s . data/here",
+    );
     for answer in in_all_forms(dir, "", 0) {
         assert_eq!(statuses(&answer, "monday"), ["contained"]);
     }
@@ -87,6 +92,8 @@ fn what_our_commands_set_aside_is_a_note() {
     let told = shown(dir, "doctor data --verbose", 0);
     assert!(told.contains(&format!("note: data/{old}")) && !told.contains("rm -r"), "{told}");
     assert_eq!(state(&said(dir, &format!("recover data/{old} --output o.db"), 0)), (61, 60));
+    sh(dir, "rm -r data/member");
+    assert!(shown(dir, "recover data --output o.db", 2).contains(old));
 }
 
 #[test]
@@ -112,7 +119,10 @@ fn what_cannot_be_read_is_named() {
     assert_eq!(state(&said(dir, arguments(first), 0)).0, 33);
 
     fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), dir.join("etcdsnap")).unwrap();
-    sh(dir, "chmod -R a+rwX .; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain");
+    sh(
+        dir,
+        "chmod -R a+rwX .; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain",
+    );
     let as_user = match rustix::process::geteuid().is_root() {
         true => "setpriv --reuid=65534 --regid=65534 --clear-groups",
         false => "",

@@ -118,7 +118,8 @@ fn an_archive_beside_a_backup_is_named() {
         dir,
         "tar cf all.tar backups; tar cf run.tar -C backups/archive/etcdsnap1* .; touch -d @1798432100 backups/nightly.db",
     );
-    for line in ["restore backups --data-dir r", "keys backups", "doctor backups", "keys all.tar"] {
+    assert_eq!(said(dir, "doctor backups", 0)["recovery"]["keys"], 110);
+    for line in ["restore backups --data-dir r", "keys backups", "keys all.tar"] {
         let text = shown(dir, line, 2);
         assert!(text.contains("backups/archive"), "{text}");
         assert!(

@@ -243,6 +243,9 @@ impl Search<'_> {
             name.rsplit('/').next().filter(|file| !file.starts_with("._")).unwrap_or_default();
         let why = match file.rsplit_once('.') {
             _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
+            _ if foreign(head).is_some_and(|it| it.is_segment()) => {
+                Some("a segment of a WAL under another name")
+            }
             Some((_, "piece")) => {
                 Some("a piece without the folder of its run, whose name it needs")
             }

@@ -82,9 +82,20 @@ impl Nearby {
         }
     }
 
-    /// Whether the path contains a file that may be a backup.
-    pub(crate) fn has_files(&self) -> bool {
-        self.paths(|near| !matches!(near, Near::Member(_))).next().is_some()
+    /// Whether `path`, near which this search was, may be a folder of backups. One can lie beside `member`.
+    pub(crate) fn may_have_backups(&self, path: &Path) -> bool {
+        match self.within {
+            Some(_) => !self.is_in_member(path),
+            None => self.paths(|near| !matches!(near, Near::Member(_))).next().is_some(),
+        }
+    }
+
+    /// Whether `path`, near which this search was, lies in a member dir.
+    pub(crate) fn is_in_member(&self, path: &Path) -> bool {
+        self.within.as_ref().is_some_and(|(dir, kind)| {
+            *kind == Kind::MemberDir
+                || path.canonicalize().is_ok_and(|it| it.starts_with(dir.join("member")))
+        })
     }
 
     /// Whether nothing was found.

@@ -110,7 +110,9 @@ impl LogClaim {
         }
         match InputKind::of(path, options) {
             Ok(InputKind::Continuous | InputKind::Chains(_)) => Self::Folder,
-            Err(Error::Locate(datadir::Error::NoDatabase { nearby, .. })) if nearby.has_files() => {
+            Err(Error::Locate(datadir::Error::NoDatabase { nearby, .. }))
+                if nearby.may_have_backups(path) =>
+            {
                 Self::Folder
             }
             _ => Self::Member,

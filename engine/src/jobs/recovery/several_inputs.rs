@@ -10,6 +10,7 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
     input::in_place::{Confirm, Note, Wanted},
+    input::inventory::{EntryKind, Inventory},
     input::member::{LogClaim, Opened, Options, until_still},
     input::{clock, datadir},
     jobs::{
@@ -220,9 +221,16 @@ impl<'e> Examiner<'e> {
         true
     }
 
-    /// An input that cannot be opened may be a folder of backups.
+    /// An input that cannot be opened may be a folder of backups, or a folder around a member.
     fn list_or_refuse(&mut self, place: usize, error: Error) {
         let Some(slot) = self.slots.get_mut(place) else { return };
+        // A diagnosis refuses that path, because no server would find the member there.
+        if let Some(inner) =
+            (!self.diagnoses).then(|| only_member(slot, &error, self.progress)).flatten()
+        {
+            slot.path = inner;
+            return;
+        }
         let may_list = self.preference.is_some() && slot.folder.is_none();
         let list = || BackupFolder::list(&slot.path, &error, &slot.reading, self.progress);
         match may_list.then(list).flatten() {
@@ -368,6 +376,18 @@ impl<'e> Examiner<'e> {
         }
         Ok(examined)
     }
+}
+
+/// The data dir or member dir below a folder that gave this `error`, if it has all the data there. A tar of the folder gives it too.
+fn only_member(slot: &Slot, error: &Error, progress: &dyn Progress) -> Option<PathBuf> {
+    let Cause::Locate(datadir::Error::NoDatabase { .. }) = error.cause() else { return None };
+    let entries = Inventory::new(&slot.reading.unpacking, progress).below(&slot.path).ok()?;
+    let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
+    let mut dirs = members
+        .map(|it| it.path.parent().filter(|_| it.path.ends_with("member")).unwrap_or(&it.path));
+    let has_all =
+        |dir: &Path| entries.iter().all(|it| !it.may_hold_data() || it.path.starts_with(dir));
+    dirs.find(|dir| *dir != slot.path && has_all(dir)).map(Path::to_owned)
 }
 
 fn is_packed(input: &Examined) -> bool {

@@ -1,6 +1,9 @@
 //! The lines of what the inventory finds beside an input's own files: stray data in a data dir, and the other backups of a folder.
 
-use std::{collections::{BTreeMap, BTreeSet}, path::{Path, PathBuf}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use super::{
     account::{Known, Ledger},
@@ -63,7 +66,8 @@ impl Strays<'_> {
     /// that the next one has passed.
     fn earlier_backups(&self, entries: &[Entry]) -> BTreeSet<PathBuf> {
         let mut jobs: BTreeMap<String, Vec<&Entry>> = BTreeMap::new();
-        for entry in entries.iter().filter(|it| it.may_be_backup() && !self.is_in_member(&it.path)) {
+        for entry in entries.iter().filter(|it| it.may_be_backup() && !self.is_in_member(&it.path))
+        {
             jobs.entry(shape(&entry.path)).or_default().push(entry);
         }
         let mut earlier = BTreeSet::new();
@@ -71,9 +75,16 @@ impl Strays<'_> {
             let mut all = Vec::from_iter(files.iter().map(|entry| Stated::of(entry, self.options)));
             all.sort_by_cached_key(Stated::order);
             let is_passed = |(one, next): &(&Stated, &Stated)| {
-                one.has_cluster_of(next) == Some(true) && one.revision <= next.revision && one.index <= next.index
+                one.has_cluster_of(next) == Some(true)
+                    && one.revision <= next.revision
+                    && one.index <= next.index
             };
-            earlier.extend(all.iter().zip(all.iter().skip(1)).filter(is_passed).map(|(one, _)| one.path.clone()));
+            earlier.extend(
+                all.iter()
+                    .zip(all.iter().skip(1))
+                    .filter(is_passed)
+                    .map(|(one, _)| one.path.clone()),
+            );
         }
         earlier
     }
@@ -106,9 +117,13 @@ impl Strays<'_> {
                     "it cannot be used, but the state has gone past the revision that it states";
                 ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
             }
-            SiblingRole::Unusable(Stated { revision: Some(revision), .. }) if !entry.may_hold_data() => {
+            SiblingRole::Unusable(Stated { revision: Some(revision), .. })
+                if !entry.may_hold_data() =>
+            {
                 ledger.saw(*revision);
-                let why = format!("it is empty, but its name shows that the cluster reached revision {revision}");
+                let why = format!(
+                    "it is empty, but its name shows that the cluster reached revision {revision}"
+                );
                 ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
             }
             _ => self.entry(ledger, entry)?,
@@ -203,7 +218,11 @@ impl Strays<'_> {
             let remains = Remains::read(self.proof, bytes)?;
             // The printed steps give a damaged db this name.
             let is_own = is_server_copy(path) || path.ends_with("snap/db.aside");
-            let is_covered = self.is_whole && is_own && self.is_in_member(path);
+            // An interrupted `etcdctl snapshot save` leaves the beginning of the member's db.
+            let is_unfinished =
+                self.owner.files().is_some() && path.extension().is_some_and(|it| it == "part");
+            let is_covered =
+                self.is_whole && (is_unfinished || (is_own && self.is_in_member(path)));
             let line = match (remains.highest, holds) {
                 (Some(_), _) => remains.line(self.proof, is_covered)?,
                 (None, _) if !is_data || is_covered => {

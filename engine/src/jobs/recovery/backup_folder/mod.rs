@@ -58,7 +58,9 @@ impl BackupFolder {
     ) -> Option<Self> {
         let (options, unpacking) = (reading.for_file(), &reading.unpacking);
         let tree = match error.cause() {
-            Cause::Locate(datadir::Error::NoDatabase { nearby, .. }) if nearby.within.is_none() => {
+            Cause::Locate(datadir::Error::NoDatabase { nearby, .. })
+                if !nearby.is_in_member(path) =>
+            {
                 None
             }
             Cause::Archive(error) if error.is_missing() => None,
