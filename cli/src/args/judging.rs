@@ -75,7 +75,7 @@ fn release(text: &str) -> Result<Server, &'static str> {
 /// Arguments of `doctor`, which `recover` has too.
 #[derive(Debug, Default, Args)]
 pub struct Evidence {
-    /// Everything that is left of one cluster: data dirs, member dirs and backups.
+    /// Everything that is left of one cluster: data dirs, member dirs, backups and their folders.
     #[arg(value_name = "PATH")]
     pub paths: Vec<PathBuf>,
     /// WAL directory, if it is outside the member dir. For several data dirs, repeat the option once for each, in the

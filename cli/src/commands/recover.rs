@@ -40,6 +40,8 @@ struct Json<'j, T> {
     /// What to know about the inputs.
     #[serde(serialize_with = "etcdsnap_engine::finding::alone")]
     warnings: &'j [Finding],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    settle: &'j [diagnosis::Step],
 }
 
 /// Writes the state. The exit code is 1 if it lacks something that an input holds, or if there is none.
@@ -175,7 +177,8 @@ struct Recovering<'r> {
 
 impl Recovering<'_> {
     fn json<T>(&self, written: T) -> Json<'_, T> {
-        Json { written, recovery: self.recovery, warnings: &self.warnings }
+        let settle = &self.found.answer.settle;
+        Json { written, recovery: self.recovery, warnings: &self.warnings, settle }
     }
 
     fn data_dirs(&self, cluster: &Cluster) -> Result<Answer> {
