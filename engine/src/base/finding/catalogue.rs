@@ -602,8 +602,8 @@ catalogue! {
         "Use another member. If the finding says that the state is complete, save it and restore from that. Otherwise save the db alone.", [Save, SaveDbAlone]),
     /// The db lacks something that the log wrote.
     WriteNotInDb("write-not-in-db", Member, [Damage, Note],
-        "The beginning of the log was deleted, but its newest entries are here, and the db lacks one of their writes or has another value. The disk, a defect of the server or something other than etcd caused this. The log has the right value. If the server may have refused that write, the finding is only a note.",
-        "Compare all members, and use one without this finding. If there is none, recover this one: that takes each value that the log proves, and names the others. Check the disk.", [DiagnoseAll, Recover, ShowLog]),
+        "The db lacks a write that its log or an older db has, or it has another value. The disk, a defect of the server or something other than etcd caused this. If the server may have refused that write, the finding is only a note.",
+        "Compare all members and the last backup, and use a member without this finding. If there is none, recover this one: that takes each value that the log proves, and names the others. Check the disk.", [DiagnoseAll, Recover, ShowLog]),
     /// One of two histories was written last.
     WrittenLast("written-last", Cluster, [Note],
         "According to the modification times of the files, this history was written last. A copy can change these times, so this does not prove that it is the right one.",

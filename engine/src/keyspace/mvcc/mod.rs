@@ -16,6 +16,8 @@ pub mod log;
 mod record;
 mod record_summary;
 pub mod rules;
+#[cfg(test)]
+pub(crate) mod sketch;
 pub mod stats;
 mod versions;
 mod view;

@@ -13,7 +13,7 @@ use crate::{
     formats::pb::{
         authpb::PermissionType,
         kvpb::PutRequest,
-        requestpb::{InternalRaftRequest, RequestHeader},
+        requestpb::{InternalRaftRequest, KeyWrite, RequestHeader},
         txnpb::{Request, RequestOp, TxnRequest},
     },
     input::replay::{
@@ -65,6 +65,27 @@ impl Auth {
             Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
             Err(Stop::Error(error)) => Err(error),
         }
+    }
+
+    /// Whether every release has permitted this earlier request: users and roles have not changed since. Which keys a lease had is
+    /// unknown, so only root may use one.
+    pub(in crate::input::replay) fn has_permitted(
+        &self,
+        request: &InternalRaftRequest,
+        no_keys: &dyn Keys,
+    ) -> Result<bool, Error> {
+        let Some(who) = request
+            .header
+            .as_ref()
+            .filter(|it| self.is_enabled() && it.auth_revision == self.revision)
+        else {
+            return Ok(false);
+        };
+        let has_lease = request.lease_revoke.is_some()
+            || request.writes().any(|it| matches!(it, KeyWrite::Put(put) if put.lease != 0));
+        Ok(!administers(request)
+            && (!has_lease || self.may_administer(who).is_ok())
+            && self.permits(Line::V3_7, Reads::Checked, request, no_keys)?.is_ok())
     }
 
     fn may_administer(&self, who: &RequestHeader) -> Result<(), Refusal> {

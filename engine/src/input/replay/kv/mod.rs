@@ -26,7 +26,7 @@ use extremes::Extremes;
 use sorted::Sorted;
 
 use crate::{
-    base::progress::Progress,
+    base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm},
     keyspace::schema::{RecordError, RecordKey},
@@ -99,6 +99,11 @@ impl<'a> KeyValues<'a> {
     pub fn open(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
         Ok(Self::of(index, space.form(), space.current_revision(), space.compact_revision()))
+    }
+
+    /// A key space without keys.
+    pub(super) fn empty() -> Result<Self, Error> {
+        Ok(Self::of(KeyIndex::build(None, 0, &Silent)?, ValueForm::Bytes, 1, -1))
     }
 
     fn of(index: KeyIndex<'a>, form: ValueForm, revision: i64, compact_revision: i64) -> Self {

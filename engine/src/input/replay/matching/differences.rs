@@ -382,11 +382,15 @@ impl Writes {
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
     ) -> Result<Outcomes<'s, 'a>, mvcc::Error> {
-        let pinned = Vec::from_iter(pins.iter().filter_map(|pin| self.place(pin.number)));
+        let mut pinned = Vec::from_iter(
+            pins.iter().filter_map(|pin| Some((self.place(pin.number)?, pin.revision))),
+        );
         for (place, (logged, single)) in entries.iter().zip(&self.single).enumerate().rev() {
-            if !single.is_some_and(|key| outcomes.skips(key, pinned.binary_search(&place).is_ok()))
-            {
-                outcomes.visit(&logged.entry)?;
+            // A wrong pin has a revision from before the log, so it is a lower bound too.
+            let least = pinned.last().map_or(0, |(_, revision)| *revision);
+            let is_pinned = pinned.pop_if(|(at, _)| *at == place).is_some();
+            if !single.is_some_and(|key| outcomes.skips(key, is_pinned)) {
+                outcomes.visit(&logged.entry, least)?;
             }
         }
         Ok(outcomes)

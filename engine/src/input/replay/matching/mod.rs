@@ -10,9 +10,11 @@
 //! | `outcomes` | does the db lack a write that its own records allowed? | no |
 //! | `origins` | which entry created a revision? | none |
 
+mod admission;
 mod asked;
 pub mod differences;
 pub mod kin;
 pub mod origins;
 pub mod outcomes;
+mod ranges;
 pub mod writes;

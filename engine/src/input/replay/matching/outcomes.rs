@@ -3,18 +3,25 @@
 //! The log is read backwards. Until an entry can have given a key its last record, the key already had that record. So the db's own
 //! records decide the compares of all later transactions, and none of these may write the key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::BTreeSet,
+    ops::Bound::{Included, Unbounded},
+};
 
 use hashbrown::{HashMap, HashSet};
 
-use super::writes::{digest, keeps, may_refuse};
+use super::{
+    admission::Admission,
+    ranges::Ranges,
+    writes::{digest, keeps},
+};
 use crate::{
     base::finding::{Code, Finding, Place, counted, listed},
     base::progress::Silent,
     formats::pb::{
         entry::Decoded,
         kvpb::PutRequest,
-        requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
+        requestpb::{InternalRaftRequest, KeyWrite},
         txnpb::Request,
         wire::{EntryRef, KeyValueRef},
     },
@@ -36,10 +43,12 @@ const PASSWORD_BYTES: usize = 72;
 pub struct Outcomes<'s, 'a> {
     store: &'s Store<'a>,
     space: KeySpace<'a>,
-    /// Built on demand: a log of plain puts needs neither.
+    /// Built on demand: a log of plain puts needs none of them.
     index: Option<KeyIndex<'a>>,
-    sorted: Option<Vec<&'a [u8]>>,
-    /// Set once the server may have refused anything.
+    sorted: Option<BTreeSet<&'a [u8]>>,
+    attached: Option<HashMap<i64, Vec<&'a [u8]>>>,
+    admission: Admission,
+    /// Whether permissions or an alarm may have refused the visited entry.
     may_refuse: bool,
     /// Whether the db has the leases of exactly these entries. etcd 3.4 stores a lease without the index of its entry.
     knows_leases: bool,
@@ -78,7 +87,9 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             space: KeySpace::open(store)?,
             index: None,
             sorted: None,
-            may_refuse: may_refuse(store)?,
+            attached: None,
+            admission: Admission::new(store)?,
+            may_refuse: true,
             knows_leases,
             written: HashSet::new(),
             deleted: Ranges::default(),
@@ -93,20 +104,22 @@ impl<'s, 'a> Outcomes<'s, 'a> {
 
     /// Visits an entry with a single plain put without decoding it, if that is enough. `is_stored` is whether the db has its record.
     pub(super) fn skips(&mut self, key: u64, is_stored: bool) -> bool {
+        if self.admission.is_undecided() {
+            return false;
+        }
         self.written.extend(is_stored.then_some(key));
         self.written.contains(&key)
     }
 
-    /// Visits the entry before the one that was visited last.
-    pub fn visit(&mut self, entry: &EntryRef<'_>) -> Result<(), Error> {
+    /// Visits the entry before the one that was visited last. It cannot have made a revision below `least`.
+    pub fn visit(&mut self, entry: &EntryRef<'_>, least: i64) -> Result<(), Error> {
         let Decoded::Request(request) = Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
         else {
-            return Ok(());
+            return self.admission.visit(entry.index, None).map(drop);
         };
-        self.may_refuse |= request.auth_disable.is_some()
-            || request.alarm.as_ref().is_some_and(|it| it.action != AlarmAction::Get as i32);
+        self.may_refuse = !self.admission.visit(entry.index, Some(&request))?;
         self.subject(entry.index, &request)?;
-        request.writes().try_for_each(|write| self.note(write))?;
+        request.writes().try_for_each(|write| self.note(write, least))?;
         let mut writes = request.writes();
         if let (Some(KeyWrite::Put(put)), None) = (writes.next(), writes.next())
             && self.before(&put.key)? == Some(None)
@@ -138,7 +151,10 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         let may_have_expired = |it: &&Lost| {
             last_revoke > Some(&it.index) && it.absent.iter().any(|key| self.leased.contains(key))
         };
-        let lost = Vec::from_iter(self.lost.iter().filter(|it| !may_have_expired(it)));
+        let is_admitted = self.admission.upholds();
+        let lost = Vec::from_iter(
+            self.lost.iter().filter(|it| is_admitted(it.index) && !may_have_expired(it)),
+        );
         let is_certain = lost.iter().any(|it| it.absent.is_empty() || last_old < Some(&it.index))
             || BTreeSet::from_iter(lost.iter().map(|it| &it.name)).len() >= MANY;
         let sorted = BTreeSet::from_iter(lost.iter().map(|it| (it.index, &it.name)));
@@ -167,21 +183,52 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         Ok((live.is_some() || !self.deleted.contains(key)).then_some(live))
     }
 
-    /// The first live key in `keys`, if it is older than the visited entries.
+    /// A live key in `keys` that is older than the visited entries.
     fn survivor(&mut self, keys: Interval<'_>) -> Result<Option<&'a [u8]>, Error> {
-        if keys.single().is_none() && self.sorted.is_none() {
-            self.sorted = Some(self.index()?.sorted_keys()?);
+        if let Some(key) = keys.single() {
+            return Ok(self.before(key)?.flatten().map(|kv| kv.key));
         }
-        let sorted = self.sorted.as_deref().unwrap_or_default();
-        let first = || sorted.get(sorted.partition_point(|key| *key < keys.from())).copied();
-        let Some(key) = keys.single().or_else(first).filter(|key| keys.contains(key)) else {
-            return Ok(None);
-        };
-        Ok(self.before(key)?.flatten().map(|kv| kv.key))
+        let sorted = self.sorted.take().map_or_else(
+            || Ok::<_, Error>(self.index()?.sorted_keys()?.into_iter().collect()),
+            Ok,
+        )?;
+        let sorted = self.sorted.insert(sorted);
+        while let Some(key) = sorted
+            .range::<[u8], _>((Included(keys.from()), Unbounded))
+            .next()
+            .copied()
+            .filter(|key| keys.contains(key))
+        {
+            sorted.remove(key);
+            if is_readable(key) && !self.written.contains(&key_digest(key)) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes the live keys that the entry `index` must have deleted with their lease.
+    fn revoke(&mut self, index: u64, lease: i64) -> Result<(), Error> {
+        if self.attached.is_none() {
+            let mut attached = HashMap::<_, Vec<_>>::new();
+            self.index()?
+                .for_each_leased(|it| attached.entry(it.kv.lease).or_default().push(it.kv.key))?;
+            self.attached = Some(attached);
+        }
+        for key in self.attached.as_mut().and_then(|it| it.remove(&lease)).unwrap_or_default() {
+            if !self.may_refuse && !self.written.contains(&key_digest(key)) {
+                self.lost.push(Lost {
+                    index,
+                    name: key.escape_ascii().to_string(),
+                    absent: Vec::new(),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Notes whether `write` can have left its keys as the db has them.
-    fn note(&mut self, write: KeyWrite<'_>) -> Result<(), Error> {
+    fn note(&mut self, write: KeyWrite<'_>, least: i64) -> Result<(), Error> {
         let put = match write {
             KeyWrite::Put(put) => put,
             KeyWrite::Delete(it) => {
@@ -189,20 +236,16 @@ impl<'s, 'a> Outcomes<'s, 'a> {
                 return Ok(());
             }
         };
-        let revoked = self.revoked.get(&put.lease).copied();
         self.leased.extend((put.lease != 0 || put.ignore_lease).then(|| key_digest(&put.key)));
         let is_last = match self.before(&put.key)? {
             None => false,
-            Some(None) => put.ignore_lease || revoked.is_some(),
+            Some(None) => put.ignore_lease || self.revoked.contains_key(&put.lease),
             Some(Some(kv)) => {
-                let is_its = (put.ignore_lease || put.lease == kv.lease)
+                let is_its = kv.mod_revision >= least
+                    && (put.ignore_lease || put.lease == kv.lease)
                     && (put.ignore_value || self.space.form().value(kv.value).is(&put.value));
-                if let Some(index) = revoked.filter(|_| is_its && !self.may_refuse) {
-                    self.lost.push(Lost {
-                        index,
-                        name: kv.key.escape_ascii().to_string(),
-                        absent: Vec::new(),
-                    });
+                if is_its {
+                    self.admission.confirm();
                 }
                 is_its
             }
@@ -280,6 +323,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             (lease(grant.id), true, self.knows_leases && Leases::default().grant(grant).is_ok())
         } else if let Some(revoke) = request.lease_revoke.as_ref().filter(|it| it.id != 0) {
             self.revoked.entry(revoke.id).or_insert(index);
+            self.revoke(index, revoke.id)?;
             self.old_leases.insert(revoke.id);
             (lease(revoke.id), false, self.knows_leases)
         } else if let Some(add) = &request.auth_user_add {
@@ -302,45 +346,40 @@ impl<'s, 'a> Outcomes<'s, 'a> {
     }
 }
 
-/// A set of keys, as ranges that do not overlap.
-#[derive(Default)]
-struct Ranges(BTreeMap<Vec<u8>, End>);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::mvcc::sketch::{db, entries};
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
-    Before(Vec<u8>),
-    Open,
-}
-
-impl End {
-    fn is_after(&self, key: &[u8]) -> bool {
-        !matches!(self, Self::Before(end) if end.as_slice() <= key)
-    }
-}
-
-impl Ranges {
-    /// The start of the range that has `key`.
-    fn around(&self, key: &[u8]) -> Option<&[u8]> {
-        let (from, end) = self.0.range(..=key.to_vec()).next_back()?;
-        end.is_after(key).then_some(from)
-    }
-
-    fn contains(&self, key: &[u8]) -> bool {
-        self.around(key).is_some()
-    }
-
-    fn add(&mut self, keys: Interval<'_>) {
-        let end = keys.single().map(|key| [key, &[0]].concat()).or(keys.end().map(<[u8]>::to_vec));
-        let mut end = end.map_or(End::Open, End::Before);
-        if !end.is_after(keys.from()) {
-            return;
+    #[test]
+    fn a_write_is_lost_only_if_the_server_cannot_have_refused_it() {
+        for (stored, log, lost) in [
+            ("a=1", "a=2?2", "a (entry 5)"),
+            ("a=1", "a=2?1 a=2?0 b=1?7", ""),
+            ("a=1", "a=2?2 a=1?0", ""),
+            ("a=1", "-a?2", "a (entry 5)"),
+            ("b=1 a=1", "-a..c a=1", "b (entry 5)"),
+            ("a=1", "b=1?0", "b (entry 5)"),
+            ("a=1", "b=1 d=1 f=1 -c -b..e -d..f", "f (entry 7)"),
+            ("a=1", "b=1~7", ""),
+            ("a=1 lease:7", "b=1~7", "b (entry 5)"),
+            ("a=1 lease:7", "b=1~7 lease:7", ""),
+            ("a=1", "lease:7 b=1~7 b=2?0 -lease:7", ""),
+            ("a=1", "b=2?0 -lease:7", ""),
+            ("a=1~7", "-lease:7", "a (entry 5)"),
+            ("a=1 user:x", "lease:7 -user:x", "lease 7 (entry 5), user x (entry 6)"),
+            ("a=1 alarm", "a=1 b=1", ""),
+            ("a=1", "a=1 alarm b=1 alarm c=1 -alarm", ""),
+            ("a=1", "a=1 b=1 alarm c=1 -alarm", "b (entry 6)"),
+            ("a=1 user:root auth", "a=1 b=1 auth c=1", "b (entry 6)"),
+            ("a=1 user:root auth", "root/-x a=1 b=1 auth", ""),
+            ("a=1 user:root auth", "root/b=1 x/c=1", "b (entry 5)"),
+        ] {
+            let store = Store::new(db(stored));
+            let mut outcomes = Outcomes::new(&store, true).unwrap();
+            entries(5, log).iter().rev().for_each(|entry| outcomes.visit(entry, 0).unwrap());
+            let message = outcomes.finding().map(|it| it.message).unwrap_or_default();
+            assert_eq!(message.rsplit(": ").next(), Some(lost), "{stored} | {log}");
         }
-        let from = self.around(keys.from()).unwrap_or(keys.from()).to_vec();
-        while let Some(next) = self.0.range(from.clone()..).next().map(|(next, _)| next.clone())
-            && end.is_after(&next)
-        {
-            end = self.0.remove(&next).into_iter().fold(end, End::max);
-        }
-        self.0.insert(from, end);
     }
 }

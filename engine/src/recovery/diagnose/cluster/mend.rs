@@ -118,7 +118,7 @@ fn lost_writes(lead: &Lead, entries: &[EntryRef<'_>]) -> Result<Option<Finding>,
     let first = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
     let row = entries.iter().rev().zip((first..=last).rev());
     row.take_while(|(entry, index)| entry.index == *index)
-        .try_for_each(|(entry, _)| outcomes.visit(entry))?;
+        .try_for_each(|(entry, _)| outcomes.visit(entry, 0))?;
     Ok(outcomes.finding())
 }
 
