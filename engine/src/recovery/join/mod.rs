@@ -31,6 +31,8 @@ mod outlook;
 mod plan;
 mod slot;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use copy::{Copy, Digest, Files};
 pub(crate) use family::Family;

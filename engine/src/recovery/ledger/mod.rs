@@ -28,6 +28,8 @@ mod remains;
 mod stored;
 mod strays;
 mod subjects;
+#[cfg(test)]
+mod tests;
 mod trail;
 mod vanished;
 
