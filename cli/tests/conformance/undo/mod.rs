@@ -2,6 +2,7 @@
 
 mod changes;
 mod chapter;
+mod drill;
 mod failures;
 mod lives;
 mod mounts;
@@ -39,6 +40,7 @@ pub fn trials(suite: &mut Suite) {
     lives::trials(suite);
     changes::trials(suite);
     writers::trials(suite);
+    drill::trials(suite);
     mounts::trials(suite);
     failures::trials(suite);
     put_back::trials(suite);

@@ -83,6 +83,11 @@ impl<'d> Dest<'d> {
     /// Stores a file. A name stands for its content, so one that an earlier attempt has stored is as good.
     pub fn put(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
         self.lock.check().map_err(of_archive(&self.path))?;
+        self.put_unlocked(path, content)
+    }
+
+    /// Only for a file that no reader of the archive opens.
+    pub fn put_unlocked(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
         if let Some(stores) = self.stores {
             let sent = stores.create(path).and_then(|mut upload| {
                 io::copy(content, &mut upload).and_then(|_| upload.finish())

@@ -51,7 +51,7 @@ pub enum Incident {
         /// Its number.
         history: u64,
     },
-    /// Nothing ties the member's cluster to the archive. The job fails unless
+    /// Nothing ties the member's cluster to the archive, or another cluster has gone on writing beside it. The job fails unless
     /// [`Options::accepted_cluster`](super::Options::accepted_cluster) names it.
     #[non_exhaustive]
     OtherCluster {

@@ -21,6 +21,7 @@ mod lock;
 mod outbox;
 mod plan;
 mod replay;
+mod rival;
 mod shared;
 mod ship;
 mod stale;

@@ -6,6 +6,7 @@ use super::{
     Incident, Removal, kin,
     plan::lock::{EXPIRY, PATIENCE, Seen, lets_go},
     refused,
+    rival::{self, Rival},
     shared::{Archiver, Role, Trouble},
     ship::Shipper,
     watch::TICK,
@@ -27,6 +28,7 @@ pub(super) struct Candidate {
     /// The cluster that may wait for the lock, and the one that was compared with the archive.
     checked: Option<ClusterId>,
     compared: Option<ClusterId>,
+    rival: Option<Rival>,
     has_had_turn: bool,
     has_stored: bool,
 }
@@ -38,6 +40,7 @@ impl Candidate {
             next_look: Duration::ZERO,
             checked: None,
             compared: None,
+            rival: None,
             has_had_turn: false,
             has_stored: false,
         }
@@ -72,8 +75,9 @@ impl Candidate {
         let owner =
             raft_identity(wal_dir).ok_or_else(|| Error::new(Cause::NoSegments).at(wal_dir))?;
         // This comes before the lock, so that a stranger never keeps the right archiver out.
-        if self.checked != Some(owner.cluster) {
+        if self.checked != Some(owner.cluster) || self.rival.is_some() {
             let runs = self.runs(archiver)?;
+            rival::watch(archiver, owner.cluster, &runs, &mut self.rival)?;
             if !self.knows(owner.cluster, &runs) {
                 if archiver.shared().current.is_none() {
                     return Ok(None);
@@ -88,6 +92,7 @@ impl Candidate {
             seen => return wait(archiver, seen).map(|()| None),
         }
         let runs = self.runs(archiver)?;
+        rival::watch(archiver, owner.cluster, &runs, &mut self.rival)?;
         self.knows(owner.cluster, &runs).then(|| begin(archiver, owner.cluster, &runs)).transpose()
     }
 
@@ -112,6 +117,7 @@ impl Candidate {
     pub fn resume(&mut self, archiver: &Archiver<'_>) {
         let mut shared = archiver.shared();
         (shared.role, self.has_had_turn) = (Role::Waiting, true);
+        self.rival = None;
         self.has_stored |= shared.turn.stored.is_some();
         if shared.turn.unfollowed.is_some() && archiver.options.standby {
             // Its member is current, so it would be back before any other standby.
