@@ -37,6 +37,23 @@ groups:
         annotations:
           summary: No etcd backup reports. It does not start, or the node exporter does not read its folder.
 
+      # These backups stay until somebody removes them, so the next two rules fire for two days after their number has risen.
+      - alert: EtcdBackupRevisionFell
+        expr: |
+          etcdsnap_save_revision_falls > 0
+          unless etcdsnap_save_revision_falls <= last_over_time(etcdsnap_save_revision_falls[7d] offset 2d)
+        labels: {severity: critical}
+        annotations:
+          summary: The revision in the etcd backup {{ $labels.backup }} fell, as after an empty start. Its log names the last backup before that.
+
+      - alert: EtcdBackupUncounted
+        expr: |
+          etcdsnap_save_uncounted_backups > 0
+          unless etcdsnap_save_uncounted_backups <= last_over_time(etcdsnap_save_uncounted_backups[7d] offset 2d)
+        labels: {severity: warning}
+        annotations:
+          summary: The etcd backup {{ $labels.backup }} has new files that it does not prune. Its log names them, and says why.
+
       # Each node has its own shelf, so a later run on another node does not end this alert.
       - alert: EtcdBackupDamaged
         expr: etcdsnap_verify_damaged_backups > 0

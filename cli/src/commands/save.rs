@@ -1,7 +1,5 @@
 //! `save` and `convert`: write a snapshot.
 
-use std::time::SystemTime;
-
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
@@ -11,21 +9,31 @@ use etcdsnap_engine::{
         save::{Options, Saved, is_shelf, save},
         writing::{Packing, sources},
     },
+    shelf::Suspect,
     time::Time,
 };
 use serde::Serialize;
 
 use super::{
     Context, measured,
+    shelf::say_falls,
     written::{DRY_RUN, applied, left_out},
 };
 use crate::{
     args::{self, Connection, Format, Reading},
-    exit::{Answer, say},
+    exit::{Answer, Exit, say},
     input,
     output::{self, Table, escape},
     secret,
 };
+
+/// What the metrics say about a run, also if it fails later.
+#[derive(Default)]
+struct Kept {
+    saved: Option<Saved>,
+    falls: Option<usize>,
+    uncounted: Option<usize>,
+}
 
 /// Writes the snapshot and the metrics. Without an input, asks the server of `connection`.
 pub fn run(
@@ -41,20 +49,22 @@ pub fn run(
     let sources = path.map(|path| sources(path, &options.reading)).unwrap_or_default();
     let metrics = args.metrics.as_ref().filter(|_| !args.dry_run);
     let metrics = measured::begin(context, metrics, &args.metrics_label, (&sources, out))?;
-    let mut kept = None;
+    let mut kept = Kept::default();
     let answer = write(context, args, connection, options.clone(), &mut kept);
-    let measured =
-        metrics.map_or(Ok(()), |metrics| metrics.finish_save(kept.as_ref(), answer.is_ok()));
+    let measured = metrics.map_or(Ok(()), |mut metrics| {
+        metrics.folder(kept.falls, kept.uncounted);
+        metrics.finish_save(kept.saved.as_ref(), answer.is_ok())
+    });
     answer.and_then(|answer| Ok(measured.map(|()| answer)?))
 }
 
-/// Saves and prunes. `kept` gets the snapshot, also if pruning fails.
+/// Saves and prunes.
 fn write(
     context: &Context,
     args: &args::Save,
     connection: Option<&Connection>,
     mut options: Options,
-    kept: &mut Option<Saved>,
+    kept: &mut Kept,
 ) -> Result<Answer> {
     if *args.keep != args::Keep::default() {
         ensure!(
@@ -67,8 +77,15 @@ fn write(
     match (args.source()?, connection) {
         (Some(path), _) => {
             input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
-            let saved = &*kept.insert(save(path, args.out(), &options, &context.ui)?);
-            finish(context, (args, &options), saved, saved, &applied(&saved.state, saved.committed))
+            let saved = &save(path, args.out(), &options, &context.ui)?;
+            finish(
+                context,
+                (args, &options),
+                saved,
+                saved,
+                &applied(&saved.state, saved.committed),
+                kept,
+            )
         }
         (None, Some(_)) if args.when.moment().is_some() => bail!(
             "a running member sends only its newest state: save that, then give the file to `save` with --rev, --at or --before"
@@ -76,13 +93,7 @@ fn write(
         #[cfg(feature = "live")]
         (None, Some(connection)) => {
             crate::live::save(context, args, connection, &options, |received, source| {
-                finish(
-                    context,
-                    (args, &options),
-                    kept.insert(received.saved.clone()),
-                    received,
-                    source,
-                )
+                finish(context, (args, &options), &received.saved, received, source, kept)
             })
         }
         _ => bail!(
@@ -98,6 +109,7 @@ fn finish(
     saved: &Saved,
     json: impl Serialize,
     source: &str,
+    kept: &mut Kept,
 ) -> Result<Answer> {
     #[derive(Serialize)]
     struct Json<'j, T> {
@@ -105,36 +117,55 @@ fn finish(
         json: T,
         pruned: &'j Pruned,
     }
+    kept.saved = Some(saved.clone());
+    if let Some(suspect) = saved.suspect {
+        let answer = answer(context, saved, output::json(&json)?, source)?;
+        say(&escape(&format!(
+            "error: {} is {}, so it counts as no backup and nothing was pruned: save from a healthy member, and run `etcdsnap doctor` on this one",
+            saved.output.path.display(),
+            suspect.as_str()
+        )));
+        // The shipped unit repeats only a run that could not do its work, and an election soon ends.
+        let exit = if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot };
+        return Ok(Answer { exit, ..answer });
+    }
     let mut options = prune::Options::default();
     (options.reading.unpacking, options.policy) =
         (saving.reading.unpacking.clone(), args.keep.policy());
     options.reading.access = saving.reading.access;
     if options.policy.is_empty() {
+        // A job that does not prune may lack the right to list.
+        if is_shelf(args.out())
+            && let Ok(falls) = prune::falls_beside(saved, &options.reading)
+        {
+            say_falls(&falls);
+            kept.falls = Some(falls.len());
+        }
         return answer(context, saved, output::json(&json)?, source);
     }
     let pruned = prune::prune_beside(saved, &options, &context.ui).with_context(|| {
         format!("{} was saved, but its shelf was not pruned", saved.output.path.display())
     })?;
-    let mut text = source.to_owned();
-    for one in &pruned.backups {
-        let path = escape(&one.backup.path.display().to_string());
-        if one.removed {
-            text +=
-                &format!("{}: {path}\n", if pruned.dry_run { "would remove" } else { "removed" });
-        } else if one.backup.damaged
-            || one.backup.problem.is_some()
-            || one.backup.revision.is_none()
-            || one.backup.time > SystemTime::now().into()
-        {
-            say(&format!(
-                "warning: {path} stays and counts for no rule: {}",
-                one.reasons.join(", ")
-            ));
-        }
-    }
-    text +=
-        &format!("backups kept: {}\n", pruned.backups.iter().filter(|one| !one.removed).count());
+    (kept.falls, kept.uncounted) = (Some(pruned.falls.len()), Some(pruned.uncounted().count()));
+    let text = source.to_owned() + &report(context, saved, &pruned);
     answer(context, saved, output::json(&Json { json, pruned: &pruned })?, &text)
+}
+
+/// Warns of the backups that stay beyond the rules, and returns the lines about those that went.
+fn report(context: &Context, saved: &Saved, pruned: &Pruned) -> String {
+    say_falls(&pruned.falls);
+    for one in pruned.uncounted() {
+        let (path, why) = (one.backup.path.display(), one.reasons.join(", "));
+        say(&escape(&format!("warning: {path} stays and counts for no rule: {why}")));
+    }
+    if pruned.backups.iter().all(|one| one.backup.path != saved.output.path) {
+        context.warn("note: the backup of another run has already taken the place of this one");
+    }
+    let (gone, kept): (Vec<_>, Vec<_>) = pruned.backups.iter().partition(|one| one.removed);
+    let verb = if pruned.dry_run { "would remove" } else { "removed" };
+    let paths = gone.iter().map(|one| &one.backup.path).chain(&pruned.also_removed);
+    let lines = paths.map(|path| format!("{verb}: {}\n", escape(&path.display().to_string())));
+    String::from_iter(lines) + &format!("backups kept: {}\n", kept.len())
 }
 
 /// Writes the same snapshot in another form.

@@ -65,6 +65,10 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
         _ => format!("{}{removed}: {count} of {}\n", table.render(), pruned.backups.len()),
     };
     say_if_none(context, &args.dir, pruned.backups.len());
+    say_falls(&pruned.falls);
+    for path in &pruned.also_removed {
+        context.warn(&format!("note: {removed} {}", path.display()));
+    }
     for path in &pruned.unverified {
         let path = escape(&path.display().to_string());
         say(&format!(
@@ -78,6 +82,16 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let unreadable =
         |one: &Backup| if one.withheld && reads_any { Exit::Sound } else { Exit::CouldNot };
     Ok(Answer::new(text, say_problems(context, backups, unreadable)))
+}
+
+/// Names the backups around each fall of the revision, also with `--quiet`.
+pub fn say_falls(falls: &[prune::Fall]) {
+    for prune::Fall { before, from, after, to, .. } in falls {
+        let (before, after) = (before.display(), after.display());
+        say(&escape(&format!(
+            "warning: the revision fell from {from} to {to} in {after}: the cluster was emptied or restored, a member lags, or a clock is wrong; {before} stays until you remove it"
+        )));
+    }
 }
 
 /// A store has no error for a mistyped prefix.

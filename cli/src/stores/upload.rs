@@ -183,9 +183,10 @@ impl Writing {
 }
 
 fn taken(doubt: &str) -> io::Error {
-    io::Error::other(format!(
-        "the object exists, and objects are never replaced: choose another name{doubt}"
-    ))
+    io::Error::new(
+        io::ErrorKind::AlreadyExists,
+        format!("the object exists, and objects are never replaced: choose another name{doubt}"),
+    )
 }
 
 impl Write for Writing {

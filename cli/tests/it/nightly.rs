@@ -75,7 +75,7 @@ fn thirty_nights_never_lose_the_newest_sound_backup() {
         let first = now() - 500 * DAY;
         let strangers = ["n1 shelf/", "a shelf/by-hand.db.zst"]
             .map(|words| saved(dir, &format!("{words} --created {}", first - DAY)));
-        let mut highest = (0, String::new());
+        let (mut highest, mut named) = ((0, String::new()), BTreeSet::new());
         for night in 0..30 {
             let clock = match night {
                 7 | 8 => first + (night + 400) * DAY,
@@ -91,7 +91,12 @@ fn thirty_nights_never_lose_the_newest_sound_backup() {
             }
             // The cluster is restored to an early revision with its old id.
             let revision = if night < 24 { night + 20 } else { night - 20 };
-            let newest = saved(dir, &format!("a --rev {revision} {words}"));
+            let answer = said(dir, &format!("save a --rev {revision} {words}"), 0);
+            let newest = answer["path"].as_str().unwrap().to_owned();
+            let falls = answer["pruned"]["falls"].as_array().into_iter().flatten();
+            named = falls
+                .flat_map(|it| ["before", "after"].map(|end| it[end].as_str().unwrap().to_owned()))
+                .collect();
             assert!(newest.contains(&format!("-r{revision}.db.zst")), "{newest}");
             highest = highest.max((revision, newest.clone()));
             let after = shelf(dir);
@@ -103,9 +108,76 @@ fn thirty_nights_never_lose_the_newest_sound_backup() {
                 fs::write(dir.join(newest), "").unwrap();
             }
         }
-        // Two strangers, those from the future, the ruin and the highest revision stay beside those of the rule.
+        // Two strangers, those from the future, the ruin and those around a fall stay beside those of the rule.
         let by_rule: usize = flags.split(' ').nth(1).unwrap()[..1].parse().unwrap();
-        assert_eq!(shelf(dir).len(), 5 + by_rule.min(2) + by_rule, "{:#?}", shelf(dir));
+        assert!(named.contains(&highest.1) && named.len() <= 6, "{named:#?}");
+        let others = &shelf(dir) - &named;
+        assert!((4 + by_rule..=6 + by_rule).contains(&others.len()), "{others:#?}");
+    }
+}
+
+#[test]
+fn stale_backups_with_a_mark_take_no_place_and_are_no_fall() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    let mut healthy = Vec::new();
+    for night in 0..6 {
+        let time = 1_700_000_000 + night * DAY;
+        let answer = said(
+            dir,
+            &format!("save a --rev {} shelf/ --created {time} --keep-daily 3", 40 + night),
+            0,
+        );
+        assert_eq!(answer["pruned"]["falls"], Value::Null);
+        healthy.push(answer["path"].as_str().unwrap().to_owned());
+        let stale = saved(dir, &format!("a --rev 21 shelf/ --created {}", time + 900));
+        fs::rename(dir.join(&stale), dir.join(stale.replace(".db", ".no-leader.db"))).unwrap();
+    }
+    let (stale, left): (Vec<_>, Vec<_>) =
+        shelf(dir).into_iter().partition(|it| it.contains("no-leader"));
+    assert_eq!((stale.len(), &left[..]), (6, &healthy[3..]));
+    assert!(shown(dir, &format!("save {} shelf/", stale[0]), 2).contains("without a leader"));
+}
+
+#[test]
+fn a_fall_is_named_without_a_rule_and_across_cluster_ids() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    saved(dir, "a shelf/ --created 1700000000");
+    assert!(
+        shown(dir, "save a --rev 50 shelf/ --created 1700001000", 0).contains("fell from 53 to 50")
+    );
+    assert!(shown(dir, "prune shelf --keep-last 1", 0).contains("last before the revision fell"));
+    assert!(shown(dir, "save n1 shelf/ --created 1700002000", 0).contains("fell from 50 to 9"));
+    assert!(!shown(dir, "save n1 shelf/", 0).contains("fell"));
+}
+
+#[test]
+fn node_files_go_with_their_backup_and_keep_it_beside_one_without() {
+    for command in ["prune shelf", "save a --rev 45 shelf/ --created 1700260000"] {
+        let dir = two_clusters();
+        let dir = dir.path();
+        let backups = [(40, 0), (41, 1), (42, 2), (43, 2), (44, 3)].map(|(revision, day)| {
+            saved(
+                dir,
+                &format!(
+                    "a --rev {revision} shelf/ --created {}",
+                    1_700_000_000 + day * DAY + revision
+                ),
+            )
+        });
+        let tars = [0, 1, 2, 4].map(|at| format!("{}.node.tar.zst.age", backups[at]));
+        tars.iter().for_each(|tar| fs::write(dir.join(tar), "keys").unwrap());
+        // A killed run has left the first tar.
+        fs::remove_file(dir.join(&backups[0])).unwrap();
+        let before = shelf(dir);
+        assert!(shown(dir, &format!("{command} --keep-daily 2 --dry-run"), 0).contains(&tars[1]));
+        assert_eq!(shelf(dir), before);
+        shown(dir, &format!("{command} --keep-daily 2"), 0);
+        assert_eq!(
+            &before - &shelf(dir),
+            [&tars[0], &backups[1], &tars[1]].map(String::clone).into()
+        );
     }
 }
 

@@ -15,6 +15,7 @@ spec:
                 - save
                 - $(PREFIX)/nightly/
                 - --encrypt=$(RECIPIENT)
+                - --keep-within=3d
                 - --keep-daily=7
                 - --keep-weekly=4
                 - --metrics=/metrics/etcdsnap-bucket.prom

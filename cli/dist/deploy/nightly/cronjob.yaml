@@ -37,6 +37,7 @@ spec:
                 - etcdsnap
                 - save
                 - /backups/
+                - --keep-within=3d
                 - --keep-daily=7
                 - --keep-weekly=4
                 - --metrics=/metrics/etcdsnap-nightly.prom

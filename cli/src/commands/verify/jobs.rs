@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use etcdsnap_engine::jobs::{hashkv::HashKv, verify_many::Job};
+use etcdsnap_engine::shelf::Suspect;
 use serde::Serialize;
 
 #[cfg(feature = "live")]
@@ -116,7 +117,12 @@ impl Judged {
         let by = if self.job.time_from == Some("file") { ", by the time of its file" } else { "" };
         match (self.job.time.map(|time| time.whole()), self.job.age_seconds) {
             _ if !self.job.has_sound => format!("{name}: no backup was found sound"),
-            (None, _) => format!("{newest}: nothing shows when it was taken"),
+            (None, _) => match Suspect::of(&self.job.newest) {
+                Some(suspect) => {
+                    format!("{newest} is {}, and its job has no better backup", suspect.as_str())
+                }
+                None => format!("{newest}: nothing shows when it was taken"),
+            },
             (Some(time), None) => {
                 format!("{newest} is dated in the future, {time}{by}: check the clocks")
             }

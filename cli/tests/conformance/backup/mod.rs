@@ -15,6 +15,7 @@ pub mod one_pass_restore;
 pub mod packings;
 pub mod plaintext;
 pub mod proven;
+pub mod retention;
 pub mod saving;
 pub mod shelf;
 pub mod stores;
@@ -35,6 +36,7 @@ pub fn trials(suite: &mut Suite) {
     one_pass::trials(suite);
     one_pass_restore::trials(suite);
     shelf::trials(suite);
+    retention::trials(suite);
     live::trials(suite);
     proven::trials(suite);
     live_flags::trials(suite);

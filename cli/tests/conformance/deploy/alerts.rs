@@ -152,6 +152,11 @@ fn nights(days: impl IntoIterator<Item = usize>) -> impl Iterator<Item = usize> 
 fn of_saving(Written { never_saved, saved, failed, .. }: &Written) -> Vec<Value> {
     let until = |day| Week::default().writes("a", saved, nights(0..day));
     let of_other = |file: &str| file.replace('{', "{cluster=\"other\",");
+    let counting = |name: &str| {
+        let series = format!("_{name}{{backup=\"cp1\"}} ");
+        let raised = saved.replace(&format!("{series}0"), &format!("{series}1"));
+        until(3).writes("a", &raised, nights(3..7))
+    };
     let never = ["BackupFailed", "BackupNeverSucceeded"];
     vec![
         Week::default().test("no metrics", &["BackupNeverRan"]),
@@ -166,6 +171,8 @@ fn of_saving(Written { never_saved, saved, failed, .. }: &Written) -> Vec<Value>
         until(3)
             .writes("a", failed, nights(3..7))
             .test("fails since", &["BackupFailed", "BackupOld"]),
+        counting("revision_falls").test("an empty start", &["BackupRevisionFell"]),
+        counting("uncounted_backups").test("a marked backup", &["BackupUncounted"]),
         until(3).test("no longer starts", &["BackupOld"]),
         until(3)
             .loses("a", 3 * DAY)

@@ -36,6 +36,10 @@ fn accepted(dir: &Path) -> Result<()> {
     let unit = fs::read_to_string(shipped("systemd/etcdsnap-archive.service"))?;
     let restarts = unit.lines().filter(|line| line.starts_with("Restart"));
     ensure!(restarts.eq(["Restart=always", "RestartSec=5"]), "{unit}");
+    // Each retry may add a backup that nothing prunes.
+    Desk::new(dir).ok(
+        "grep -q ^StartLimitBurst= *backup.service; grep -q ^RandomizedDelaySec= *backup.timer",
+    )?;
     Ok(())
 }
 

@@ -227,8 +227,17 @@ fn a_nightly_job_opens_and_prunes_the_backups_that_a_release_named() {
         for name in &before {
             stored.assert_has_all_keys(&format!("nightly/{name} --identity identity.txt"));
         }
+        let listed = stored.run(0, "list nightly --identity identity.txt");
+        assert_holds(
+            &listed["backups"],
+            &vec![json!({"revision": 328, "damaged": false}); 4].into(),
+        );
+        let mut verify = Program::today().command(stored.0.path());
+        verify.args(["verify", "nightly", "--identity=identity.txt", "--max-age=36500d"]);
+        assert!(verify.output().unwrap().status.success());
         // Without the key, only their names give the cluster and the day of the encrypted ones.
-        stored.run(0, "save restored nightly/ --keep-daily 3");
+        let saved = stored.run(0, "save restored nightly/ --keep-daily 3");
+        assert_eq!(saved["pruned"]["falls"], Value::Null);
         let after = Vec::from_iter(names());
         assert!(after.len() == 3 && after[..2] == before[2..], "{after:?}");
 

@@ -8,13 +8,18 @@ mod names;
 mod own;
 mod pair;
 mod policy;
+mod retention;
 mod state;
+#[cfg(test)]
+mod years;
 
 pub(crate) use chain::{Chain, Link, chains};
 pub use job::Shard;
 pub(crate) use job::job;
 pub(crate) use names::{NameHint, has_other_extension, is_packed, shape};
 pub(crate) use own::Name;
+pub use own::Suspect;
 pub(crate) use pair::{backup_of, is_node_files, node_files_of};
 pub use policy::{Age, Policy};
+pub(crate) use retention::{Candidate, OVERLAP, Plan};
 pub use state::{Note, State};

@@ -2,7 +2,42 @@
 
 use std::{fmt, path::Path};
 
+use serde::Serialize;
+
 use crate::base::{ids::ClusterId, time::Time};
+
+/// Why a sound backup may not have the state of its cluster. Its name says so, as in `…-r21.no-leader.db.zst`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Suspect {
+    /// Its member had no leader, so others may have had later writes.
+    NoLeader,
+    /// Its member had the alarm CORRUPT, so its data may be wrong.
+    Corrupt,
+}
+
+impl Suspect {
+    /// Reads the mark in the name of a backup.
+    pub fn of(path: &Path) -> Option<Self> {
+        Name::of(path)?.suspect
+    }
+
+    /// A phrase about the backup.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::NoLeader => "from a member without a leader",
+            Self::Corrupt => "from a member with the alarm CORRUPT",
+        }
+    }
+
+    fn mark(self) -> &'static str {
+        match self {
+            Self::NoLeader => "no-leader.",
+            Self::Corrupt => "corrupt.",
+        }
+    }
+}
 
 /// A name such as `etcd-20261228T020000Z-cdf818194e3a8c32-r4711.db.zst.age`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +45,7 @@ pub(crate) struct Name {
     pub time: Time,
     pub cluster: ClusterId,
     pub revision: i64,
+    pub suspect: Option<Suspect>,
     pub is_encrypted: bool,
 }
 
@@ -32,6 +68,9 @@ impl Name {
             ))?,
             cluster: ClusterId(u64::from_str_radix(cluster, 16).ok()?),
             revision: revision.parse().ok()?,
+            suspect: [Suspect::NoLeader, Suspect::Corrupt]
+                .into_iter()
+                .find(|it| suffix.starts_with(it.mark())),
             is_encrypted: suffix.ends_with(".age"),
         };
         (name.to_string() == text).then_some(name)
@@ -42,6 +81,7 @@ impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = self.time.whole().to_string().replace(['-', ':'], "");
         let age = if self.is_encrypted { ".age" } else { "" };
-        write!(f, "etcd-{time}-{:016x}-r{}.db.zst{age}", self.cluster.0, self.revision)
+        let mark = self.suspect.map_or("", Suspect::mark);
+        write!(f, "etcd-{time}-{:016x}-r{}.{mark}db.zst{age}", self.cluster.0, self.revision)
     }
 }

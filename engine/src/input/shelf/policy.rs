@@ -6,6 +6,7 @@ use crate::base::time::Time;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
+pub(super) const FUTURE: &str = "dated in the future";
 
 /// Which backups to keep. A backup stays if any rule keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,23 +67,21 @@ impl Policy {
 
     /// Returns the names of the rules that keep each backup. `times` must be sorted, the newest first.
     pub fn reasons(&self, times: &[Time], now: Time) -> Vec<Vec<&'static str>> {
-        type Period = fn(usize, Time) -> i64;
-        let rules: [(&str, u64, Period); 6] = [
-            ("last", self.last, |number, _| number as i64),
-            ("hourly", self.hourly, |_, time| time.seconds().div_euclid(HOUR)),
-            ("daily", self.daily, |_, time| time.seconds().div_euclid(DAY)),
-            // 1970 began on a Thursday.
-            ("weekly", self.weekly, |_, time| (time.seconds().div_euclid(DAY) + 3).div_euclid(7)),
-            ("monthly", self.monthly, |_, time| time.month()),
-            ("yearly", self.yearly, |_, time| time.month().div_euclid(12)),
+        let rules = [
+            ("last", self.last),
+            ("hourly", self.hourly),
+            ("daily", self.daily),
+            ("weekly", self.weekly),
+            ("monthly", self.monthly),
+            ("yearly", self.yearly),
         ];
         // A wrong clock must not push the real backups off the shelf, so backups from the future do not count.
         let (future, past) = times.split_at(times.partition_point(|time| *time > now));
         let mut reasons = vec![Vec::new(); past.len()];
-        for (name, mut left, period) in rules {
+        for (name, mut left) in rules {
             let mut last = None;
             for ((number, time), reasons) in past.iter().enumerate().zip(&mut reasons) {
-                let period = period(number, *time);
+                let period = period(name, *time).unwrap_or(number as i64);
                 // A rule that has places left also keeps the oldest backup.
                 if left > 0 && (last.replace(period) != Some(period) || number + 1 == past.len()) {
                     reasons.push(name);
@@ -96,8 +95,21 @@ impl Policy {
             let within = past.iter().zip(&mut reasons).filter(|(time, _)| **time > since);
             within.for_each(|(_, reasons)| reasons.push("within"));
         }
-        future.iter().map(|_| vec!["dated in the future"]).chain(reasons).collect()
+        future.iter().map(|_| vec![FUTURE]).chain(reasons).collect()
     }
+}
+
+/// The number of the period that `time` lies in, if the `rule` goes by the calendar.
+pub(super) fn period(rule: &str, time: Time) -> Option<i64> {
+    Some(match rule {
+        "hourly" => time.seconds().div_euclid(HOUR),
+        "daily" => time.seconds().div_euclid(DAY),
+        // 1970 began on a Thursday.
+        "weekly" => (time.seconds().div_euclid(DAY) + 3).div_euclid(7),
+        "monthly" => time.month(),
+        "yearly" => time.month().div_euclid(12),
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

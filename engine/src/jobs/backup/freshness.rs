@@ -14,13 +14,13 @@ use crate::{
     input::{
         datadir::locate,
         member,
-        shelf::{Link, Name},
+        shelf::{Link, Name, Suspect},
     },
     jobs::{ask_container, reading::json},
 };
 
 /// How far the clock of the writer may be ahead.
-const SKEW: Duration = Duration::from_secs(60);
+pub(super) const SKEW: Duration = Duration::from_secs(60);
 
 /// The backups in one folder whose names have one pattern, or a continuous archive.
 #[derive(Clone, Debug, Serialize)]
@@ -38,7 +38,7 @@ pub struct Job {
     pub reading: member::Options,
     /// Whether any of its backups was found sound.
     pub has_sound: bool,
-    /// When that backup was taken, or `None` if nothing shows it.
+    /// When that backup was taken, or `None` if nothing shows it. The state of a [`Suspect`] backup has no known time.
     pub time: Option<Time>,
     /// What shows that: `manifest`, `archive`, `name`, or `file`, whose time a copy can change.
     pub time_from: Option<&'static str>,
@@ -67,7 +67,8 @@ impl Jobs {
         now: Time,
     ) {
         let sound = verified.filter(|it| it.sound);
-        let (time, time_from) = sound.and_then(|it| taken(it, reading)).unzip();
+        let (time, time_from) =
+            sound.filter(|_| Suspect::of(path).is_none()).and_then(|it| taken(it, reading)).unzip();
         let past = time.filter(|time| *time <= now.plus(SKEW));
         let age_seconds = past.map(|time| now.since(time.min(now)).as_secs());
         let job = Job {

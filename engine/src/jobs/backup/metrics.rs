@@ -44,6 +44,8 @@ pub struct Counts {
 pub struct Metrics {
     target: Target,
     started: Instant,
+    falls: Option<usize>,
+    uncounted: Option<usize>,
     pub(crate) labels: Labels,
 }
 
@@ -68,7 +70,13 @@ impl Metrics {
             let message = "the metrics would replace the snapshot: choose another file for them";
             return Err(Error::new(Cause::Option(message.into())).at(file));
         }
-        Ok(Self { target, started: Instant::now(), labels: Labels::default() })
+        Ok(Self {
+            target,
+            started: Instant::now(),
+            falls: None,
+            uncounted: None,
+            labels: Labels::default(),
+        })
     }
 
     /// Adds a label to every series. The exporter drops a series that two files have, so each backup on a node needs its own labels.
@@ -77,6 +85,11 @@ impl Metrics {
     /// If Prometheus does not allow the name, the name was given before, or the value is empty.
     pub fn label(&mut self, name: &str, value: &str) -> Result<(), Error> {
         self.labels.add(name, value)
+    }
+
+    /// Adds what a backup found in its folder: the `falls` of the revision, and the backups that count for no rule. `None` is unknown.
+    pub fn folder(&mut self, falls: Option<usize>, uncounted: Option<usize>) {
+        (self.falls, self.uncounted) = (falls, uncounted);
     }
 
     /// Writes the file. `saved` is `None` if the backup failed.
@@ -94,7 +107,8 @@ impl Metrics {
     pub fn finish_save(self, saved: Option<&Saved>, is_success: bool) -> Result<(), Error> {
         let now = Time::from(SystemTime::now()).seconds().to_string();
 
-        let values = match saved {
+        let is_success = is_success && saved.is_none_or(|it| it.suspect.is_none());
+        let values = match saved.filter(|it| it.suspect.is_none()) {
             Some(Saved { bytes, revision, keys, .. }) => {
                 [now, bytes.to_string(), revision.to_string(), keys.to_string()].map(Some)
             }
@@ -109,9 +123,20 @@ impl Metrics {
         let of_run = self.of_run("Whether the last run saved a snapshot.", is_success);
         let of_success =
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
+        let of_folder = [
+            (
+                ("revision_falls", "Backups that stay because a later one has a lower revision."),
+                self.falls,
+            ),
+            (("uncounted_backups", "Backups that stay and count for no rule."), self.uncounted),
+        ];
+        let of_folder =
+            of_folder.into_iter().filter_map(|(about, count)| Some((about, count?.to_string())));
         write_small(
             &self.target,
-            self.labels.text("save", of_run.into_iter().chain(of_success)).as_bytes(),
+            self.labels
+                .text("save", of_run.into_iter().chain(of_success).chain(of_folder))
+                .as_bytes(),
             MODE,
         )
     }

@@ -2,16 +2,19 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use serde::Serialize;
 
+pub use super::listing::Fall;
 use super::{
     catalog::{Depth, Item, Origin, Role, Shelf, series},
+    freshness::SKEW,
     list::Backup,
+    listing::Listing,
     save::Saved,
     verify,
 };
@@ -24,7 +27,7 @@ use crate::{
     input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
     input::container::Facts,
     input::member,
-    input::shelf::{Name, Policy},
+    input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, is_node_files},
     jobs::{
         ask_container,
         reading::{input::of_archive, json},
@@ -59,7 +62,7 @@ impl Options {
 }
 
 /// What happened to the backups, or would happen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Pruned {
@@ -70,6 +73,23 @@ pub struct Pruned {
     /// The newest backup of each series of which none could be verified, because they are encrypted.
     #[serde(serialize_with = "paths", skip_serializing_if = "Vec::is_empty")]
     pub unverified: Vec<PathBuf>,
+    /// Where the revision fell.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub falls: Vec<Fall>,
+    /// The other files that were deleted, or would be: node files, and what killed runs have left.
+    #[serde(serialize_with = "paths", skip_serializing_if = "Vec::is_empty")]
+    pub also_removed: Vec<PathBuf>,
+}
+
+impl Pruned {
+    /// The backups of a nightly job that stay and count for no rule, so that somebody must look at them.
+    pub fn uncounted(&self) -> impl Iterator<Item = &Decided> {
+        let soon = Time::from(SystemTime::now()).plus(OVERLAP);
+        self.backups.iter().filter(move |Decided { backup, removed, .. }| {
+            let is_unread = backup.damaged || backup.problem.is_some() || backup.revision.is_none();
+            !removed && (is_unread || backup.time > soon || Suspect::of(&backup.path).is_some())
+        })
+    }
 }
 
 /// A backup, and what happened to it.
@@ -92,7 +112,7 @@ fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok
 }
 
 /// Deletes compressed snapshots directly in `dir` by the times in their manifests; with [`Options::by_file_time`], other backups
-/// too. It never deletes anything else, or the newest sound backup of a cluster. A full snapshot only goes with all its deltas.
+/// too. It never deletes the newest sound backup of a cluster. A backup only goes with all its deltas and its node files.
 ///
 /// A damaged backup must not take the place of a sound one, so the job verifies the newest backup of each cluster. It
 /// compares the other compressed snapshots that a rule keeps with their checksums, unless they are in an object store.
@@ -102,7 +122,9 @@ fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok
 pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Pruned, Error> {
     options.require_rule()?;
     let reading = &options.reading;
-    let items = Shelf::of(dir, Depth::Top, reading, progress)?.items;
+    let items =
+        Shelf::only(&|path| !is_node_files(path), dir, Depth::Top, reading, progress)?.items;
+    let listing = Listing::of(dir, &reading.unpacking)?;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
     let mut all: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
     all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
@@ -122,18 +144,32 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
             None => one.leave(),
         }
     }
-    let mut unverified = Vec::new();
+    let mut pruned = Pruned { dry_run: options.dry_run, ..Pruned::default() };
     for group in groups.into_values() {
-        unverified.extend(decide(group, SystemTime::now().into(), options, progress)?);
+        decide(group, (&listing, SystemTime::now().into()), &mut pruned, options, progress)?;
     }
-    carry_out(dir, all, unverified, options, progress)
+    let orphans = listing.orphans().map(|(_, file)| file).collect();
+    carry_out((dir, &listing), all, orphans, pruned, reading, progress)
+}
+
+/// Finds the falls of the revision in the folder of `saved`, by the names alone.
+///
+/// # Errors
+/// If the folder cannot be listed.
+pub fn falls_beside(saved: &Saved, reading: &member::Options) -> Result<Vec<Fall>, Error> {
+    let path = &saved.output.path;
+    let Some((new, dir)) = Name::of(path).zip(path.parent()) else { return Ok(Vec::new()) };
+    let listing = Listing::of(dir, &reading.unpacking)?;
+    Ok(listing.falls(new).into_iter().chain(listing.fall_to_new_cluster(new)).collect())
 }
 
 /// Prunes the shelf on which `saved` got its name, after reading that backup again. It only removes backups with such a name and of
 /// the same cluster, and never `saved`. It needs no key: the name of an encrypted backup has its time and revision.
 ///
+/// Several runs may do this at once. The answer lacks `saved` if another run has already pruned it for a better backup.
+///
 /// # Errors
-/// If `saved` has another kind of name or is not stored as it was written, and as [`prune`].
+/// If `saved` has another kind of name, is [`Suspect`] or is not stored as it was written, and as [`prune`].
 pub fn prune_beside(
     saved: &Saved,
     options: &Options,
@@ -147,16 +183,34 @@ pub fn prune_beside(
     let (new, dir) = Name::of(path)
         .zip(path.parent())
         .ok_or_else(|| refused("the name of the backup has no time, cluster and revision"))?;
-    if !saved.output.dry_run && !is_stored(saved, reading, progress)? {
+    if let Some(suspect) = new.suspect {
+        return Err(refused(&format!("the new backup is {}", suspect.as_str())));
+    }
+    let read_back =
+        if saved.output.dry_run { Ok(true) } else { is_stored(saved, reading, progress) };
+    let listing = Listing::of(dir, &reading.unpacking)?;
+    let is_superseded = !matches!(read_back, Ok(true)) && listing.supersedes(new);
+    if !is_superseded && !read_back? {
         return Err(refused("the new backup differs from what was written"));
     }
     let is_own = |other: &Path| {
         Name::of(other).is_some_and(|name| name.cluster == new.cluster && name != new)
+// Of a backup that has just arrived, the listing does not know the node files.
+&& listing.get(other).is_some()
     };
     let items = Shelf::only(&is_own, dir, Depth::Top, reading, progress)?.items;
-    let file = Stored { path: path.clone(), bytes: saved.bytes, modified: new.time };
+    let now = Time::from(SystemTime::now());
+    let modified = listing.get(path).map_or(now, |file| file.modified);
+    let file = Stored { path: path.clone(), bytes: saved.bytes, modified };
     let item = Item { file, role: Role::Backup, shape: String::new(), chain: None };
-    let mut all = vec![Judged { is_new: true, ..Judged::by_name(&item, new) }];
+    let mut all = Vec::new();
+    if !is_superseded {
+        let mut own = Judged { is_new: true, ..Judged::by_name(&item, new) };
+        if !new.is_encrypted && !saved.output.dry_run {
+            own.backup.facts = Backup::by_manifest(&item, reading, progress)?.facts;
+        }
+        all.push(own);
+    }
     for item in &items {
         all.push(
             match Name::of(&item.file.path)
@@ -169,14 +223,25 @@ pub fn prune_beside(
     }
     // A name has no fraction of a second.
     all.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
-    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.is_new));
+    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
     let (group, others): (Vec<_>, Vec<_>) =
         all.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
     others.into_iter().for_each(Judged::leave);
     // What is dated after the new backup comes from a wrong clock, this one or that one, and stays.
-    decide(group, new.time.min(SystemTime::now().into()), options, progress)?;
-    let options = Options { dry_run: options.dry_run || saved.output.dry_run, ..options.clone() };
-    carry_out(dir, all, Vec::new(), &options, progress)
+    let now = new.time.min(now.plus(SKEW));
+    let mut pruned =
+        Pruned { dry_run: options.dry_run || saved.output.dry_run, ..Pruned::default() };
+    decide(group, (&listing, now), &mut pruned, options, progress)?;
+    pruned.falls.extend(listing.fall_to_new_cluster(new));
+    if is_superseded {
+        // Only a run that has read its own backup again removes others.
+        for one in all.iter_mut().filter(|one| one.removed) {
+            (one.removed, one.reasons) = (false, vec!["left to another run"]);
+        }
+    }
+    let leftovers = listing.orphans().chain(listing.abandoned());
+    let own = leftovers.filter(|(name, _)| name.cluster == new.cluster).map(|(_, file)| file);
+    carry_out((dir, &listing), all, own.collect(), pruned, reading, progress)
 }
 
 fn is_stored(
@@ -199,17 +264,25 @@ fn is_stored(
     Ok(Some(hashed.digest()) == saved.file_digest)
 }
 
-/// Removes the backups that were decided to go.
-fn carry_out(
-    dir: &Path,
-    all: Vec<Judged<'_>>,
-    unverified: Vec<PathBuf>,
-    options: &Options,
+/// Removes the backups that were decided to go, then their node files and the `leftovers`.
+fn carry_out<'l>(
+    (dir, listing): (&Path, &'l Listing),
+    mut all: Vec<Judged<'_>>,
+    mut leftovers: Vec<&'l Stored>,
+    pruned: Pruned,
+    reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Pruned, Error> {
-    let reading = &options.reading;
-
-    for one in all.iter().filter(|one| one.removed && !options.dry_run) {
+    // What another run has removed meanwhile is not damaged.
+    all.retain(|Judged { backup, .. }| {
+        let is_read = backup.problem.is_none() && !backup.damaged && backup.revision.is_some();
+        is_read
+            || Name::of(&backup.path).is_none()
+            || !matches!(reading.unpacking.stored(&backup.path), Ok(None))
+    });
+    let going = || all.iter().filter(|one| one.removed);
+    leftovers.extend(going().filter_map(|one| listing.node_files(&one.backup.path)));
+    for one in going().filter(|_| !pruned.dry_run) {
         progress.go_on()?;
         // In this order, whatever a kill leaves is the beginning of a chain.
         one.item
@@ -219,15 +292,20 @@ fn carry_out(
             .chain([&one.item.file])
             .try_for_each(|file| remove(file, reading))?;
     }
-    if !options.dry_run && !is_url(dir) && all.iter().any(|one| one.removed) {
+    if !pruned.dry_run && !is_url(dir) && all.iter().any(|one| one.removed) {
         sync_directory(dir)?;
     }
+    for file in leftovers.iter().filter(|_| !pruned.dry_run) {
+        progress.go_on()?;
+        remove(file, reading)?;
+    }
+    let also_removed = leftovers.iter().map(|file| file.path.clone()).collect();
     let backups = all.into_iter().map(|Judged { backup, removed, reasons, .. }| Decided {
         backup,
         removed,
         reasons,
     });
-    Ok(Pruned { dry_run: options.dry_run, backups: backups.collect(), unverified })
+    Ok(Pruned { backups: backups.collect(), also_removed, ..pruned })
 }
 
 /// The backups to which the rules apply together.
@@ -263,38 +341,39 @@ fn numbered_series(
         .collect()
 }
 
-/// Applies the policy to one group, which is sorted with the newest first. Returns its newest backup if none is verified.
+/// Applies the policy to one group, which is sorted with the newest first. Notes in `pruned` what the caller must hear of.
 fn decide(
     mut backups: Vec<&mut Judged<'_>>,
-    now: Time,
+    (listing, now): (&Listing, Time),
+    pruned: &mut Pruned,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Option<PathBuf>, Error> {
-    let (mut at, mut has_sound) = (0, backups.iter().any(|one| one.is_new));
-    'again: loop {
-        let times: Vec<_> = backups.iter().map(|one| one.backup.time).collect();
-        for (one, mut reasons) in backups.iter_mut().zip(options.policy.reasons(&times, now)) {
-            reasons.extend(one.is_new.then_some("new"));
+) -> Result<(), Error> {
+    let mut has_sound = backups.iter().any(|one| one.is_new);
+    let falls = 'again: loop {
+        let candidates = Vec::from_iter(backups.iter().map(|one| one.candidate(listing)));
+        let Plan { reasons, falls } = Plan::new(&candidates, &options.policy, now);
+        for (one, reasons) in backups.iter_mut().zip(reasons) {
             (one.removed, one.reasons) = (reasons.is_empty(), reasons);
         }
-        // An old snapshot that was compressed only lately has a late time.
-        let highest = backups.iter_mut().rev().max_by_key(|one| one.backup.revision);
-        if let Some(one) = highest.filter(|one| one.removed) {
-            (one.removed, one.reasons) = (false, vec!["highest revision"]);
-        }
-        while let Some(one) = backups.get_mut(at) {
+        for (at, one) in backups.iter_mut().enumerate() {
             let has_sums = one.backup.facts.is_some() && !is_url(&one.backup.path);
-            if !(one.removed || one.is_locked || has_sound && !has_sums) {
+            let counts = !one.removed && Suspect::of(&one.backup.path).is_none();
+            if counts && !one.is_locked && !one.is_checked && (has_sums || !has_sound) {
                 if !one.check(!has_sound, &options.reading, progress)? {
                     backups.remove(at).leave();
                     continue 'again;
                 }
                 has_sound |= one.backup.time <= now;
             }
-            at += 1;
         }
-        break;
-    }
+        break falls;
+    };
+    pruned.falls.extend(falls.into_iter().filter_map(|(before, after)| {
+        let (before, after) = (&backups.get(before)?.backup, &backups.get(after)?.backup);
+        let (from, to) = (before.revision?, after.revision?);
+        Some(Fall { before: before.path.clone(), from, after: after.path.clone(), to })
+    }));
     // The rules may keep only backups that nobody here can check.
     let has_locked = backups.iter().any(|one| one.is_locked);
     for one in backups.iter_mut().filter(|one| has_locked && one.removed && !one.is_locked) {
@@ -307,7 +386,9 @@ fn decide(
         }
     }
     keep_strangers(&mut backups, &options.reading, progress)?;
-    Ok(backups.first().filter(|_| has_locked && !has_sound).map(|one| one.backup.path.clone()))
+    let unverified = backups.first().filter(|_| has_locked && !has_sound);
+    pruned.unverified.extend(unverified.map(|one| one.backup.path.clone()));
+    Ok(())
 }
 
 /// Opens each backup without a manifest before it goes, because only its name may have put it into this series. It stays unless
@@ -354,6 +435,7 @@ struct Judged<'i> {
     is_locked: bool,
     /// Whether it was just written and verified.
     is_new: bool,
+    is_checked: bool,
 }
 
 impl<'i> Judged<'i> {
@@ -373,13 +455,42 @@ impl<'i> Judged<'i> {
         } else {
             Backup::by_manifest(item, reading, progress)?
         };
-        Ok(Self { item, backup, removed: false, reasons: Vec::new(), is_locked, is_new: false })
+        Ok(Self {
+            item,
+            backup,
+            removed: false,
+            reasons: Vec::new(),
+            is_locked,
+            is_new: false,
+            is_checked: false,
+        })
     }
 
     fn by_name(item: &'i Item, name: Name) -> Self {
         let mut backup = Backup::unread(item);
         (backup.cluster_id, backup.revision) = (Some(name.cluster), Some(name.revision));
-        Self { item, backup, removed: false, reasons: Vec::new(), is_locked: true, is_new: false }
+        Self {
+            item,
+            backup,
+            removed: false,
+            reasons: Vec::new(),
+            is_locked: true,
+            is_new: false,
+            is_checked: false,
+        }
+    }
+
+    fn candidate(&self, listing: &Listing) -> Candidate {
+        let Backup { path, time, revision, facts, .. } = &self.backup;
+        Candidate {
+            time: *time,
+            stored: self.item.file.modified,
+            revision: *revision,
+            member: facts.as_ref().and_then(|facts| facts.member_id),
+            excluded: Suspect::of(path).map(Suspect::as_str),
+            has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
+            is_new: self.is_new,
+        }
     }
 
     /// Returns whether the backup is sound. Unless it is to be verified `completely`, its checksums decide.
@@ -389,6 +500,7 @@ impl<'i> Judged<'i> {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
+        self.is_checked = true;
         let backup = &mut self.backup;
         let is_sound = if completely {
             let options =
@@ -419,15 +531,23 @@ impl<'i> Judged<'i> {
     }
 }
 
+/// Another run may have been faster.
+fn ignore_missing(error: io::Error) -> io::Result<()> {
+    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
+}
+
 fn remove(file: &Stored, reading: &member::Options) -> Result<(), Error> {
     let path = &file.path;
     if let Some(stores) = reading.unpacking.stores_for(path)? {
-        return stores.delete(path).map_err(of_archive(path));
+        return stores.delete(path).or_else(ignore_missing).map_err(of_archive(path));
     }
-    // Scripts that name backups by the weekday replace the oldest one with the newest.
-    if reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file) {
+    // Scripts that name backups by the weekday replace the oldest one with the newest. Our own names stand for their content.
+    let is_own = Name::of(backup_of(path).as_ref().unwrap_or(path)).is_some();
+    if !is_own
+        && reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file)
+    {
         let message = "the file was replaced after its manifest was read, so it was not removed";
         return Err(Error::new(Cause::Option(message.into())).at(path));
     }
-    Ok(fs::remove_file(path).map_err(IoError::at("remove", path))?)
+    Ok(fs::remove_file(path).or_else(ignore_missing).map_err(IoError::at("remove", path))?)
 }

@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     convert::copy,
+    naming::is_corrupt,
     save::{Options, Order, Saved, Written},
 };
 use crate::{
@@ -17,8 +18,10 @@ use crate::{
     base::progress::Progress,
     base::source::{Source, begin_writeback},
     base::staging::{IoError, Stage},
+    base::time::Time,
     error::{Cause, Error, ErrorKind},
     input::archive::Spool,
+    input::shelf::Suspect,
     jobs::{
         Input,
         inspect::status::status,
@@ -67,12 +70,21 @@ pub struct Sender {
 impl Sender {
     /// Orders the members of a cluster: the greatest is the best source of a snapshot.
     pub fn health(&self) -> impl Ord + use<> {
+        let leads = self.leader == Some(self.member_id);
+        (!self.is_corrupt(), self.leader.is_some(), !self.is_learner, leads, self.applied_index)
+    }
+
+    fn is_corrupt(&self) -> bool {
         // Every member reports the alarms of all members.
         let own = format!("memberID:{} ", self.member_id.0);
-        let is_corrupt =
-            self.errors.iter().any(|one| one.contains(&own) && one.contains("CORRUPT"));
-        let leads = self.leader == Some(self.member_id);
-        (!is_corrupt, self.leader.is_some(), !self.is_learner, leads, self.applied_index)
+        self.errors.iter().any(|one| one.contains(&own) && one.contains("CORRUPT"))
+    }
+
+    fn suspect(&self, snapshot: &Input) -> Option<Suspect> {
+        match self.is_corrupt() || is_corrupt(snapshot, Some(self.member_id)) {
+            true => Some(Suspect::Corrupt),
+            false => self.leader.is_none().then_some(Suspect::NoLeader),
+        }
     }
 
     /// Why its snapshot at `revision` may lack acknowledged writes.
@@ -184,7 +196,16 @@ impl<'r> Receiver<'r> {
             }
         };
         order.progress.begin("receive", sender.db_bytes);
-        Ok(Transfer { order, sender, file, hasher: Sha256::new(), last: Vec::new(), bytes: 0 })
+        let time = order.options.packing.time();
+        Ok(Transfer {
+            order,
+            time,
+            sender,
+            file,
+            hasher: Sha256::new(),
+            last: Vec::new(),
+            bytes: 0,
+        })
     }
 }
 
@@ -207,6 +228,8 @@ fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoErr
 pub struct Transfer<'t> {
     order: &'t Order<'t>,
     sender: Sender,
+    /// The snapshot has the state of its start, however long it takes to arrive.
+    time: Time,
     file: Landing,
     /// Has all bytes but `last`.
     hasher: Sha256,
@@ -253,7 +276,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, sender, mut file, hasher, bytes, .. } = self;
+        let Self { order, time, sender, mut file, hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -272,21 +295,25 @@ impl Transfer<'_> {
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
         let input = Input::of_source(label, source);
-        let time = options.packing.time();
-        let named =
-            order.is_shelf.then(|| order.named(&input, time, sender.cluster_id)).transpose()?;
-        let order = named.as_ref().unwrap_or(order);
         let (trailer, sha256) = Digest::with_file(hasher);
         refuse_worse(order, &sender, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
-        let origin = || {
+        let origin = |time| {
             Ok(Origin {
                 cluster_id: Some(sender.cluster_id),
                 member_id: Some(sender.member_id),
                 etcd_version: Some(sender.etcd_version.clone()),
                 ..Origin::of(&input, &options.reading, Some(time), progress)?
             })
+        };
+        let write = |order: &Order<'_>, time: Time| {
+            let origin = || origin(time);
+            if options.compact {
+                return order.save(&input, &origin);
+            }
+            let verification = verify()?;
+            order.answer(&input, &copy(order, &input, Some(sha256), &origin)?, verification)
         };
         let mut saved = match file {
             Landing::Output(stage, _) => {
@@ -298,12 +325,11 @@ impl Transfer<'_> {
                 stage.commit()?;
                 saved
             }
-            Landing::Temporary(_) if options.compact => order.save(&input, &origin)?,
-            Landing::Temporary(_) => {
-                let verification = verify()?;
-
-                order.answer(&input, &copy(order, &input, Some(sha256), &origin)?, verification)?
+            Landing::Temporary(_) if order.is_shelf => {
+                let name = order.name(&input, (time, sender.cluster_id), sender.suspect(&input))?;
+                order.with_free_name(name, write)?
             }
+            Landing::Temporary(_) => write(order, time)?,
         };
         saved.findings.extend(sender.doubts(saved.revision));
         let listed = members::members(&Store::new(input.db()?))?.records;

@@ -4,15 +4,19 @@ use std::{fs::File, path::Path};
 
 use serde::Serialize;
 
+use super::naming::is_corrupt;
 use crate::{
+    base::ids::ClusterId,
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
-    base::{ids::ClusterId, time::Time},
     error::{Cause, Error},
     formats::bolt::Db,
     input::container::Contents,
     input::member::{self, Committed},
     input::v2store::Summary,
-    input::{archive::is_local, shelf::Name},
+    input::{
+        archive::is_local,
+        shelf::{Name, Suspect},
+    },
     jobs::{
         Input, Output, Planned, StateRead,
         reading::input::of_archive,
@@ -63,6 +67,9 @@ pub struct Saved {
     pub file_digest: Option<Digest>,
     /// The store's latest revision.
     pub revision: i64,
+    /// Why this backup in a folder counts for no rule of pruning. The caller should fail its run. `None` for a file that the caller named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspect: Option<Suspect>,
     /// Number of live keys.
     pub keys: u64,
     /// Whether a WAL was applied.
@@ -110,12 +117,20 @@ pub fn save(
         // A copy of a compressed snapshot keeps its time.
         let stated = input.manifest().filter(|_| input.report().is_none()).map(|it| &it.facts);
         let time = stated.map_or_else(|| options.packing.time(), |facts| facts.created);
-        let cluster = input.raft_identity(&options.reading).map(|raft| raft.cluster);
+        let (cluster, member) =
+            input.raft_identity(&options.reading).map(|raft| (raft.cluster, raft.member)).unzip();
         let cluster = stated.and_then(|facts| facts.cluster_id).or(cluster).ok_or_else(|| {
    let message = "the input does not show its cluster, so the snapshot cannot be named after it: name a file, not a directory";
    Error::new(Cause::Option(message.into())).at(out)
  })?;
-        order.named(input, time, cluster)?.save(input, &|| origin(Some(time)))
+        let member = stated.and_then(|facts| facts.member_id).or(member);
+        let suspect = is_corrupt(input, member).then_some(Suspect::Corrupt).or(Suspect::of(path));
+        let name = order.name(input, (time, cluster), suspect)?;
+        let write = |order: &Order<'_>, time| order.save(input, &|| origin(Some(time)));
+        match stated {
+            Some(_) => write(&order.named(name)?, time),
+            None => order.with_free_name(name, write),
+        }
     })
 }
 
@@ -133,6 +148,8 @@ pub(crate) struct Order<'o> {
     pub on: Option<Filesystem>,
     /// Whether the output is a folder, in which [`Order::named`] must still choose a name.
     pub is_shelf: bool,
+    /// The mark in the name that it chose.
+    pub suspect: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
 }
@@ -156,7 +173,15 @@ impl<'o> Order<'o> {
         if options.read_back {
             outlet.read_back = ReadBack::All;
         }
-        Ok(Self { on: outlet.filesystem(), outlet, level, is_shelf: false, options, progress })
+        Ok(Self {
+            on: outlet.filesystem(),
+            outlet,
+            level,
+            is_shelf: false,
+            suspect: None,
+            options,
+            progress,
+        })
     }
 
     /// Like [`Order::new`], but `out` may be a folder or a prefix, with a slash at its end.
@@ -175,19 +200,16 @@ impl<'o> Order<'o> {
             return Err(Error::new(Cause::Option(message.into())).at(out));
         }
         let is_encrypted = options.packing.recipients.is_some();
-        let any =
-            Name { time: options.packing.time(), cluster: ClusterId(0), revision: 0, is_encrypted };
+        let any = Name {
+            time: options.packing.time(),
+            cluster: ClusterId(0),
+            revision: 0,
+            suspect: None,
+            is_encrypted,
+        };
         let mut order = Self::new(sources, &out.join(any.to_string()), options, progress)?;
         (order.is_shelf, order.outlet.output.path) = (true, out.to_owned());
         Ok(order)
-    }
-
-    /// The order for the snapshot of `input` on this shelf.
-    pub fn named(&self, input: &Input, time: Time, cluster: ClusterId) -> Result<Self, Error> {
-        let is_encrypted = self.options.packing.recipients.is_some();
-        let name = Name { time, cluster, revision: input.revisions()?.0, is_encrypted };
-        let out = self.outlet.output.path.join(name.to_string());
-        Self::new(&[], &out, self.options, self.progress)
     }
 
     /// Verifies `input` and writes its snapshot.
@@ -228,6 +250,7 @@ impl<'o> Order<'o> {
             digest: written.digest,
             file_digest: written.file_digest,
             revision,
+            suspect: self.suspect,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: state.report.is_some(),
             entries_replayed: state.entries_applied().unwrap_or_default(),

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::{
- recovery::diagnose::stray_warnings,
     base::finding::{self, Code, Finding, Severity, counted},
     base::limits::Limits,
     base::progress::Progress,
@@ -20,6 +19,7 @@ use crate::{
         writing::{manifest_facts, scratch_for},
     },
     keyspace::snapshot::{self, Check, Verification},
+    recovery::diagnose::stray_warnings,
     recovery::diagnose::{log_findings, spoiled},
 };
 
@@ -105,7 +105,11 @@ pub fn verify(
         }
         let strays = stray_warnings(input, options.reading.access, progress)?;
         if !strays.is_empty() {
-            verification.add("strays", "other files in the data dir may hold more".to_owned(), strays);
+            verification.add(
+                "strays",
+                "other files in the data dir may hold more".to_owned(),
+                strays,
+            );
         }
         remarks(input, &mut verification);
         Ok(Verified::of(path, verification))

@@ -11,7 +11,7 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
     input::datadir::{self, Near, Nearby},
-    input::{continuous::runs, member},
+    input::{continuous::runs, member, shelf::Suspect},
     jobs::backup::verify::{self, verify},
 };
 
@@ -108,6 +108,10 @@ fn newest_sound(
     let contains = format!("it contains {}", counted(series.len() as u64, "backup", "backups"));
     let mut unusable = Vec::new();
     for one in series.iter().take_while(|_| !progress.interrupted()) {
+        if Suspect::of(&one.item.file.path) == Some(Suspect::Corrupt) {
+            unusable.push(one.item.file.path.display().to_string());
+            continue;
+        }
         let options = verify::Options { reading: one.item.reading(reading), against_log: false };
         let path = input(one);
         let shown = path.display();

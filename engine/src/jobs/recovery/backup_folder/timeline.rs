@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::input::member::{Sibling, SiblingRole, Stated};
+use crate::input::shelf::Suspect;
 
 /// Backups in the order in which they were taken.
 pub(super) struct Timeline<'t> {
@@ -20,13 +21,21 @@ impl Timeline<'_> {
         });
         let usable = ranks.zip(0..).filter(|(_, at)| !self.unusable.contains(at));
         let index = |at: usize| self.backups.get(at).and_then(|one| one.index).unwrap_or(u64::MAX);
-        usable.max_by_key(|(rank, at)| (*rank, index(*at), *at)).map(|(_, at)| at)
+        usable
+            .max_by_key(|(rank, at)| (!self.is_corrupt(*at), *rank, index(*at), *at))
+            .map(|(_, at)| at)
     }
 
     /// The position of the latest backup that `is_wanted`.
     pub fn latest(&self, is_wanted: impl Fn(&Stated) -> bool) -> Option<usize> {
-        let mut all = self.backups.iter().enumerate();
-        all.rfind(|(at, one)| !self.unusable.contains(at) && is_wanted(one)).map(|(at, _)| at)
+        let all = self.backups.iter().enumerate();
+        let wanted = all.filter(|(at, one)| !self.unusable.contains(at) && is_wanted(one));
+        wanted.map(|(at, _)| at).max_by_key(|at| !self.is_corrupt(*at))
+    }
+
+    /// The backup of a corrupt member is the last resort.
+    fn is_corrupt(&self, at: usize) -> bool {
+        self.backups.get(at).is_some_and(|one| Suspect::of(&one.path) == Some(Suspect::Corrupt))
     }
 
     /// What becomes of the backup at `at` if that at `taken` is the input. Revisions only rise within one history, so the last
@@ -35,6 +44,8 @@ impl Timeline<'_> {
         let (one, chosen) =
             (self.backups.get(at).filter(|_| at != taken)?, self.backups.get(taken)?);
         let later = self.backups.iter().enumerate().skip(at + 1);
+        // The low revision of a member that was cut off is no fall, and a corrupt one stands for no other.
+        let later = later.filter(|(at, it)| *at == taken || Suspect::of(&it.path).is_none());
         let next =
             later.filter(|(at, _)| !self.unusable.contains(at)).find_map(|(_, it)| it.revision);
         Some(match (one.revision, next, chosen.revision) {

@@ -1,0 +1,126 @@
+//! What the names in a folder of backups show: pairs, leftovers, and the backups of other runs.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use serde::Serialize;
+
+use crate::{
+    base::staging::{final_name, in_use},
+    base::time::Time,
+    error::Error,
+    input::archive::{Stored, Unpacking},
+    input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, node_files_of},
+    jobs::reading::{input::of_archive, json},
+};
+
+/// No run takes this long. A lock alone does not show a run on another machine.
+const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+
+/// A later backup has a lower revision, as after an empty start or a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Fall {
+    /// The last backup with the higher revision. Pruning never removes it.
+    #[serde(serialize_with = "json::path")]
+    pub before: PathBuf,
+    /// Its revision.
+    pub from: i64,
+    /// The first backup with a lower revision.
+    #[serde(serialize_with = "json::path")]
+    pub after: PathBuf,
+    /// Its revision.
+    pub to: i64,
+}
+
+impl Fall {
+    fn between(before: &(Name, &Stored), after: &(Name, &Stored)) -> Self {
+        let (from, to) = (before.0.revision, after.0.revision);
+        Self { before: before.1.path.clone(), from, after: after.1.path.clone(), to }
+    }
+}
+
+/// The files directly in a folder.
+pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
+
+impl Listing {
+    pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
+        let files = unpacking.folder(dir, false).map_err(of_archive(dir))?.files;
+        Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect()))
+    }
+
+    pub fn get(&self, path: &Path) -> Option<&Stored> {
+        self.0.get(path)
+    }
+
+    pub fn node_files(&self, backup: &Path) -> Option<&Stored> {
+        self.get(&node_files_of(backup))
+    }
+
+    fn named(&self) -> impl Iterator<Item = (Name, &Stored)> {
+        self.0.values().filter_map(|file| Some((Name::of(&file.path)?, file)))
+    }
+
+    /// Whether a run at the same time has saved a backup for which it may have pruned `new`.
+    pub fn supersedes(&self, new: Name) -> bool {
+        self.named().any(|(other, _)| {
+            (other.cluster, other.suspect) == (new.cluster, None)
+                && (other.revision, other.time) > (new.revision, new.time)
+                && (new.time.minus(OVERLAP)..new.time.plus(OVERLAP)).contains(&other.time)
+        })
+    }
+
+    /// The falls in the cluster of `new`.
+    pub fn falls(&self, new: Name) -> Vec<Fall> {
+        let mut own = Vec::from_iter(self.named().filter(|(it, _)| it.cluster == new.cluster));
+        own.sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
+        let candidates = Vec::from_iter(own.iter().map(|(name, file)| Candidate {
+            time: name.time,
+            stored: file.modified,
+            revision: Some(name.revision),
+            member: None,
+            excluded: name.suspect.map(Suspect::as_str),
+            has_node_files: false,
+            is_new: *name == new,
+        }));
+        let falls = Plan::new(&candidates, &Policy::default(), new.time).falls.into_iter();
+        falls.filter_map(|it| Some(Fall::between(own.get(it.0)?, own.get(it.1)?))).collect()
+    }
+
+    /// A cluster that starts empty may get a new id. Only its first backup shows that, because two clusters may share a folder.
+    pub fn fall_to_new_cluster(&self, new: Name) -> Option<Fall> {
+        let (own, others): (Vec<_>, Vec<_>) = self
+            .named()
+            .filter(|(name, _)| name.suspect.is_none() && name.time <= new.time)
+            .partition(|(name, _)| name.cluster == new.cluster);
+        let last = others.iter().max_by_key(|(name, _)| (name.time, name.revision))?;
+        let [first] = own.as_slice() else { return None };
+        (first.0.revision < last.0.revision).then(|| Fall::between(last, first))
+    }
+
+    /// Node files whose backup is gone. They stay unless their cluster has a later pair: they may be the last copy of its keys.
+    pub fn orphans(&self) -> impl Iterator<Item = (Name, &Stored)> {
+        self.0.values().filter_map(|file| {
+            let name = Name::of(&backup_of(&file.path).filter(|it| self.get(it).is_none())?)?;
+            let is_later_pair = |(other, backup): (Name, &Stored)| {
+                other.cluster == name.cluster
+                    && other.time > name.time.plus(OVERLAP)
+                    && self.node_files(&backup.path).is_some()
+            };
+            self.named().any(is_later_pair).then_some((name, file))
+        })
+    }
+
+    /// The temporary files of runs that were killed long ago.
+    pub fn abandoned(&self) -> impl Iterator<Item = (Name, &Stored)> {
+        let long_ago = Time::from(SystemTime::now()).minus(ABANDONED);
+        self.0.values().filter_map(move |file| {
+            let target = Path::new(str::from_utf8(final_name(file.path.file_name()?)?).ok()?);
+            let name = Name::of(backup_of(target).as_deref().unwrap_or(target))?;
+            (file.modified < long_ago && !in_use(&file.path)).then_some((name, file))
+        })
+    }
+}
