@@ -30,6 +30,8 @@ pub fn said(hint: Hint) -> String {
         Hint::Unit => "name it with --unit".to_owned(),
         Hint::SnapshotForManager => "`etcdsnap recover PATH --output SNAPSHOT` writes a snapshot for it".to_owned(),
         Hint::ForRelease => "add --for-etcd with the node's release".to_owned(),
+        Hint::AllowPath => "if you expect that, add --allow-path for each path or its directory".to_owned(),
+        Hint::FilesOnly => "add --files-only, and then restore the data on its own".to_owned(),
         Hint::FewerKeys => "or leave keys out with --drop-prefix".to_owned(),
         Hint::Moments => "`etcdsnap info` lists the moments".to_owned(),
         Hint::GoOnTo(to) | Hint::PiecesTo(to) => format!("add --to {to} to use the intact part"),

@@ -114,6 +114,10 @@ pub enum Hint {
     WrongDigest,
     /// If the file is the image of a disk, salvage the pages in it.
     DiskImage,
+    /// Allow the named paths, if they are expected.
+    AllowPath,
+    /// Write only the node files, and restore the data in a second step.
+    FilesOnly,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

@@ -19,6 +19,9 @@ pub struct Verify {
     /// List the comparison with the WAL even if the input has no WAL. Verify always compares the db of a data dir with its WAL.
     #[arg(long, conflicts_with_all = ["no_wal", "from_wal"])]
     pub against_wal: bool,
+    /// Count a backup without node files as damaged. Verify always checks those that are there.
+    #[arg(long)]
+    pub node_files: bool,
     /// Check only this share of the chunks of each compressed snapshot, such as 5%.
     #[arg(long, value_name = "PERCENT", value_parser = share)]
     pub subset: Option<f64>,

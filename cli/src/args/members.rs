@@ -5,7 +5,7 @@ use std::{ffi::OsString, path::PathBuf};
 use clap::{Args, FromArgMatches as _, ValueEnum};
 use etcdsnap_engine::{restore::ReleaseLine, staging::Owner};
 
-use super::{Apply, At, Reading, Until, Which, owner::owner};
+use super::{Apply, At, Machine, Reading, Until, Which, owner::owner};
 
 /// Arguments of `restore`: etcdutl's and additional ones.
 #[derive(Debug, Args)]
@@ -65,6 +65,9 @@ pub struct Restore {
     /// Whether to do the whole job on this node.
     #[command(flatten)]
     pub applying: Apply,
+    /// Whether this machine also gets the files of the node.
+    #[command(flatten)]
+    pub machine: Machine,
 }
 
 /// Selects the parts of a state that go into new data dirs.

@@ -38,7 +38,7 @@ pub use inside::{
 };
 pub use judging::{Doctor, Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
-pub use node::{Apply, Node};
+pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]
 pub use node::{Rejoin, Start};
 pub use owner::owner;

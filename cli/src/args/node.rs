@@ -101,3 +101,25 @@ pub struct Apply {
     #[arg(long, value_name = "NAME", help_heading = HEADING, requires = "apply")]
     pub unit: Option<String>,
 }
+
+/// The flags with which `restore --apply` turns a blank machine into the node of a backup.
+#[derive(Debug, Args)]
+pub struct Machine {
+    /// Also write the PKI, manifests and settings that `save --node-files` kept, which makes a blank machine that node.
+    #[arg(long, help_heading = HEADING, requires = "apply", conflicts_with_all = ["manifest", "unit", "data_dir", "all_members", "plan_from", "name", "wal_dir", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls"])]
+    pub node_files: bool,
+    /// Refuse the node files unless they have this digest, which `save` printed.
+    #[arg(long, value_name = "HEX", help_heading = HEADING, requires = "node_files", value_parser = sha256)]
+    pub node_files_sha256: Option<String>,
+    /// Let the node files write at or below this path, besides /etc/kubernetes and /var/lib/kubelet. Can be repeated.
+    #[arg(long, value_name = "PATH", help_heading = HEADING, requires = "node_files")]
+    pub allow_path: Vec<PathBuf>,
+    /// Write only the node files, and keep the kubelet stopped, so that kubeadm can renew or change them.
+    #[arg(long, help_heading = HEADING, requires = "node_files", conflicts_with_all = ["manifest", "unit"])]
+    pub files_only: bool,
+}
+
+fn sha256(text: &str) -> Result<String, &'static str> {
+    let is_digest = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_digest.then(|| text.to_owned()).ok_or("expected 64 hex digits")
+}

@@ -24,6 +24,9 @@ pub struct Save {
     /// Compression and encryption.
     #[command(flatten)]
     pub packing: Packing,
+    /// Also keep the PKI, manifests and settings of this kubeadm node, in a tar beside OUT. Needs --encrypt or --passphrase. In a container, ROOT is where the node's / is mounted.
+    #[arg(long, value_name = "ROOT", num_args = 0..=1, require_equals = true, default_missing_value = "/")]
+    pub node_files: Option<PathBuf>,
     /// Prunes DIR/ afterwards.
     #[command(flatten)]
     pub keep: Box<Keep>,

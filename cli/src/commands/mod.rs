@@ -30,6 +30,7 @@ mod measured;
 mod members;
 #[cfg(feature = "live")]
 mod node;
+mod node_files;
 mod page;
 mod pages;
 mod put_back;

@@ -15,7 +15,7 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use super::{
-    Context, measured,
+    Context, measured, node_files,
     shelf::say_falls,
     written::{DRY_RUN, applied, left_out},
 };
@@ -74,6 +74,11 @@ fn write(
         ensure!(!args.keep.policy().is_empty(), "no rule keeps a backup: give a number above 0");
     }
     options.packing = packing(&args.packing)?;
+    options.node_files.clone_from(&args.node_files);
+    ensure!(
+        args.node_files.is_none() || options.packing.recipients.is_some(),
+        "--node-files keeps the keys to the cluster: add --encrypt or --passphrase"
+    );
     match (args.source()?, connection) {
         (Some(path), _) => {
             input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
@@ -129,6 +134,7 @@ fn finish(
         let exit = if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot };
         return Ok(Answer { exit, ..answer });
     }
+    node_files::require(saved)?;
     let mut options = prune::Options::default();
     (options.reading.unpacking, options.policy) =
         (saving.reading.unpacking.clone(), args.keep.policy());
@@ -242,6 +248,7 @@ fn simple(saved: &Saved, path: &str, source: &str) -> String {
     if let Some(digest) = &saved.file_digest {
         text += &format!("file sha256: {digest}\n");
     }
+    text += &node_files::lines(saved);
     text += source;
     text += &left_out(&saved.v2);
     text + if output.dry_run { DRY_RUN } else { "" }

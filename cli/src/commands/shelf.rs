@@ -129,7 +129,9 @@ fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
         .filter(|count| *count > 0)
         .map(|count| format!(" + {}", counted(count as u64, "delta", "deltas")));
     [
-        escape(&name) + &deltas.unwrap_or_default(),
+        escape(&name)
+            + &deltas.unwrap_or_default()
+            + if backup.node_files { " + node files" } else { "" },
         backup.time.whole().to_string(),
         or_dash(backup.cluster_id),
     ]

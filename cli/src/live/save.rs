@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     jobs::{
+        node_files::NodeFiles,
         receive::{Received, Receiver, Sender, Transfer},
         save::Options,
     },
@@ -53,6 +54,10 @@ pub fn save(
     if options.dry_run {
         let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
         context.say_replaced(&expected.output);
+        if let Some(root) = &options.node_files {
+            let files = NodeFiles::collect(root)?;
+            files.paths().for_each(|path| context.warn(&format!("would keep: {}", path.display())));
+        }
         if !args.keep.policy().is_empty() {
             context.warn("note: a real run also prunes; `etcdsnap prune --dry-run` shows what the rules keep");
         }

@@ -48,11 +48,7 @@ impl<'c> Host<'c> {
         (manifest, unit): (Option<&Path>, Option<&str>),
         changes: bool,
     ) -> Result<Self> {
-        ensure!(
-            nix::unistd::geteuid().is_root(),
-            "only root can work on this node's etcd: use sudo"
-        );
-        let lock = changes.then(lock).transpose()?;
+        let lock = enter(changes)?;
         let mut node = node::find(manifest, unit)?;
         if let Some(user) = &node.user {
             let owner =
@@ -68,12 +64,26 @@ impl<'c> Host<'c> {
         let selector =
             flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
         Ok(Self {
+            selector: selector.flatten().collect(),
+            _lock: lock,
+            ..Self::of(context, connection, node, false)?
+        })
+    }
+
+    /// The same for a `node` whose settings need not be on this machine yet.
+    pub fn of(
+        context: &'c Context,
+        connection: &Connection,
+        node: Node,
+        changes: bool,
+    ) -> Result<Self> {
+        Ok(Self {
+            _lock: enter(changes)?,
             context,
             dialer: Dialer::new(context, connection, node.certificates.clone())?,
             reading: node.reading(&input::options(context, &Reading::default())?),
             node,
-            selector: selector.flatten().collect(),
-            _lock: lock,
+            selector: Vec::new(),
         })
     }
 
@@ -148,6 +158,12 @@ impl<'c> Host<'c> {
         };
         format!("{name}, {runner}, data in {}", data_dir.display())
     }
+}
+
+/// Checks for root. A command that `changes` the machine gets its lock.
+pub(super) fn enter(changes: bool) -> Result<Option<File>> {
+    ensure!(nix::unistd::geteuid().is_root(), "only root can work on this node's etcd: use sudo");
+    changes.then(lock).transpose()
 }
 
 fn lock() -> Result<File> {

@@ -7,11 +7,12 @@ use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
     jobs::node::{Action, Goal, Kubelet, NewerWrites, Phase},
+    jobs::node_files::{Placement, Step},
     progress::Progress as _,
 };
 use serde::Serialize;
 
-use super::{Console, Host, Journal, files, pods, systemd};
+use super::{Console, Host, Journal, files, placing, pods, systemd};
 use crate::{
     again::Next,
     exit::{self, Answer, Exit},
@@ -29,6 +30,7 @@ pub struct Run<'h> {
     /// `None` for a plain stop or start.
     journal: Option<Journal>,
     is_resumed: bool,
+    placement: Option<&'h Placement<'h>>,
     /// For the JSON of the answer.
     pub newer_writes: Option<NewerWrites>,
     /// The containers from before the start, whose ends say nothing about it.
@@ -47,6 +49,8 @@ struct Json<'j> {
     name: &'j str,
     data_dir: &'j Path,
     actions: &'j [Action],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_files: Option<&'j [Step]>,
     serving: bool,
     cluster_id: Option<ClusterId>,
     revision: Option<i64>,
@@ -65,6 +69,7 @@ impl<'h> Run<'h> {
             actions,
             journal: None,
             is_resumed: false,
+            placement: None,
             newer_writes: None,
             old_containers: Vec::new(),
             served: None,
@@ -88,9 +93,15 @@ impl<'h> Run<'h> {
         Self { is_resumed: true, ..Self::exchange(host, console, journal) }
     }
 
+    /// Gives it the files for [`Action::PlaceFiles`], unless an earlier command has written them.
+    pub fn placing(self, placement: Option<&'h Placement<'h>>) -> Self {
+        Self { placement: placement.filter(|_| self.actions.contains(&Action::PlaceFiles)), ..self }
+    }
+
     /// Shows the actions, and asks.
     pub fn agreed(mut self) -> Result<Self> {
         self.host.node.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
+        self.placement.inspect(|it| placing::show(self.console, it));
         self.console.say("plan:", "");
         for (number, action) in (1..).zip(&self.actions) {
             self.console.say(&format!("{number:3}. "), &self.intent(action));
@@ -110,6 +121,7 @@ impl<'h> Run<'h> {
                 "stop the containers of the control plane; workloads keep running".to_owned()
             }
             Action::Confirm => "read this node's data again, and confirm the plan".to_owned(),
+            Action::PlaceFiles => placing::INTENT.to_owned(),
             Action::RemoveMember => {
                 "remove this node's old member, if the cluster lists one".to_owned()
             }
@@ -185,6 +197,10 @@ impl<'h> Run<'h> {
                     Err(error) => return Err(self.give_up(error)),
                 }
             }
+            (Action::PlaceFiles, ..) => placing::place(
+                self.console,
+                self.placement.context("this command has no node files")?,
+            )?,
             (Action::RemoveMember, Some(journal), _) => host.remove_member(journal)?,
             (Action::AddLearner, Some(journal), _) => host.add_learner(journal)?,
             (Action::SetAside, Some(journal), _) => {
@@ -343,6 +359,7 @@ impl<'h> Run<'h> {
         message += ". Nothing is deleted, and the same command goes on from here";
         let back = match (journal.phase, journal.goal) {
             (_, Goal::Rejoin) | (Phase::SettingAside | Phase::MovingIn, _) => None,
+            _ if self.placement.is_some() => None,
             (Phase::Planned, _) => Some(host.command(["node", "start"])),
             _ => self.back(),
         };
@@ -401,6 +418,9 @@ impl<'h> Run<'h> {
             if journal.flags.iter().any(|flag| flag == "--others-stopped") {
                 text += "on each other node of etcd, one at a time: etcdsnap node rejoin\n";
             }
+            if back.is_some() && journal.request.iter().any(|word| word == "--node-files") {
+                text += "the old data may need the files that were set aside as .NAME.etcdsnap-old-TIME\n";
+            }
             text +=
                 &back.as_ref().map_or("there is no old data to go back to\n".to_owned(), |back| {
                     format!("to go back:\n{back}\n")
@@ -412,6 +432,7 @@ impl<'h> Run<'h> {
             name: &host.node.name,
             data_dir: &host.node.data_dir,
             actions: &self.actions,
+            node_files: self.placement.map(Placement::steps),
             serving: self.served.is_some(),
             cluster_id: self.served.map(|(cluster, _)| cluster),
             revision: self.served.map(|(_, revision)| revision),

@@ -46,6 +46,10 @@ pub fn hold(unit: &str) -> Result<()> {
     run("systemctl", &["daemon-reload"]).map(drop)
 }
 
+pub fn enable(unit: &str) -> Result<()> {
+    run("systemctl", &["enable", "--", &format!("{unit}.service")]).map(drop)
+}
+
 pub fn stop(unit: &str) -> Result<()> {
     run("systemctl", &["stop", "--", &format!("{unit}.service")]).map(drop)
 }

@@ -42,6 +42,7 @@ mod looks;
 mod mending;
 mod moments;
 mod nightly;
+mod node_files;
 mod node_steps;
 mod odd_dirs;
 mod outputs;

@@ -40,6 +40,8 @@ mod undo;
 pub mod writing;
 
 pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
+#[cfg(feature = "kube")]
+pub use backup::node_files;
 pub use backup::{
     compact, convert, list, metrics, moments, prune, receive, save, verify, verify_many,
 };

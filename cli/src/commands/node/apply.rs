@@ -3,10 +3,14 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     finding::{Code, Severity, counted},
-    jobs::node::{Data, Goal, NewerWrites, Order, Phase, Voter},
+    jobs::node::{Data, Goal, NewerWrites, Node, Order, Phase, Voter},
+    jobs::node_files::Placement,
 };
 
-use super::next_data::{NextData, Source};
+use super::{
+    machine,
+    next_data::{NextData, Source},
+};
 use crate::{
     again,
     args::{Apply, Connection},
@@ -22,17 +26,31 @@ struct Applying<'h> {
     console: Console<'h>,
     source: Source<'h>,
     flags: &'h Apply,
+    placement: Option<&'h Placement<'h>>,
 }
 
 /// Checks all that it can, shows the plan, asks, and executes it.
 pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> Result<Answer> {
     let (flags, manifest, owner, is_dry_run) = source.flags();
-    let mut host = Host::find(
-        context,
-        connection,
-        (manifest.map(AsRef::as_ref), flags.unit.as_deref()),
-        !is_dry_run,
-    )?;
+    let console = || Console::new(context, flags.yes, is_dry_run);
+    let files;
+    let (mut host, placement) = match source.with_node_files() {
+        Some(args) => {
+            files = machine::read(context, console()?, args)?;
+            if args.machine.files_only {
+                return machine::place_only(context, console()?, args, &files);
+            }
+            machine::require_usable(&files)?;
+            let allowed = &args.machine.allow_path;
+            let host =
+                Host::of(context, connection, Node::in_files(&files, allowed)?, !is_dry_run)?;
+            (host, Some(files.plan("/".as_ref(), allowed)?))
+        }
+        None => {
+            let chosen = (manifest.map(AsRef::as_ref), flags.unit.as_deref());
+            (Host::find(context, connection, chosen, !is_dry_run)?, None)
+        }
+    };
     if let Some((given, needed)) = owner.zip(host.node.owner.filter(|it| it.uid != 0)) {
         ensure!(
             given.uid == needed.uid,
@@ -41,18 +59,19 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
         );
     }
     host.node.owner = owner.or(host.node.owner);
-    let (host, console) = (&host, Console::new(context, flags.yes, is_dry_run)?);
+    let (host, console) = (&host, console()?);
     host.require_control()?;
     host.node.require_exchangeable()?;
     console.say("node: ", &host.describe());
 
-    let applying = Applying { host, console, source, flags };
+    let applying = Applying { host, console, source, flags, placement: placement.as_ref() };
     let (last, request) = (Journal::read(&host.node)?, source.request()?);
     match last {
         Some(last) if applying.resumes(&last, &request)? => {
             require_others_still_stopped(host, &last)?;
             last.losses.iter().for_each(|loss| console.say("accepted: ", loss));
             Run::resumed(host, console, last)
+                .placing(applying.placement)
                 .agreed()?
                 .finish_with(&mut |journal| applying.confirm(journal))
         }
@@ -117,8 +136,10 @@ impl Applying<'_> {
     }
 
     fn begin(&self, mut journal: Journal) -> Result<Answer> {
-        let Self { host, console, source, flags } = *self;
-        host.require_certificates()?;
+        let Self { host, console, source, flags, placement } = *self;
+        if placement.is_none() {
+            host.require_certificates()?;
+        }
         let (data, own) = (host.data()?, host.own().ok());
         let others = host.other_voters(&data, own.as_ref());
         journal.others =
@@ -132,7 +153,14 @@ impl Applying<'_> {
         let served = own.map(|own| own.revision);
         journal.highest_revision = journal.highest_revision.max(served.unwrap_or_default());
         journal.flags = again::given(
-            &["--identity", "--wal-dir", "--source-wal-dir", "--max-unpacked"],
+            &[
+                "--identity",
+                "--wal-dir",
+                "--source-wal-dir",
+                "--max-unpacked",
+                "--allow-path",
+                "--node-files-sha256",
+            ],
             &["--skip-hash-check", "--others-stopped", "--accept-loss"],
         );
 
@@ -178,12 +206,14 @@ impl Applying<'_> {
         if host.node.release.is_none() {
             console.say("warning: ", "the settings show no release of etcd from 3.4 to 3.7, so it is unknown whether it starts on this data");
         }
+        let fits =
+            next.iter().flat_map(|it| &it.staged.fit).all(|it| it.severity != Severity::Damage);
         ensure!(
             journal.losses.is_empty() || flags.accept_loss || console.is_dry_run,
-            "{UNACCEPTED}"
+            if fits { UNACCEPTED } else { MISFIT }
         );
 
-        let mut run = Run::exchange(host, console, journal).agreed()?;
+        let mut run = Run::exchange(host, console, journal).placing(placement).agreed()?;
         staging.into_iter().for_each(Staging::keep);
         run.newer_writes = newer_writes;
         order.restore.dry_run = false;
@@ -325,6 +355,7 @@ impl Applying<'_> {
     }
 }
 
+pub(super) const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed: bring back the right ones, as `restore --node-files` does from a backup that has them, or add --accept-loss";
 const UNACCEPTED: &str = "the new data has a loss or a doubt, so nothing was changed: name more inputs, or add --accept-loss";
 
 fn adopt(journal: &mut Journal, next: &NextData) {

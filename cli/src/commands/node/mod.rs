@@ -3,6 +3,7 @@
 mod apply;
 mod callers;
 mod doctor;
+mod machine;
 mod next_data;
 mod rejoin;
 mod start;

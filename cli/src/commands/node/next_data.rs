@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
     Error,
     datadir::size_bytes,
-    finding::{Finding, Severity},
+    finding::{Code, Finding, Severity},
     jobs::{
         node::{Order, Staged},
         recover::Found,
@@ -39,8 +39,8 @@ const SELECTING: [&str; 12] = [
     "--bump-revision",
     "--restored-with-bump",
 ];
-const SELECTING_SWITCHES: [&str; 5] =
-    ["--salvage", "--no-wal", "--from-wal", "--disable-auth", "--cancel-downgrade"];
+const SELECTING_SWITCHES: [&str; 6] =
+    ["--node-files", "--salvage", "--no-wal", "--from-wal", "--disable-auth", "--cancel-downgrade"];
 
 /// The command with `--apply`.
 #[derive(Clone, Copy)]
@@ -69,6 +69,14 @@ impl<'a> Source<'a> {
         match self {
             Self::Restore(it) => (&it.applying, it.manifest.as_ref(), it.owner, it.dry_run),
             Self::Recover(it) => (&it.applying, it.manifest.as_ref(), it.owner, it.dry_run),
+        }
+    }
+
+    /// The arguments, if they have `--node-files`.
+    pub(super) fn with_node_files(self) -> Option<&'a Restore> {
+        match self {
+            Self::Restore(args) if args.machine.node_files => Some(args),
+            _ => None,
         }
     }
 
@@ -106,6 +114,16 @@ impl<'a> Source<'a> {
 
     /// Writes the next data, or measures it if `order` is a dry run. Returns `None` if the only input is changing too fast.
     pub(super) fn stage(self, host: &Host<'_>, order: &Order) -> Result<Option<NextData>> {
+        let Some(mut next) = self.write(host, order)? else { return Ok(None) };
+        let fit = &next.staged.fit;
+        let misfits = misfits(fit, self.with_node_files().is_some())?;
+        next.losses.extend(misfits.iter().map(|it| it.message.clone()));
+        next.kinds.extend(misfits.iter().map(|it| it.code.to_string()));
+        next.warnings.extend(fit.iter().filter(|it| it.severity != Severity::Damage).cloned());
+        Ok(Some(next))
+    }
+
+    fn write(self, host: &Host<'_>, order: &Order) -> Result<Option<NextData>> {
         let args = match self {
             Self::Restore(args) => return restored(host, args, order.clone()).map(Some),
             Self::Recover(args) => args,
@@ -131,6 +149,18 @@ impl<'a> Source<'a> {
             next => next,
         }
     }
+}
+
+/// The findings of `fit` that the user must accept. Nobody wants the node files of another cluster.
+pub(super) fn misfits(fit: &[Finding], with_node_files: bool) -> Result<Vec<&Finding>> {
+    let all = Vec::from_iter(fit.iter().filter(|it| it.severity == Severity::Damage));
+    if let Some(other) = all.iter().find(|it| with_node_files && it.code == Code::NodeAuthority) {
+        bail!(
+            "the node files do not belong to this backup, so nothing was changed: {}",
+            other.message
+        );
+    }
+    Ok(all)
 }
 
 fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextData> {

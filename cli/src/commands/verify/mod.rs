@@ -84,6 +84,7 @@ fn verify(context: &Context, args: &args::Verify, counts: &mut Option<Counts>) -
     (options.subset, options.max_duration) = (args.subset, args.max_duration);
     (options.shard, options.with_jobs) =
         (args.shard, args.max_age.is_some() || args.rehearse.is_some());
+    options.needs_node_files = args.node_files;
     let judge = Judge::new(context, args)?;
     let (mut reports, mut worst) = (Vec::new(), Exit::Sound);
     let ended = verify_jobs(&args.inputs.paths, &options, &context.ui, |path, verified| {

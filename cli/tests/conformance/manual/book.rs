@@ -23,7 +23,8 @@ const CONTENTS: &str = "cli/docs/README.md";
 /// The page whose tables consist of commands.
 const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
 /// The pages whose commands only run in the nodes of `testdata/lab`.
-const DRILLED: [&str; 2] = ["cli/docs/crashed-node.md", "cli/docs/node.md"];
+const DRILLED: [&str; 3] =
+    ["cli/docs/crashed-node.md", "cli/docs/lost-machine.md", "cli/docs/node.md"];
 const RECIPES: &str = "cli/docs/recipes.md";
 
 pub fn trials(suite: &mut Suite) {

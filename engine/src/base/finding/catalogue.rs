@@ -732,4 +732,24 @@ catalogue! {
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],
         "It is the sound backup of this cluster that reaches furthest. Later backups were compared with the result, and earlier ones were not read.",
         "To use another backup, give its path. If the finding names damaged backups, check the job that writes them.", [Verify]),
+    /// The backup has encrypted objects, but not their key.
+    KeyNotKept("key-not-kept", Snapshot, [Note],
+        "An API server has encrypted objects, usually Secrets, with a key from a file on its node. If every control plane node is lost, nobody can read them.",
+        "Save the node files with each backup, or keep the encryption configuration and the PKI in another safe place.", []),
+    /// The node files of a backup are missing, damaged or unsafe.
+    NodeFiles("node-files", Snapshot, [Damage, Warning],
+        "The tar beside the backup cannot bring back a lost machine. This says nothing about the snapshot, which a node with its own files can still restore.",
+        "Take a new backup with node files. If the tar has unsafe paths, find out who else can write there.", []),
+    /// The node's CA is not known to be the one that the store names.
+    NodeAuthority("node-authority", Snapshot, [Damage, Warning],
+        "With another CA, the API server refuses the kubelets and the kubeconfigs of the cluster. A warning means that the store names no CA that can be read.",
+        "Take the snapshot and the node files from the same cluster.", []),
+    /// The node's keys are not known to open every encrypted object.
+    NodeKey("node-key", Snapshot, [Damage, Warning],
+        "An API server cannot list a resource if it lacks the key of one object. A warning means that a KMS has the key, which no backup contains.",
+        "Put the named key back into the encryption configuration, or delete the objects that need it. Make sure that a KMS outlives the cluster.", []),
+    /// A certificate among the node files has expired.
+    NodeCertificate("node-certificate", Snapshot, [Warning],
+        "The control plane does not work with these files until the certificate is renewed. The key of the CA can do that after a restore, too.",
+        "Renew the certificates with kubeadm, and take a new backup.", []),
 }

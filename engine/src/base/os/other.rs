@@ -100,3 +100,13 @@ pub fn set_owner(_: &File, _: u32, _: u32) -> io::Result<()> {
 pub fn sync_file_system(_: &File) -> io::Result<()> {
     Err(unsupported())
 }
+
+#[cfg(feature = "kube")]
+pub fn symlink(_: &Path, _: &Path) -> io::Result<()> {
+    Err(unsupported())
+}
+
+#[cfg(feature = "kube")]
+pub fn open_unfollowed(_: &Path) -> io::Result<File> {
+    Err(unsupported())
+}

@@ -71,8 +71,12 @@ impl Summariser {
             encode_varint(key.revision.main.cast_unsigned(), out);
             encode_varint(key.revision.sub.cast_unsigned() << 1 | u64::from(key.tombstone), out);
             self.note.clear();
-            self.wanted.note.inspect(|note| note(kv.key, kv.value, &mut self.note));
-            let note = self.wanted.sums.then_some(self.note.as_slice());
+            self.wanted.note.unwrap_or(super::wanted::note_encryption)(
+                kv.key,
+                kv.value,
+                &mut self.note,
+            );
+            let note = (self.wanted.sums || !self.note.is_empty()).then_some(self.note.as_slice());
             let offset = offset + start_of(item.value, page) as u64;
             self.record.clear();
             abridged::abridge((item.value, &kv), offset, note, &mut self.record)?;

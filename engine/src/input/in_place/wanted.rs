@@ -3,6 +3,14 @@
 /// Appends what a job will need to know about the value of a key.
 pub(crate) type Note = fn(key: &[u8], value: &[u8], out: &mut Vec<u8>);
 
+/// The note if a job wants no other: `k8s:enc:PROVIDER:VERSION:KEY:` of a value that an API server has encrypted.
+pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+    if value.starts_with(b"k8s:enc:") {
+        let end = memchr::memchr_iter(b':', value).nth(4);
+        out.extend(end.and_then(|end| value.get(..=end)).unwrap_or_default());
+    }
+}
+
 /// The default is only the keys and revisions, and the lengths of the values.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted {

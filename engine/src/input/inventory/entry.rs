@@ -8,7 +8,7 @@ use std::{
 use crate::{
     base::time::Time,
     input::archive::{Holds, Stored},
-    input::shelf::{NameHint, has_other_extension},
+    input::shelf::{NameHint, has_other_extension, is_node_files},
 };
 
 /// No database is smaller: it has at least four pages.
@@ -64,7 +64,7 @@ impl Entry {
         match &self.kind {
             EntryKind::Member | EntryKind::Run | EntryKind::SetAside => true,
             EntryKind::Special => false,
-            _ if self.bytes == Some(0) => false,
+            _ if self.bytes == Some(0) || is_node_files(&self.path) => false,
             _ if is_named_as_data(&self.path) => true,
             EntryKind::File(Holds::Backup | Holds::Segment | Holds::Delta) => true,
             EntryKind::File(Holds::Secret | Holds::Ruin | Holds::Foreign) => {
@@ -155,6 +155,7 @@ mod tests {
             ("db.bak", EntryKind::File(Holds::Blank), Some(0), false),
             ("snapshot.db.sha256", EntryKind::File(Holds::Unknown), Some(77), false),
             ("pki.tar.gz", EntryKind::File(Holds::Other), Some(9000), false),
+            ("a.db.zst.age.node.tar.zst.age", EntryKind::File(Holds::Secret), Some(40_000), false),
             ("0.tmp", EntryKind::File(Holds::Blank), Some(64_000_000), false),
             ("server.key", unread(), Some(1675), false),
             ("copy", unread(), Some(1 << 20), true),

@@ -10,10 +10,10 @@ use super::entry::{Entry, EntryKind, is_set_aside};
 use crate::{
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
-    input::archive::{Error, Folder, Stored, Unpacking, is_local},
+    input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local},
     input::continuous::Run,
     input::datadir::MemberFiles,
-    input::shelf::NameHint,
+    input::shelf::{NameHint, is_node_files},
 };
 
 /// Maximum number of folders to list. Further ones are unread.
@@ -161,6 +161,9 @@ impl<'i> Inventory<'i> {
     }
 
     fn file(&mut self, file: Stored) {
+        if is_node_files(&file.path) {
+            return self.add(Entry::of_file(file, EntryKind::File(Holds::Other)));
+        }
         match self.unpacking.holds(&file.path, self.progress) {
             Ok(holds) => self.add(Entry::of_file(file, EntryKind::File(holds))),
             Err(error) if is_absent(&error) => {}

@@ -1,6 +1,9 @@
 //! Lists the backups in a directory, or below a prefix of an object store.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
@@ -17,7 +20,7 @@ use crate::{
     input::container::Facts,
     input::datadir::Kind,
     input::member,
-    input::shelf::State,
+    input::shelf::{State, node_files_of},
     jobs::{ask_container, inspect::status::status, reading::json},
 };
 
@@ -63,6 +66,9 @@ pub struct Backup {
     /// Whether its object store does not hand it out, as for an archived object.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withheld: bool,
+    /// Whether a tar with the files of its node lies beside it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub node_files: bool,
     #[serde(skip)]
     pub(super) facts: Option<Facts>,
     /// Whether its content is not etcd's.
@@ -96,7 +102,9 @@ pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Ve
 pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Listed, Error> {
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
-    let Shelf { items, companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
+    let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
+    let tars =
+        BTreeSet::from_iter(companions.extract_if(.., |it| it.is_paired()).map(|it| it.path));
     let mut backups = Vec::new();
     for item in &items {
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
@@ -117,6 +125,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
             let (path, change) = (file.path.clone(), source::Change::Written);
             backup.note(source::Error::Changed { path, change }.into())?;
         }
+        backup.node_files = tars.contains(&node_files_of(&file.path));
         let note = state.note(file);
         backup.damaged |= note.damaged;
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));
@@ -143,6 +152,7 @@ impl Backup {
             damaged: false,
             problem: None,
             withheld: false,
+            node_files: false,
             facts: None,
             is_other: false,
         }

@@ -9,6 +9,8 @@ mod listing;
 pub mod metrics;
 pub mod moments;
 mod naming;
+#[cfg(feature = "kube")]
+pub mod node_files;
 pub mod prune;
 pub mod receive;
 pub mod save;

@@ -186,6 +186,10 @@ pub fn prune_beside(
     if let Some(suspect) = new.suspect {
         return Err(refused(&format!("the new backup is {}", suspect.as_str())));
     }
+    #[cfg(feature = "kube")]
+    if saved.node_files.as_ref().is_some_and(|kept| kept.problem.is_some()) {
+        return Err(refused("the new backup lacks its node files"));
+    }
     let read_back =
         if saved.output.dry_run { Ok(true) } else { is_stored(saved, reading, progress) };
     let listing = Listing::of(dir, &reading.unpacking)?;

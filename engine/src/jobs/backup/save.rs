@@ -5,6 +5,8 @@ use std::{fs::File, path::Path};
 use serde::Serialize;
 
 use super::naming::is_corrupt;
+#[cfg(feature = "kube")]
+use super::node_files;
 use crate::{
     base::ids::ClusterId,
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
@@ -44,6 +46,9 @@ pub struct Options {
     pub read_back: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
+    /// The root of a kubeadm node, usually `/`, whose [files](node_files) go into a tar beside the snapshot. This needs encryption.
+    #[cfg(feature = "kube")]
+    pub node_files: Option<std::path::PathBuf>,
 }
 
 /// The snapshot that was written, or would be written.
@@ -91,6 +96,10 @@ pub struct Saved {
     /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
     #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
+    /// The node files, if the options ask for them. The snapshot stays if they fail, so look at their `problem`.
+    #[cfg(feature = "kube")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_files: Option<node_files::Kept>,
 }
 
 /// Verifies the input at `path` and writes its snapshot to `out`, a file, a stream or an object; `-` is standard
@@ -170,6 +179,8 @@ impl<'o> Order<'o> {
         }
         let mut outlet =
             Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
+        #[cfg(feature = "kube")]
+        node_files::require_output(&outlet.output, options)?;
         if options.read_back {
             outlet.read_back = ReadBack::All;
         }
@@ -241,7 +252,7 @@ impl<'o> Order<'o> {
             input.settle()?;
         }
         let state = StateRead::of(input);
-        Ok(Saved {
+        let saved = Saved {
             output: self.outlet.output.clone(),
             bytes: written.bytes,
             packed: self
@@ -259,7 +270,23 @@ impl<'o> Order<'o> {
             planned,
             findings: findings(input, verification),
             state,
-        })
+            #[cfg(feature = "kube")]
+            node_files: None,
+        };
+        #[cfg(feature = "kube")]
+        let saved = self.with_node_files(input, saved);
+        Ok(saved)
+    }
+
+    #[cfg(feature = "kube")]
+    fn with_node_files(&self, input: &Input, mut saved: Saved) -> Saved {
+        match &self.options.node_files {
+            Some(root) => {
+                saved.node_files = Some(node_files::keep(root, self, input, &mut saved.findings))
+            }
+            None => saved.findings.extend(node_files::lacking_keys(input, self.progress)),
+        }
+        saved
     }
 }
 

@@ -4,6 +4,10 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+#[cfg(feature = "kube")]
+use super::node_files;
+#[cfg(feature = "kube")]
+use crate::input::{archive::is_url, shelf};
 use crate::{
     base::finding::{self, Code, Finding, Severity, counted},
     base::limits::Limits,
@@ -11,6 +15,7 @@ use crate::{
     error::Error,
     formats::{bolt::Passes, wal::LogEnd},
     input::container::Checked,
+    input::datadir::Kind,
     input::in_place::{Confirm, Wanted},
     input::member::{self, Opened},
     jobs::{
@@ -22,6 +27,9 @@ use crate::{
     recovery::diagnose::stray_warnings,
     recovery::diagnose::{log_findings, spoiled},
 };
+
+/// The name of the check of the tar beside a backup.
+pub(super) const NODE_FILES: &str = "node-files";
 
 /// Selects the checks.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +65,13 @@ impl Verified {
         Self { path: path.to_path_buf(), sound, checks, findings }
     }
 
+    /// Whether the data is sound, whatever has become of the node files beside it.
+    pub(crate) fn has_sound_data(&self) -> bool {
+        let is_of_node =
+            |code| matches!(code, Code::NodeFiles | Code::NodeAuthority | Code::NodeKey);
+        self.findings.iter().all(|it| it.severity != Severity::Damage || is_of_node(it.code))
+    }
+
     /// Describes an input that cannot be read, which counts as not sound.
     pub fn unreadable(path: &Path, why: impl Into<String>) -> Self {
         Self {
@@ -68,7 +83,7 @@ impl Verified {
     }
 }
 
-/// Verifies the database and, for a member, its WAL.
+/// Verifies the database and, for a member, its WAL. Node files beside a backup must be whole, and fit its store.
 ///
 /// # Errors
 /// If the input cannot be read or is not a database.
@@ -78,6 +93,13 @@ pub fn verify(
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
     let unpacking = &options.reading.unpacking;
+    #[cfg(feature = "kube")]
+    if shelf::is_node_files(path) {
+        let (detail, findings) = node_files::check(path, None, unpacking, progress)?;
+        let mut verification = Verification::default();
+        verification.add(NODE_FILES, detail, findings);
+        return Ok(Answered::unread(path, Verified::of(path, verification)));
+    }
     if unpacking.series_in(path).is_none() && member::is_continuous(path, unpacking) {
         let verification = super::moments::verify(path, &options.reading, progress)?;
         return Ok(Answered::unread(path, Verified::of(path, verification)));
@@ -103,6 +125,8 @@ pub fn verify(
         {
             verification.add("against-wal", detail, findings);
         }
+        let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
+        of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
         let strays = stray_warnings(input, options.reading.access, progress)?;
         if !strays.is_empty() {
             verification.add(
@@ -118,6 +142,39 @@ pub fn verify(
     verified.state.archive_damage.clear();
     verified.state.remarks.clear();
     Ok(verified)
+}
+
+/// Checks the node files of the backup at `path`, also against its `store`. Without them, names the keys that it lacks.
+#[cfg(feature = "kube")]
+pub(super) fn of_node_files(
+    (path, kind): (&Path, Option<Kind>),
+    store: Option<&Input>,
+    reading: &member::Options,
+    verification: &mut Verification,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    // Only an encrypted backup gets node files, so no other is worth a request.
+    let may_have = kind == Some(Kind::Encrypted) || !is_url(path);
+    if may_have && node_files::is_beside(path, &reading.unpacking)? {
+        let (detail, findings) =
+            node_files::check(&shelf::node_files_of(path), store, &reading.unpacking, progress)?;
+        verification.add(NODE_FILES, detail, findings);
+    } else {
+        verification.findings.extend(store.and_then(|it| node_files::lacking_keys(it, progress)));
+        finding::sort(&mut verification.findings);
+    }
+    Ok(())
+}
+
+#[cfg(not(feature = "kube"))]
+pub(super) fn of_node_files(
+    _: (&Path, Option<Kind>),
+    _: Option<&Input>,
+    _: &member::Options,
+    _: &mut Verification,
+    _: &dyn Progress,
+) -> Result<(), Error> {
+    Ok(())
 }
 
 /// Adds what was found while `input` was opened. A file that other programs refuse is not sound, even if nothing is lost.

@@ -15,6 +15,7 @@ use super::{
     verify::{self, Verified, verify},
 };
 use crate::{
+    base::finding::{self, Code, Finding, Place},
     base::progress::Progress,
     error::{Error, ErrorKind},
     input::archive::{self, is_local, is_url},
@@ -27,7 +28,7 @@ use crate::{
         reading::input::of_archive,
         writing::{file_target, write_small},
     },
-    keyspace::snapshot::Verification,
+    keyspace::snapshot::{Check, Verification},
 };
 
 /// How much to verify. Only compressed snapshots can be verified in parts; other inputs are always verified completely.
@@ -46,6 +47,8 @@ pub struct Options {
     pub shard: Option<Shard>,
     /// Whether to find the newest sound backup of each job. The continuous archives on a shelf are then verified too.
     pub with_jobs: bool,
+    /// Whether a backup without node files is damaged. Otherwise it gets a warning if an earlier one of its job has them.
+    pub needs_node_files: bool,
 }
 
 impl Options {
@@ -122,6 +125,7 @@ pub fn verify_jobs(
     let target = state_file.map(|file| file_target(&sources, file, progress)).transpose()?;
     let mut state = state_file.map(State::read).transpose()?;
     let stored = |path: &Path| reading.unpacking.stored(path).map_err(of_archive(path));
+    let mut paired_jobs = BTreeSet::new();
     for (done, Listed { path, job, chain }) in listed.into_iter().enumerate() {
         let (path, mut options) = (&path, options.clone());
         let left = options.max_duration.map(|all| all.saturating_sub(started.elapsed()));
@@ -133,7 +137,15 @@ pub fn verify_jobs(
             let note = state.as_mut().zip(file).map(|(state, file)| state.note(&file));
             verify_one(path, &options, time, note, progress)
         };
-        let verified = chain.and_then(verify);
+        let mut verified = chain.and_then(verify);
+        if let Ok(Answered { answer, .. }) = &mut verified {
+            let has = |name| answer.checks.iter().any(|check| check.name == name);
+            if has(verify::NODE_FILES) {
+                paired_jobs.insert(job.clone());
+            } else if !has("moments") && (options.needs_node_files || paired_jobs.contains(&job)) {
+                miss_node_files(answer, options.needs_node_files);
+            }
+        }
         if verified.as_ref().is_err_and(|error| error.kind() == ErrorKind::Interrupted) {
             break;
         }
@@ -150,6 +162,23 @@ pub fn verify_jobs(
     }
     progress.go_on()?;
     Ok(Summary { companions, jobs: jobs.into_vec() })
+}
+
+fn miss_node_files(verified: &mut Verified, are_needed: bool) {
+    let message = "its node files are missing, so it cannot bring back a lost machine";
+    verified.findings.push(match are_needed {
+        true => Finding::damage(Code::NodeFiles, Place::File, message),
+        false => Finding::warning(Code::NodeFiles, Place::File, message),
+    });
+    finding::sort(&mut verified.findings);
+    if are_needed {
+        verified.sound = false;
+        verified.checks.push(Check {
+            name: verify::NODE_FILES,
+            sound: false,
+            detail: "missing".to_owned(),
+        });
+    }
 }
 
 /// The inputs of this shard that `top` is or holds.
@@ -191,7 +220,8 @@ fn list(
     };
     shelf.archives.retain(|_| options.with_archives());
     let is_run = |path: &Path| Run::format_of(path).is_some() && options.with_archives();
-    companions.extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path)));
+    companions
+        .extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path) && !one.is_paired()));
     let items = shelf.items.into_iter().map(|item| {
         let path = item.file.path;
         Listed { job: root.join(job_of(&path, below(&path))), path, chain: Ok(item.chain) }
@@ -278,7 +308,7 @@ fn verify_part(
     progress: &dyn Progress,
 ) -> Result<Option<Answered<Verified>>, Error> {
     let started = Instant::now();
-    ask_container(path, &options.each.reading, progress, |container, _, _| {
+    let part = ask_container(path, &options.each.reading, progress, |container, _, kind| {
         let all = container.chunks();
         let first = first.unwrap_or_else(|| RandomState::new().hash_one(0) as usize);
         let Some(first) = first.checked_rem(all) else { return Ok(None) };
@@ -300,6 +330,17 @@ fn verify_part(
             "only checksums: {done} of {all} chunks from chunk {first} on, the index and the manifest"
         );
         verification.add("archive", detail, checked.findings);
-        Ok(Some(Verified::of(path, verification)))
-    })
+        Ok(Some((verification, kind)))
+    })?;
+    let Some(Answered { answer: (mut verification, kind), committed, state }) = part else {
+        return Ok(None);
+    };
+    verify::of_node_files(
+        (path, Some(kind)),
+        None,
+        &options.each.reading,
+        &mut verification,
+        progress,
+    )?;
+    Ok(Some(Answered { answer: Verified::of(path, verification), committed, state }))
 }

@@ -51,6 +51,18 @@ impl Manifest {
         })
     }
 
+    /// The same for each container of `pod`.
+    pub(crate) fn containers(pod: &Value) -> Vec<Self> {
+        let all = pod["spec"]["containers"].as_array().into_iter().flatten().enumerate();
+        all.map(|(container, one)| Self {
+            text: String::new(),
+            pod: pod.clone(),
+            container,
+            settings: Settings::of(container, one),
+        })
+        .collect()
+    }
+
     /// Returns the value of a flag, or of its environment variable; `None` if neither is set.
     ///
     /// # Errors

@@ -82,7 +82,27 @@ impl Manifest {
 
     /// The path on the node of the file that `flag` names; `None` if it is on no volume of the node.
     pub(crate) fn file(&self, flag: &'static str) -> Option<PathBuf> {
-        let path = self.setting(flag).ok()??;
+        self.on_node(self.setting(flag).ok()??)
+    }
+
+    /// Each absolute path in the value of a flag, with that flag. A value may be a list, such as `CERT,KEY:DOMAIN`.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.settings.all().flat_map(|setting| {
+            let paths = setting
+                .value
+                .split([',', ':'])
+                .filter(|it| it.starts_with('/') && !it.starts_with("//"));
+            paths.map(|path| (setting.flag.as_str(), path))
+        })
+    }
+
+    /// The paths of the node that the container mounts.
+    pub(crate) fn mounted(&self) -> Vec<PathBuf> {
+        self.mounts().keys().filter_map(|path| self.on_node(path.to_str()?)).collect()
+    }
+
+    /// The path on the node of a `path` in the container.
+    pub(crate) fn on_node(&self, path: &str) -> Option<PathBuf> {
         let mount = innermost(&self.mounts(), path)?;
         let volume = self.pod["spec"]["volumes"]
             .as_array()?

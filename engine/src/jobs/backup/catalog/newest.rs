@@ -116,7 +116,9 @@ fn newest_sound(
         let path = input(one);
         let shown = path.display();
         let found = match verify(&one.item.file.path, &options, progress) {
-            Ok(verified) if verified.answer.sound => format!("the newest sound one is {shown}"),
+            Ok(verified) if verified.answer.has_sound_data() => {
+                format!("the newest sound one is {shown}")
+            }
             Err(error) if error.kind() == ErrorKind::Cannot && one.item.role == Role::Backup => {
                 format!("the newest one is {shown}, which was not verified ({})", error.cause())
             }

@@ -1,7 +1,7 @@
 //! Takes out of each folder what its name alone decides, so that the inventory does not open it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -11,12 +11,13 @@ use crate::{
     base::progress::Progress,
     base::staging::{final_name, in_use},
     input::archive::{Folder, Stored},
-    input::shelf::{Chain, Link, chains},
+    input::shelf::{Chain, Link, backup_of, chains, is_node_files},
 };
 
 /// How many levels of subfolders are searched. kOps stores its backups five levels below its bucket.
 const LEVELS: usize = 6;
 pub(super) const SPECIAL: &str = "a link or a special file";
+pub(super) const PAIRED: &str = "the node files of a backup";
 pub(super) const UNFINISHED: &str = "unfinished";
 
 pub(super) struct Sieve<'s> {
@@ -39,6 +40,7 @@ pub(super) struct Sifted {
 
 impl Sieve<'_> {
     pub fn sift(&self, folder: &mut Folder, taken: &mut Sifted) {
+        self.node_files(folder, taken);
         let unwanted = folder.files.extract_if(.., |file| !(self.is_wanted)(&file.path));
         taken.unwanted.extend(unwanted.map(|file| file.path));
         let mut skip = |path: &Path, (reason, may_hold_data)| {
@@ -64,6 +66,19 @@ impl Sieve<'_> {
         folder.folders.retain(|path| self.folder(path).inspect(|why| skip(path, *why)).is_none());
         if self.depth != Depth::Hidden {
             folder.others.drain(..).for_each(|path| skip(&path, (SPECIAL, true)));
+        }
+    }
+
+    fn node_files(&self, folder: &mut Folder, taken: &mut Sifted) {
+        let tars = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
+        let others = BTreeSet::from_iter(folder.files.iter().map(|file| &file.path));
+        for Stored { path, .. } in tars {
+            let backup = backup_of(&path).unwrap_or_default();
+            let reason =
+                if others.contains(&backup) { PAIRED } else { "node files without their backup" };
+            if (self.is_wanted)(&backup) {
+                taken.companions.push(Companion { path, reason, may_hold_data: false });
+            }
         }
     }
 

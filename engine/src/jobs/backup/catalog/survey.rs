@@ -9,7 +9,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED, is_unfinished};
+use super::sieve::{PAIRED, SPECIAL, Sieve, Sifted, UNFINISHED, is_unfinished};
 use crate::{
     base::progress::Progress,
     base::staging::IoError,
@@ -44,6 +44,13 @@ pub struct Companion {
     pub reason: &'static str,
     #[serde(skip)]
     pub(in crate::jobs) may_hold_data: bool,
+}
+
+impl Companion {
+    /// Whether these are node files, and their backup lies beside them.
+    pub(in crate::jobs) fn is_paired(&self) -> bool {
+        self.reason == PAIRED
+    }
 }
 
 const UNREAD: &str = "cannot be read";

@@ -15,6 +15,8 @@ pub enum Action {
     StopContainers,
     /// Read the node's data again, which no longer changes, and confirm the plan.
     Confirm,
+    /// Write the node files of the backup, and let the kubelet start at each boot.
+    PlaceFiles,
     /// Remove this node's member from the running cluster.
     RemoveMember,
     /// Add this node to the running cluster as a learner.
@@ -103,7 +105,10 @@ impl Node {
             // Somebody may have started something since the last run.
             actions.extend(self.stop());
             match (phase, goal) {
-                (Phase::Planned, Goal::NewCluster) => actions.push(Action::Confirm),
+                (Phase::Planned, Goal::NewCluster) => {
+                    actions.push(Action::Confirm);
+                    actions.extend(self.files.as_ref().map(|_| Action::PlaceFiles));
+                }
                 (Phase::Planned, Goal::Rejoin) => {
                     actions.extend([Action::RemoveMember, Action::AddLearner]);
                 }

@@ -76,7 +76,18 @@ pub struct ApiServer {
 impl Kubelet {
     /// Reads the files that kubeadm gives a kubelet. Without them, it has kubeadm's defaults and no pods.
     pub(super) fn read() -> Result<Self, Error> {
-        let text = |file: &str| fs::read_to_string(Path::new(ROOT).join(file)).ok();
+        let mut kubelet = Self::configured(&|path| fs::read_to_string(path).ok());
+        for directory in [kubelet.manifests.clone(), kubelet.waiting.clone()] {
+            for file in visible(&directory).map_err(IoError::at("list", &directory))? {
+                kubelet.add(&file)?;
+            }
+        }
+        Ok(kubelet)
+    }
+
+    /// A kubelet without pods, whose files `read` gives.
+    pub(super) fn configured(read: &dyn Fn(&Path) -> Option<String>) -> Self {
+        let text = |file: &str| read(&Path::new(ROOT).join(file));
         let document =
             |file| text(file).and_then(|text| yaml::read(&text).ok()).unwrap_or_default();
         let (config, flags) =
@@ -90,7 +101,7 @@ impl Kubelet {
         let runtime = runtime.as_deref().unwrap_or("/run/containerd/containerd.sock");
         let manifests = string(&config["staticPodPath"]).unwrap_or_else(|| ACTIVE.to_owned());
         let manifests: PathBuf = Path::new(ROOT).join(manifests).components().collect();
-        let mut kubelet = Self {
+        Self {
             waiting: with_suffix(&manifests, "-waiting"),
             manifests,
             runtime: format!("unix://{}", runtime.trim_start_matches("unix://")),
@@ -99,13 +110,7 @@ impl Kubelet {
             api_server: None,
             others: Vec::new(),
             eviction: config["evictionHard"].clone(),
-        };
-        for directory in [kubelet.manifests.clone(), kubelet.waiting.clone()] {
-            for file in visible(&directory).map_err(IoError::at("list", &directory))? {
-                kubelet.add(&file)?;
-            }
         }
-        Ok(kubelet)
     }
 
     /// Adds the pod in `file`, unless a file of that name is known. Like the kubelet, it skips what is no pod.
@@ -114,9 +119,13 @@ impl Kubelet {
             return Ok(());
         }
         fs::File::open(file).map_err(IoError::at("open", file))?;
-        let Ok(text) = small_text(file, Wanted::Manifest) else { return Ok(()) };
-        let Some(pod) = yaml::read(&text).ok().filter(|pod| pod["kind"] == "Pod") else {
-            return Ok(());
+        self.add_text(file, &small_text(file, Wanted::Manifest).unwrap_or_default());
+        Ok(())
+    }
+
+    pub(super) fn add_text(&mut self, file: &Path, text: &str) {
+        let Some(pod) = yaml::read(text).ok().filter(|pod| pod["kind"] == "Pod") else {
+            return;
         };
         let api_server = Manifest::running(&pod, API_SERVER).map(|it| ApiServer::of(&it));
         let found = StaticPod {
@@ -128,7 +137,6 @@ impl Kubelet {
         self.api_server = self.api_server.take().or(api_server);
         let is_client = CLIENTS.iter().any(|program| Manifest::running(&pod, program).is_some());
         if is_client { &mut self.clients } else { &mut self.others }.push(found);
-        Ok(())
     }
 
     /// If the runtime's static pod `running` belongs to the control plane, its name in the manifest. That may be gone: a kubelet can keep

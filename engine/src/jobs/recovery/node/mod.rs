@@ -6,6 +6,7 @@
 
 mod action;
 mod data;
+mod files;
 mod find;
 mod joining;
 mod kubelet;
@@ -13,7 +14,7 @@ mod settings;
 mod space;
 mod stage;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 pub use self::{
     action::{Action, Goal, Phase},
@@ -23,7 +24,9 @@ pub use self::{
     kubelet::{ApiServer, Kubelet, StaticPod},
     stage::{Order, Staged},
 };
-use crate::{base::staging::Owner, keyspace::schema::servers::Server};
+use crate::{
+    base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Server,
+};
 
 /// The etcd of this machine, as its settings describe it.
 #[derive(Clone, Debug)]
@@ -61,6 +64,8 @@ pub struct Node {
     pub release: Option<Server>,
     /// What the settings have that could not be followed.
     pub warnings: Vec<String>,
+    /// The node files with these settings, if the machine is yet to get them.
+    files: Option<Arc<NodeFiles>>,
 }
 
 /// The files on the node with which a client talks to its etcd.

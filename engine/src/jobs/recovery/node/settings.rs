@@ -68,6 +68,7 @@ impl Node {
             owner: inherited(&data_dir.join("member")).or_else(|| inherited(&data_dir)),
             release: None,
             warnings: Vec::new(),
+            files: None,
             data_dir,
         };
         node.listed =

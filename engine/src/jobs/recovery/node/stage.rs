@@ -9,7 +9,7 @@ use std::{
 
 use super::{Node, Voter};
 use crate::{
-    base::finding::{Code, Severity},
+    base::finding::{Code, Finding, Severity},
     base::os,
     base::progress::Progress,
     base::{text::size, time::Time},
@@ -55,6 +55,8 @@ pub struct Staged {
     pub revision: i64,
     /// The voters that any input lists. Their addresses must not be asked: a backup may come from anywhere.
     pub voters: Vec<Voter>,
+    /// Where the node's CA and keys do not fit the data, as damage, or could not be checked, as warnings.
+    pub fit: Vec<Finding>,
 }
 
 impl Node {
@@ -68,7 +70,7 @@ impl Node {
         order: &Order,
         progress: &dyn Progress,
     ) -> Result<Staged, Error> {
-        let (mut voters, mut bump) = (Vec::new(), 0);
+        let (mut voters, mut bump, mut fit) = (Vec::new(), 0, Ok(Vec::new()));
         // Standard input can be read only once. A packed input may need room for a copy beside the db.
         let most_bytes = plain_bytes(path).or((path == Path::new("-")).then_some(0));
         let restored = self.stage(
@@ -77,6 +79,7 @@ impl Node {
             |options| {
                 restore::restore_adjusted(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
+                    fit = self.fit(input, plan.contents.revision, progress);
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().0;
                     let highest =
@@ -86,7 +89,7 @@ impl Node {
                 })
             },
         )?;
-        Ok(Staged::new(restored, bump, Voter::all(voters)))
+        Ok(Staged::new(restored, bump, Voter::all(voters), fit?))
     }
 
     /// Builds the best state of `paths`, and `with_own` of the node's own data too. Unlike [`recover::find`], it reads that while etcd
@@ -143,7 +146,7 @@ impl Node {
         order: &Order,
         progress: &dyn Progress,
     ) -> Result<Staged, Error> {
-        let recovery = found.state()?.1;
+        let (state, recovery) = found.state()?;
         let mut order = order.clone();
         // The ledger has accounted for the node's own log, even if its db is damaged.
         let own = found.answer.members.iter().find(|one| self.is_own(one.path.as_ref()));
@@ -158,7 +161,8 @@ impl Node {
         let restored = self.stage(&order, recovery.db_bytes, |options| {
             found.restore(options, Vec::new(), progress)
         })?;
-        Ok(Staged::new(restored, bump, Voter::all(found.voters.clone())))
+        let fit = self.fit(state, order.restore.plan.contents.revision, progress)?;
+        Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), fit))
     }
 
     /// Lets `write` create the data, once that is known to fit. The db is not expected to have more than `most_bytes`.
@@ -235,8 +239,8 @@ impl Node {
 }
 
 impl Staged {
-    fn new(restored: Restored, bump: u64, voters: Vec<Voter>) -> Self {
-        Self { revision: restored.revision.saturating_sub_unsigned(bump), restored, voters }
+    fn new(restored: Restored, bump: u64, voters: Vec<Voter>, fit: Vec<Finding>) -> Self {
+        Self { revision: restored.revision.saturating_sub_unsigned(bump), restored, voters, fit }
     }
 }
 

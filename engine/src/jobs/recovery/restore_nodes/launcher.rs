@@ -32,6 +32,10 @@ impl Launcher {
                 service::read(kind, path, text, site).map_err(|error| error.at(path))?;
             return Ok(Self::Service(Box::new(service), kind, unit));
         }
+        Self::of_pod(path, text)
+    }
+
+    pub(crate) fn of_pod(path: &Path, text: String) -> Result<Self, Error> {
         let (what, release) = (edited::describe(text.as_bytes()), release_in(&text));
         let pod = Manifest::parse(text).map_err(|error| match (error, what) {
             (error @ manifest::Error::NoEtcd, Some(what)) => {

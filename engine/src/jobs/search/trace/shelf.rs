@@ -67,8 +67,11 @@ impl Shelf {
         }
         let (items, members) =
             known.into_iter().map(|it| ((it.time, it.item.clone()), it.origin.members)).unzip();
-        let (unread, companions): (Vec<_>, _) =
-            found.companions.into_iter().partition(|it| it.may_hold_data);
+        let (unread, companions): (Vec<_>, _) = found
+            .companions
+            .into_iter()
+            .filter(|it| !it.is_paired())
+            .partition(|it| it.may_hold_data);
         let archive = |path| (path, "a continuous archive, which is read by its own path");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();

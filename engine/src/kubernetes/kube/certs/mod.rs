@@ -10,6 +10,7 @@ mod find;
 mod signers;
 mod uses;
 
+pub(crate) use certificate::in_pem;
 pub use certificate::{Certificate, Validity};
 pub use collect::Certificates;
 pub use find::may_hold;

@@ -1,0 +1,29 @@
+//! What `save --node-files` says.
+
+use anyhow::{Result, bail};
+use etcdsnap_engine::jobs::save::Saved;
+
+use crate::output::escape;
+
+/// Fails the run if the snapshot has not got its node files.
+pub(super) fn require(saved: &Saved) -> Result<()> {
+    match saved.node_files.as_ref().and_then(|kept| kept.problem.as_ref()) {
+        Some(problem) if saved.output.dry_run => bail!("the node files cannot be saved: {problem}"),
+        Some(problem) => bail!(
+            "{} was saved without its node files, and nothing was pruned: {problem}",
+            saved.output.path.display()
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Lists the files, and the digest of their tar.
+pub(super) fn lines(saved: &Saved) -> String {
+    let Some(kept) = saved.node_files.as_ref().filter(|kept| kept.problem.is_none()) else {
+        return String::new();
+    };
+    let mut text = format!("node files: {}\n", escape(&kept.path.display().to_string()));
+    text.extend(kept.files.iter().map(|path| format!("  {}\n", escape(path))));
+    text.extend(kept.sha256.map(|digest| format!("node files sha256: {digest}\n")));
+    text
+}

@@ -1,0 +1,51 @@
+//! Shows and writes the node files of a backup.
+
+use anyhow::Result;
+use etcdsnap_engine::jobs::node_files::{Change, Placement};
+use serde_json::json;
+
+use super::{Console, host, systemd};
+use crate::exit::Answer;
+
+pub(super) const INTENT: &str =
+    "write the node files, set aside those that it replaces, and enable kubelet.service";
+
+pub(super) fn show(console: Console<'_>, placement: &Placement<'_>) {
+    for step in placement.steps() {
+        let lead = match step.change {
+            Change::Keep => "  keep      ",
+            Change::Create => "  create    ",
+            Change::Adjust => "  set mode  ",
+            _ => "  replace   ",
+        };
+        console.say(lead, &step.path.to_string_lossy());
+    }
+}
+
+pub(super) fn place(console: Console<'_>, placement: &Placement<'_>) -> Result<String> {
+    for path in placement.execute()? {
+        console.say("set aside: ", &path.to_string_lossy());
+    }
+    systemd::enable("kubelet")?;
+    Ok("wrote the node files".to_owned())
+}
+
+/// Writes the files, and holds the kubelet, which would found an empty cluster with them.
+pub fn place_only(console: Console<'_>, placement: &Placement<'_>) -> Result<Answer> {
+    let _lock = host::enter(!console.is_dry_run)?;
+    systemd::require("kubelet")?;
+    show(console, placement);
+    console.say("plan: ", &format!("stop kubelet.service, also for the next boot; {INTENT}"));
+    let text = if console.is_dry_run {
+        "dry run: nothing was changed\n"
+    } else {
+        console.ask()?;
+        systemd::hold("kubelet")?;
+        systemd::stop("kubelet")?;
+        place(console, placement)?;
+        "WRITTEN: the kubelet stays stopped until `etcdsnap restore BACKUP --apply`\n"
+    };
+    console
+        .answer(text, &json!({ "dryRun": console.is_dry_run, "nodeFiles": placement.steps() }))?;
+    Ok(Answer::sound(""))
+}

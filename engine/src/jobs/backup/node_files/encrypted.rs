@@ -1,0 +1,66 @@
+//! Names the keys with which an API server has encrypted objects.
+
+use std::collections::BTreeSet;
+
+use rayon::prelude::*;
+
+use crate::{
+    base::finding::{Code, Finding, Place, listed},
+    base::progress::Progress,
+    formats::bolt::Bucket,
+    jobs::Input,
+    keyspace::mvcc::{Record, ValueForm, abridged::Value},
+    keyspace::schema::{Store, bucket},
+    kubernetes::kube::Encrypted,
+};
+
+const NAMED: usize = 8;
+
+/// The value in `field` if it is at hand, or else what an outline has noted: the start of an encrypted value, and nothing of another.
+/// `None` if the outline has other notes.
+pub(super) fn start_of<'f>(input: &Input, form: ValueForm, field: &'f [u8]) -> Option<&'f [u8]> {
+    match form.value(field) {
+        Value::Bytes(bytes) => Some(bytes),
+        Value::Located(it) => input.outline()?.wanted.note.is_none().then_some(it.note),
+    }
+}
+
+/// The note for a verified store with encrypted objects, whose backup has no node files.
+pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> Option<Finding> {
+    let db = input.db().ok()?;
+    let (form, records) = (ValueForm::of(&db), Store::new(db).bucket(bucket::KEY).ok()??);
+    if form == ValueForm::Bytes && !has_objects(&records) {
+        return None;
+    }
+    let key = |value: &[u8]| {
+        Encrypted::parse(value).map(|it| (it.provider.to_owned(), it.key.to_owned()))
+    };
+    let parts = records.subtrees(64).into_par_iter().filter(|_| !progress.interrupted());
+    let keys = parts.flat_map_iter(|part| {
+        let (mut keys, mut unread) = (BTreeSet::new(), Vec::new());
+        for record in part.items().map_while(|item| Record::decode(&item.ok()?).ok()) {
+            match start_of(input, form, record.kv.value) {
+                Some(start) => keys.extend(key(start)),
+                None => unread.push(record.kv),
+            }
+        }
+        if !unread.is_empty() {
+            let read = input.values().records(&unread, progress, |kv| key(kv.value));
+            keys.extend(read.into_iter().flatten().flatten());
+        }
+        keys
+    });
+    let keys: BTreeSet<(String, String)> = keys.collect();
+    let names =
+        keys.iter().map(|(provider, name)| format!("{} key {name:?}", provider.escape_debug()));
+    let message = format!("the backup lacks {}: keep the node files with it", listed(names, NAMED));
+    (!keys.is_empty()).then(|| Finding::note(Code::KeyNotKept, Place::File, message))
+}
+
+/// Whether an API server wrote one of the oldest or the newest records. This spares other stores a second pass.
+fn has_objects(records: &Bucket<'_>) -> bool {
+    const SAMPLE: usize = 1024;
+    let oldest = records.items().take(SAMPLE).map_while(Result::ok);
+    let mut sample = oldest.chain(records.last_items(SAMPLE).unwrap_or_default());
+    sample.any(|item| Record::decode(&item).is_ok_and(|it| it.kv.value.starts_with(b"k8s")))
+}

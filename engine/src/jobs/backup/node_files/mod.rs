@@ -1,0 +1,21 @@
+//! The files that a kubeadm node needs besides etcd's data: its PKI, manifests, kubeconfigs and settings.
+//!
+//! `collect` takes them from a node, `pair` keeps them in an encrypted tar beside a backup, and `place` gives them to another
+//! machine. `fit` compares them with a store. They stay in memory on their way. Start at [`NodeFiles`].
+
+mod collect;
+mod encrypted;
+mod files;
+mod fit;
+#[cfg_attr(not(all(feature = "archives", feature = "zstd")), path = "without_tar.rs")]
+mod packed;
+mod pair;
+mod place;
+mod settings;
+
+pub(super) use encrypted::lacking_keys;
+pub use files::NodeFiles;
+pub(in crate::jobs) use fit::Keys;
+pub use pair::Kept;
+pub(super) use pair::{check, is_beside, keep, require_output};
+pub use place::{Change, Placement, Step};

@@ -1,0 +1,227 @@
+//! Writes, reads and verifies the encrypted tar beside a backup.
+
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::SystemTime,
+};
+
+use serde::Serialize;
+
+use super::{
+    Keys, NodeFiles,
+    files::{MOST_BYTES, refused},
+    packed,
+};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, counted},
+    base::progress::Progress,
+    error::{Error, Hint},
+    input::archive::{self, Unpacking, is_url},
+    input::{container::ReadAt, shelf::node_files_of},
+    jobs::{
+        Input, Output,
+        backup::save::{Options, Order},
+        reading::{input::of_archive, json},
+        writing::{file_target, new_object, write_small},
+    },
+    keyspace::snapshot::Digest,
+};
+
+const UNENCRYPTED: &str =
+    "node files are the keys to the cluster, so they need a recipient or a passphrase";
+
+/// The node files that were saved with a snapshot, or would be.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Kept {
+    /// The path or URL of the tar.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// SHA-256 of the tar as it is stored; `None` if it was not written.
+    pub sha256: Option<Digest>,
+    /// The paths of its files and links on the node.
+    pub files: Vec<String>,
+    /// Why there is no tar. The snapshot is whole, but the caller must fail, and prune nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+/// Refuses an output beside which the node files of `options` cannot lie.
+pub(in crate::jobs) fn require_output(output: &Output, options: &Options) -> Result<(), Error> {
+    match options.node_files {
+        Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
+        Some(_) if output.file.is_none() && !is_url(&output.path) => Err(refused(
+            &output.path,
+            "node files cannot lie beside a stream: name a file, a folder or a bucket",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Saves the files of the node at `root` beside the snapshot of `input`, if they fit. Adds warnings to `findings`.
+pub(in crate::jobs) fn keep(
+    root: &Path,
+    order: &Order<'_>,
+    input: &Input,
+    findings: &mut Vec<Finding>,
+) -> Kept {
+    let path = node_files_of(&order.outlet.output.path);
+    let mut attempt = || -> Result<Kept, Error> {
+        let files = NodeFiles::collect(root)?;
+        let found = files.findings(Some(input), order.progress)?;
+        if let Some(misfit) = found.iter().find(|it| it.severity == Severity::Damage) {
+            return Err(refused(&path, &misfit.message));
+        }
+        findings.extend(found);
+        Ok(Kept {
+            path: path.clone(),
+            sha256: (!order.options.dry_run).then(|| files.write(&path, order)).transpose()?,
+            files: files.paths().map(|path| path.display().to_string()).collect(),
+            problem: None,
+        })
+    };
+    attempt().unwrap_or_else(|error| Kept {
+        path,
+        problem: Some(format!("{error:?}")),
+        ..Kept::default()
+    })
+}
+
+/// Whether `backup` has node files.
+pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result<bool, Error> {
+    let path = node_files_of(backup);
+    if !is_url(backup) {
+        return Ok(path.symlink_metadata().is_ok());
+    }
+    match unpacking.stored(&path) {
+        // A store gives this answer about a missing object to those who may not list.
+        Err(error) if error.is_denied() => Ok(false),
+        found => Ok(found.map_err(of_archive(&path))?.is_some()),
+    }
+}
+
+/// Verifies the tar at `path`, and compares it with the store of `input`. Returns what was checked, and the findings.
+pub(in crate::jobs) fn check(
+    path: &Path,
+    input: Option<&Input>,
+    unpacking: &Unpacking,
+    progress: &dyn Progress,
+) -> Result<(String, Vec<Finding>), Error> {
+    if !packed::IS_BUILT {
+        return Ok(("not read: this build cannot open a tar".to_owned(), Vec::new()));
+    }
+    let stored = fetch(path, unpacking, progress)?;
+    let digest = Digest::of(&stored);
+    let files = match open(path, stored, unpacking) {
+        Ok(files) => files,
+        Err(error) if input.is_none() && error.next() == Some(Hint::Identity) => return Err(error),
+        // Somebody has decrypted only the backup.
+        Err(error) if matches!(error.archive(), Some(archive::Error::NoIdentity)) => {
+            let finding = Finding::warning(
+                Code::NodeFiles,
+                Place::File,
+                "the node files were not checked, because that needs their identity",
+            );
+            return Ok(("not read".to_owned(), vec![finding]));
+        }
+        Err(error) => {
+            let finding = Finding::damage(Code::NodeFiles, Place::File, format!("{error:?}"));
+            return Ok(("cannot be used".to_owned(), vec![finding]));
+        }
+    };
+    let count = counted(files.paths().count() as u64, "file", "files");
+    let compared = if input.is_some() { "compared" } else { "not compared" };
+    Ok((
+        format!("{count}, {compared} with the store; sha256 {digest}"),
+        files.findings(input, progress)?,
+    ))
+}
+
+impl NodeFiles {
+    /// Reads the node files beside `backup`, and returns them with the SHA-256 of their tar. `required` is that digest in hex.
+    ///
+    /// # Errors
+    /// If the tar is missing, damaged, incomplete or unsafe, or has another digest.
+    pub fn beside(
+        backup: &Path,
+        required: Option<&str>,
+        unpacking: &Unpacking,
+        progress: &dyn Progress,
+    ) -> Result<(Self, Digest), Error> {
+        let path = &node_files_of(backup);
+        if !is_beside(backup, unpacking)? {
+            return Err(refused(
+                path,
+                "the node files are missing or may not be read: name one backup that was saved with them, and keep both files together",
+            ));
+        }
+        let stored = fetch(path, unpacking, progress)?;
+        let digest = Digest::of(&stored);
+        if required.is_some_and(|it| !it.eq_ignore_ascii_case(&digest.to_string())) {
+            return Err(refused(
+                path,
+                format!(
+                    "its sha256 is {digest}, not the required one: it belongs to another backup, or somebody has replaced it"
+                ),
+            ));
+        }
+        Ok((open(path, stored, unpacking)?, digest))
+    }
+
+    fn write(&self, path: &Path, order: &Order<'_>) -> Result<Digest, Error> {
+        let Options { packing, reading, .. } = order.options;
+        let recipients = packing.recipients.as_ref().ok_or_else(|| refused(path, UNENCRYPTED))?;
+        let mut stored = Vec::new();
+        recipients
+            .encrypt(&mut stored, |out| out.write_all(&packed::pack(self, packing.time())?))
+            .map_err(of_archive(path))?;
+        match new_object(path, &reading.unpacking)? {
+            Some(stores) => {
+                let mut upload = stores.create(path).map_err(of_archive(path))?;
+                upload
+                    .write_all(&stored)
+                    .and_then(|()| upload.finish())
+                    .map_err(of_archive(path))?;
+            }
+            None => write_small(&file_target(&[], path, order.progress)?, &stored, 0o600)?,
+        }
+        Ok(Digest::of(&stored))
+    }
+
+    fn findings(
+        &self,
+        input: Option<&Input>,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Finding>, Error> {
+        let mut findings = match Keys::in_files(self).zip(input) {
+            Some((keys, input)) => keys.compare(input, None, progress)?,
+            None => Vec::new(),
+        };
+        let expired = self.expired(SystemTime::now().into());
+        if !expired.is_empty() {
+            let message = format!("certificates of the node have expired: {}", expired.join(", "));
+            findings.push(Finding::warning(Code::NodeCertificate, Place::File, message));
+        }
+        Ok(findings)
+    }
+}
+
+fn fetch(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
+    let file = unpacking.bytes(path, progress).map_err(of_archive(path))?;
+    file.read(0..2 * MOST_BYTES).map_err(of_archive(path))
+}
+
+fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles, Error> {
+    let stored: Arc<dyn ReadAt> = Arc::new(stored);
+    let unusable = |why: String| {
+        refused(path, format!("the node files cannot be used: {why}; take those of another backup"))
+    };
+    let decrypted = unpacking.decrypt(&stored).and_then(|plain| Ok(plain.read(0..plain.size())?));
+    let compressed = decrypted.map_err(of_archive(path)).map_err(|error| match error.kind() {
+        crate::ErrorKind::Cannot | crate::ErrorKind::Interrupted => error,
+        _ => unusable("the encrypted file is cut off or damaged".to_owned()),
+    })?;
+    packed::unpack(&compressed).and_then(|files| files.validate().map(|()| files)).map_err(unusable)
+}
