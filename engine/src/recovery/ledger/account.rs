@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
-    align::{Fit, fit},
+    align::{Fit, fit, locate},
     line::{LedgerLine, LedgerStatus, Part},
     logs::{HIGHEST, highest_named},
     parts::{Error, Holder, Input},
@@ -145,7 +145,16 @@ impl Ledger {
         if let Some(entries) = state.joined {
             let own = proof.state;
             let ends_there = entries.last().is_some_and(|last| last.index == own.index);
-            if !ends_there || fit(own, own.revision, entries)? != Fit::No {
+            if !ends_there && !own.removed.is_empty() {
+                // The lost end of the log may have a forced start, which overrides the entries that were not committed.
+                let log = proof.holders.get(state.base).and_then(|base| base.log.as_ref());
+                let shown =
+                    locate(own, entries)?.map(|(index, _)| index).max(log.map(|log| log.committed));
+                proof.learn(
+                    inputs.len(),
+                    Reach::tied(shown.unwrap_or_default().min(own.index), APPLIED),
+                );
+            } else if !ends_there || fit(own, own.revision, entries)? != Fit::No {
                 proof.learn(inputs.len(), Reach::tied(own.index, APPLIED));
             }
             return Ok(BTreeMap::new());

@@ -15,7 +15,7 @@ use rayon::prelude::*;
 
 use super::{
     asked::{Asked, Numbers},
-    outcomes::Outcomes,
+    outcomes::{Outcomes, Refused},
     writes::{digest, keeps, may_refuse},
 };
 use crate::{
@@ -396,11 +396,12 @@ impl Writes {
         Ok(outcomes)
     }
 
-    /// Names the absent keys whose puts cannot all have been `refused`: too few entries would be left for the revisions between two pins.
+    /// Names the absent keys whose puts cannot all have been `refused`: too few entries would be left for the revisions between two pins,
+    /// or the next client has read one of these revisions.
     fn vanished(
         &self,
         pins: &[Pin],
-        refused: &[(u64, Vec<u8>)],
+        refused: &[Refused],
         entries: &[LoggedEntry<'_>],
     ) -> Option<Finding> {
         let index = |pin: &Pin| {
@@ -408,16 +409,27 @@ impl Writes {
                 .and_then(|at| entries.get(at))
                 .map_or(u64::MAX, |it| it.entry.index)
         };
+        let mut later = HashMap::new();
+        let read_next: HashMap<u64, i64> = refused
+            .iter()
+            .filter_map(|it| Some((it.index, later.insert(&it.key, it.read)??)))
+            .collect();
         let needed = pins.windows(2).filter_map(|pair| {
             let [from, to] = pair else { return None };
             // The newest come first.
             let between = refused.get(
-                refused.partition_point(|it| it.0 >= index(to))
-                    ..refused.partition_point(|it| it.0 > index(from)),
+                refused.partition_point(|it| it.index >= index(to))
+                    ..refused.partition_point(|it| it.index > index(from)),
             )?;
-            (between.len() as i64 > to.refused().saturating_sub(from.refused())).then_some(between)
+            let is_read = |it: &Refused| {
+                read_next.get(&it.index).is_some_and(|read| {
+                    it.read < Some(*read) && from.revision < *read && *read < to.revision
+                })
+            };
+            let are_too_many = between.len() as i64 > to.refused().saturating_sub(from.refused());
+            Some(Vec::from_iter(between.iter().filter(|it| are_too_many || is_read(it))))
         });
-        let keys = BTreeSet::from_iter(needed.flatten().map(|(_, key)| key));
+        let keys = BTreeSet::from_iter(needed.flatten().map(|it| &it.key));
         let message = format!(
             "the db lacks keys that its log wrote, and that no entry deletes: {}",
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)

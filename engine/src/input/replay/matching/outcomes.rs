@@ -63,9 +63,19 @@ pub struct Outcomes<'s, 'a> {
     old_leases: HashSet<i64>,
     /// Digests of the keys that are put with a lease.
     leased: HashSet<u64>,
+    /// Digests of the prefixes, up to the last slash, that have puts with a lease, and of those that have puts without one.
+    prefixes: (HashSet<u64>, HashSet<u64>),
     lost: Vec<Lost>,
     /// The entries that put a key which the db lacks, and nothing deletes later. A sound db has made no revision for them.
-    pub refused: Vec<(u64, Vec<u8>)>,
+    pub refused: Vec<Refused>,
+}
+
+/// A put that has left no trace.
+pub struct Refused {
+    pub index: u64,
+    pub key: Vec<u8>,
+    /// The revision of the key that its client had read.
+    pub read: Option<i64>,
 }
 
 /// A write that the db lacks.
@@ -97,6 +107,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             revoked: HashMap::new(),
             old_leases: HashSet::new(),
             leased: HashSet::new(),
+            prefixes: Default::default(),
             lost: Vec::new(),
             refused: Vec::new(),
         })
@@ -124,7 +135,8 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         if let (Some(KeyWrite::Put(put)), None) = (writes.next(), writes.next())
             && self.before(&put.key)? == Some(None)
         {
-            self.refused.push((entry.index, put.key.clone()));
+            let read = request.operations().find_map(|it| it.demands());
+            self.refused.push(Refused { index: entry.index, key: put.key.clone(), read });
         }
         let mut absent = Vec::new();
         for write in self.executed(&request, &mut absent)? {
@@ -155,8 +167,12 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         let lost = Vec::from_iter(
             self.lost.iter().filter(|it| is_admitted(it.index) && !may_have_expired(it)),
         );
-        let is_certain = lost.iter().any(|it| it.absent.is_empty() || last_old < Some(&it.index))
-            || BTreeSet::from_iter(lost.iter().map(|it| &it.name)).len() >= MANY;
+        // Kubernetes gives a lease to all keys of a kind or to none, so these keys had no old one either.
+        let (leased, plain) = &self.prefixes;
+        let are_apart = !leased.is_empty() && leased.is_disjoint(plain);
+        let is_certain =
+            lost.iter().any(|it| are_apart || it.absent.is_empty() || last_old < Some(&it.index))
+                || BTreeSet::from_iter(lost.iter().map(|it| &it.name)).len() >= MANY;
         let sorted = BTreeSet::from_iter(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
             "the db lacks at least {} that its log has, and that the server cannot have refused: {}",
@@ -237,6 +253,10 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             }
         };
         self.leased.extend((put.lease != 0 || put.ignore_lease).then(|| key_digest(&put.key)));
+        let prefixes = if put.lease == 0 { &mut self.prefixes.1 } else { &mut self.prefixes.0 };
+        prefixes.insert(key_digest(
+            put.key.rsplitn(2, |byte| *byte == b'/').nth(1).unwrap_or_default(),
+        ));
         let is_last = match self.before(&put.key)? {
             None => false,
             Some(None) => put.ignore_lease || self.revoked.contains_key(&put.lease),
@@ -366,6 +386,7 @@ mod tests {
             ("a=1 lease:7", "b=1~7 lease:7", ""),
             ("a=1", "lease:7 b=1~7 b=2?0 -lease:7", ""),
             ("a=1", "b=2?0 -lease:7", ""),
+            ("a=1", "/event/e=1~7 b=2?0 -lease:7", "b (entry 6)"),
             ("a=1~7", "-lease:7", "a (entry 5)"),
             ("a=1 user:x", "lease:7 -user:x", "lease 7 (entry 5), user x (entry 6)"),
             ("a=1 alarm", "a=1 b=1", ""),

@@ -100,11 +100,30 @@ pub(super) fn proposals(
         for mut joined in family.join(inputs.progress)? {
             let entries = std::mem::take(&mut joined.entries);
             let mut lead = lead(inputs, base, joined)?;
+            lead.unsettled.extend(stale_root(inputs, &lead).filter(|_| entries.is_empty()));
             lead.unsettled.extend(lost_writes(&lead, &entries)?);
             found.extend(Proposal::claiming(inputs, lead, Some(&entries))?);
         }
     }
     Ok(found)
+}
+
+/// If the pages of a db are intact and yet records are missing, one page is stale. It may be the root, with the leases and users.
+fn stale_root(inputs: &Inputs<'_>, lead: &Lead) -> Option<Finding> {
+    let (own, state) = (inputs.facts.get(lead.base)?, lead.facts(inputs)?.state.as_ref()?);
+    let mut damage = own.findings().iter().filter(|it| it.severity == Severity::Damage);
+    let is_stale = own.has(Code::RevisionGap)
+        && damage.all(|it| matches!(it.code, Code::RevisionGap | Code::Generation));
+    let is_confirmed = inputs
+        .facts
+        .iter()
+        .filter_map(Facts::usable)
+        .any(|it| (it.contained, it.revision) == (state.contained, state.revision));
+    let message = format!(
+        "a page of {} has earlier content, and no other input shows that its leases and users are the newest",
+        inputs.path(lead.base)
+    );
+    (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))
 }
 
 /// A stale page looks intact, so a joined state can inherit its loss. Names the writes in `entries` that show this.
