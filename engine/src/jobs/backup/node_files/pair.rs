@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::progress::Progress,
-    error::{Error, Hint},
+    error::{Error, ErrorKind, Hint},
     input::archive::{self, Unpacking, is_url},
     input::{container::ReadAt, shelf::node_files_of},
     jobs::{
@@ -220,7 +220,7 @@ fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles
     };
     let decrypted = unpacking.decrypt(&stored).and_then(|plain| Ok(plain.read(0..plain.size())?));
     let compressed = decrypted.map_err(of_archive(path)).map_err(|error| match error.kind() {
-        crate::ErrorKind::Cannot | crate::ErrorKind::Interrupted => error,
+        ErrorKind::Cannot | ErrorKind::Interrupted => error,
         _ => unusable("the encrypted file is cut off or damaged".to_owned()),
     })?;
     packed::unpack(&compressed).and_then(|files| files.validate().map(|()| files)).map_err(unusable)

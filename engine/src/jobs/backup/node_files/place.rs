@@ -14,7 +14,7 @@ use crate::{
     base::os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     base::staging::{IoError, parent, sync_directory},
     base::{finding::listed, time::Time},
-    error::{Error, Hint},
+    error::{Cause, Error, Hint},
     jobs::reading::json,
 };
 
@@ -79,7 +79,7 @@ impl NodeFiles {
                 HOMES.join(" and "),
                 listed(outside, 50)
             );
-            return Err(Error::new(crate::Cause::Option(message.into())).hint(Hint::AllowPath));
+            return Err(Error::new(Cause::Option(message.into())).hint(Hint::AllowPath));
         }
         Ok(Placement { files: self, root, steps })
     }
