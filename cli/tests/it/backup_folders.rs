@@ -32,7 +32,12 @@ fn nightly(dir: &Path, inputs: &[&str]) {
 fn the_log_continues_the_newest_backup_and_earlier_ones_are_not_read() {
     let dir = case("backup-folder-refused");
     let dir = dir.path();
-    sh(dir, &format!("truncate -s 3000 {OLDEST}; echo ok > backups/cron.log; head -c 99 {NEWEST} > backups/next.db.part"));
+    sh(
+        dir,
+        &format!(
+            "truncate -s 3000 {OLDEST}; echo ok > backups/cron.log; head -c 99 {NEWEST} > backups/next.db.part"
+        ),
+    );
     assert_eq!(said(dir, "doctor cp1 backups", 1)["verdict"], "recoverable");
     assert!(shown(dir, "recover cp1 backups --output o.db", 0).contains(&format!("took {NEWEST}")));
     assert_eq!(state(&recover(dir, "backups", 0)), (594, 160));
@@ -77,12 +82,17 @@ fn a_fallen_revision_is_a_doubt() {
     let dir = dir.path();
     sh(dir, "mv data/member.bak full");
     nightly(dir, &["full", "data", "data"]);
-    for (paths, revision, other) in
-        [("plain", 61, "plain/3.db"), ("full plain", 61, "plain/3.db"), ("data plain", 3, "plain/1.db")]
-    {
+    for (paths, revision, other) in [
+        ("plain", 61, "plain/3.db"),
+        ("full plain", 61, "plain/3.db"),
+        ("data plain", 3, "plain/1.db"),
+    ] {
         let found = said(dir, &format!("doctor {paths}"), 1);
         assert_eq!((state(&found).0, statuses(&found, other)), (revision, vec!["unknown"]));
-        assert!(found["doubt"] == true && found.to_string().contains("falls from 61 to 3"), "{found}");
+        assert!(
+            found["doubt"] == true && found.to_string().contains("falls from 61 to 3"),
+            "{found}"
+        );
         assert_eq!(arguments(&found["settle"][0]), format!("doctor {other}"));
         assert_eq!(state(&said(dir, arguments(&found["settle"][1]), 0)).0, revision);
     }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{facts::case, recover::shown};
+use crate::{facts::case, parts::sh, recover::shown};
 
 #[test]
 fn a_huge_pattern_is_refused() {
@@ -58,4 +58,15 @@ fn a_drop_in_is_followed_or_refused() {
         let told = shown(dir, "restore backup.db --manifest etcd.service --dry-run", code);
         assert!(told.contains(words), "{told}");
     }
+}
+
+#[test]
+fn a_folder_of_bombs_ends_the_search() {
+    let dir = case("find-pasted-line");
+    let dir = dir.path();
+    sh(
+        dir,
+        "mkdir all; for n in $(seq 9); do (cat backup.db; head -c 3M /dev/zero) | gzip > all/$n.db.gz; done",
+    );
+    assert!(shown(dir, "find all web --max-unpacked 2MiB", 2).contains("too many files expand"));
 }

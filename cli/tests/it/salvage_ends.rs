@@ -20,11 +20,7 @@ fn a_db_is_found_at_any_offset_in_an_image() {
     {
         fs::write(dir.join("disk.img"), [&vec![0; offset], bytes].concat()).unwrap();
         let saved = said(dir, "salvage disk.img --output o.db", 1);
-        assert_eq!(
-            [&saved["keys"]["live"], &saved["pageSize"]],
-            [2000, size],
-            "{offset}"
-        );
+        assert_eq!([&saved["keys"]["live"], &saved["pageSize"]], [2000, size], "{offset}");
     }
     assert!(shown(dir, "doctor fs.img", 2).contains("etcdsnap salvage"));
     fs::write(dir.join("none.img"), &image[..1552 * 4096]).unwrap();

@@ -56,5 +56,7 @@ pub(super) fn is_renamed(opened: &Opened) -> bool {
     let name = opened.files().and_then(|files| files.member.file_name()?.to_str());
     let suffix = name.and_then(|name| name.strip_prefix("member"));
     // Copies from several nodes have names such as `member-2`.
-    suffix.is_some_and(|it| ["bak", "back", "bkp", "old", "orig", "save"].iter().any(|word| it.contains(word)))
+    suffix.is_some_and(|it| {
+        ["bak", "back", "bkp", "old", "orig", "save"].iter().any(|word| it.contains(word))
+    })
 }

@@ -369,7 +369,9 @@ impl Seen<'_> {
     fn restore(&self, cause: &str) -> Advice {
         if let Some(dir) = self.host.node.renamed_member() {
             let dir = dir.to_string_lossy();
-            let cause = format!("{cause}; {dir} may be its data. If other members still run, give one to `doctor --endpoints` instead");
+            let cause = format!(
+                "{cause}; {dir} may be its data. If other members still run, give one to `doctor --endpoints` instead"
+            );
             return advise("no-data", cause, self.host.command(["restore", &dir, "--apply"]));
         }
         let cause = format!(

@@ -95,10 +95,9 @@ impl<'h> Seen<'h> {
         (options.reading, options.release) = (host.reading.clone(), args.for_etcd.or(node.release));
         options.quota_bytes = args.evidence.quota_backend_bytes.or(Some(node.quota_bytes));
         // Without `member`, a snapshot in the data dir would pass for the node's data.
-        let paths = [if node.member_dir().exists() { node.data_dir.clone() } else { node.member_dir() }];
-        let examine = || {
-            doctor_with(&paths, &options, &context.ui, &Told(context))
-        };
+        let paths =
+            [if node.member_dir().exists() { node.data_dir.clone() } else { node.member_dir() }];
+        let examine = || doctor_with(&paths, &options, &context.ui, &Told(context));
         let files = patiently(examine, etcdsnap_engine::Error::has_moved);
         let files = match files {
             Err(_) if !data.has_db && !data.has_log => Err("there are none".to_owned()),

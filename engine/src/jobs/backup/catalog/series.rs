@@ -1,6 +1,6 @@
 //! Groups the backups of a shelf by their cluster and by the job that wrote them.
 
-use super::{Item, Origin, Role};
+use super::{Bombs, Item, Origin, Role};
 use crate::{
     base::ids::ClusterId,
     base::progress::{Progress, Silent},
@@ -26,7 +26,7 @@ pub(in crate::jobs) struct Known<'i> {
 }
 
 impl<'i> Known<'i> {
-    fn of((place, item): (usize, &'i Item), reading: &member::Options) -> Self {
+    fn of((place, item): (usize, &'i Item), reading: &member::Options, bombs: &mut Bombs) -> Self {
         let path = &item.file.path;
         if let Ok(Some(stated)) =
             ask_container(path, reading, &Silent, |_, facts, _| Ok(Some(facts.clone())))
@@ -44,9 +44,12 @@ impl<'i> Known<'i> {
             head.is_some_and(|head| is_database(&head)) && !matches!(reading.access, Access::Read)
         };
         let is_cheap = item.role == Role::Backup
+            && !bombs.are_too_many()
             && is_local(path)
             && (item.file.bytes <= SMALL || is_mapped());
-        let origin = is_cheap.then(|| Origin::read(item, reading, &Silent).ok()).flatten();
+        let origin = is_cheap
+            .then(|| Origin::read(item, reading, &Silent).inspect_err(|it| bombs.count(it)).ok())
+            .flatten();
         let name = Name::of(path);
         let origin =
             origin.unwrap_or(Origin { revision: name.map(|it| it.revision), ..Origin::default() });
@@ -65,7 +68,9 @@ pub(in crate::jobs) fn series<'i>(
     progress: &dyn Progress,
 ) -> Vec<Series<'i>> {
     let items = items.take_while(|_| !progress.interrupted());
-    let mut known: Vec<Known<'i>> = items.map(|item| Known::of(item, reading)).collect();
+    let mut bombs = Bombs::default();
+    let mut known: Vec<Known<'i>> =
+        items.map(|item| Known::of(item, reading, &mut bombs)).collect();
     // A copy can give all files the same time.
     known.sort_by_key(|one| {
         std::cmp::Reverse((one.time.whole(), one.origin.revision.unwrap_or(i64::MAX), one.place))

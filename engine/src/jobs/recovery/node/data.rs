@@ -1,17 +1,24 @@
 //! What a node holds: its cluster, its revision and the other voters, also while etcd writes and if the db is damaged.
 
-use std::{collections::BTreeSet, path::{Path, PathBuf}};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
 use super::{Node, settings::DEFAULT_PEER_URL};
 use crate::{
     base::ids::{ClusterId, MemberId},
-    base::{limits::Limits, progress::{Progress, Silent}, source::Source},
+    base::{
+        limits::Limits,
+        progress::{Progress, Silent},
+        source::Source,
+    },
     error::{Error, ErrorKind},
-    input::datadir::{self, MemberFiles},
     input::archive::Unpacking,
- input::inventory::{EntryKind, Inventory},
+    input::datadir::{self, MemberFiles},
+    input::inventory::{EntryKind, Inventory},
     input::member::Options,
     jobs::{
         Input, KeyName, ask_about_few,

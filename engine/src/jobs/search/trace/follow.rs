@@ -15,6 +15,7 @@ use crate::{
     input::member::{self, Unpack},
     jobs::{
         Answered, Input, KeyName, ask,
+        backup::catalog::Bombs,
         find::{Unopened, strays},
         kube_history::ObjectName,
     },
@@ -141,12 +142,21 @@ impl<V: Content, T> Follower<'_, V, T> {
     fn pass(&mut self, numbers: &BTreeMap<usize, usize>) -> Result<Traced<T>, Error> {
         let shelf = self.shelf;
         let (mut backups, mut clusters) = (Vec::new(), BTreeMap::new());
+        let mut bombs = Bombs::default();
         for (at, (time, item)) in shelf.items.iter().enumerate() {
             let path = &item.deltas().last().unwrap_or(&item.file).path;
             let mut backup = Backup::unread(path.clone(), Some(*time));
             if let Some(&number) = numbers.get(&at) {
                 let cluster = clusters.entry(number).or_insert_with(|| Cluster::new(number));
                 let answered = (self.read)(&item.file.path, &item.reading(&shelf.options.reading));
+                let answered = match answered.inspect_err(|error| bombs.count(error)) {
+                    Err(error) if bombs.are_too_many() => {
+                        return Err(error.while_doing(
+                            "the search ends, because too many files expand beyond their limit",
+                        ));
+                    }
+                    answered => answered,
+                };
                 match whole(answered.and_then(|it| self.check(at, it, cluster)))? {
                     Ok(mut state) => {
                         (backup.revision, backup.cluster) = (Some(state.revision), Some(number));

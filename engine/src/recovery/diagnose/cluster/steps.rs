@@ -253,8 +253,11 @@ fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
             continue;
         }
         let folder = stray.path.parent().filter(|dir| Some(*dir) != one.wal_dir.as_deref());
-        if let Some(folder) = folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string()))) {
-            let why = format!("{} has entries that the member lacks: check that log", folder.display());
+        if let Some(folder) =
+            folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string())))
+        {
+            let why =
+                format!("{} has entries that the member lacks: check that log", folder.display());
             let check = step(why, doctor(one.path.clone(), Some(folder.to_owned())));
             steps.extend(Some(check).filter(|it| !steps.contains(it)));
             continue;
@@ -265,7 +268,9 @@ fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
         // The files of an archive cannot be moved.
         let within = within.filter(|(dir, _)| dir.is_dir());
         let (Some(name), Some((dir, inside))) = (name, within) else { continue };
-        let Some(Ok(wal_dir)) = one.wal_dir.as_ref().map(|it| it.strip_prefix(dir)) else { continue };
+        let Some(Ok(wal_dir)) = one.wal_dir.as_ref().map(|it| it.strip_prefix(dir)) else {
+            continue;
+        };
         let mut copy = dir.clone().into_os_string();
         copy.push(".whole");
         let copy = PathBuf::from(copy);
