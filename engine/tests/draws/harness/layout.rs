@@ -56,8 +56,8 @@ pub fn rearranged<'l>(life: &'l Life, mut host: Drawn<'l>, rng: &mut Rng) -> Vec
     match (input.kind, rng.u32(..5)) {
         (Kind::Dir, 0) => {
             let part = part(input, rng);
-            host.layout.moved =
-                Some((input.path.join(&part), input.path.join(other_name(&part, rng))));
+            let new = unused(input, input.path.join(other_name(&part, rng)));
+            host.layout.moved = Some((input.path.join(&part), new));
         }
         (Kind::Dir, 1 | 2) => copy = Some(copy_into(life, input, rng)),
         _ => {}
@@ -90,12 +90,20 @@ fn other_name(part: &str, rng: &mut Rng) -> String {
     }
 }
 
+/// A server may have taken the name `*.broken` already.
+fn unused(dir: &Input, mut path: PathBuf) -> PathBuf {
+    if dir.files.contains_key(&path) {
+        path.as_mut_os_string().push(".1");
+    }
+    path
+}
+
 /// A backup or a part of a dir, from shortly before or after `host`.
 fn copy_into<'l>(life: &'l Life, host: &Input, rng: &mut Rng) -> Drawn<'l> {
     let at = life.inputs.iter().position(|it| it.path == host.path).unwrap();
     let near = life.inputs.iter().skip(at.saturating_sub(6)).take(13);
     let source = rng.choice(Vec::from_iter(near.filter(|it| it.kind != Kind::Archive))).unwrap();
-    let (old, mut new) = if source.kind == Kind::Dir {
+    let (old, new) = if source.kind == Kind::Dir {
         let part = part(source, rng);
         (source.path.join(&part), host.path.join(other_name(&part, rng)))
     } else {
@@ -103,12 +111,10 @@ fn copy_into<'l>(life: &'l Life, host: &Input, rng: &mut Rng) -> Drawn<'l> {
         let name = if source.kind == Kind::Compressed { "backup.db.zst" } else { "backup.db" };
         (source.path.clone(), host.path.join(format!("{folder}{name}")))
     };
-    if host.files.contains_key(&new) {
-        new.as_mut_os_string().push(".1");
-    }
     let mut copy = Drawn::sound(source);
     copy.files.to_mut().retain(|path, _| path.starts_with(&old));
-    copy.layout = Layout { moved: Some((old, new)), is_copy: true, ..Layout::default() };
+    copy.layout =
+        Layout { moved: Some((old, unused(host, new))), is_copy: true, ..Layout::default() };
     copy
 }
 
