@@ -6,8 +6,11 @@
 use std::collections::BTreeMap;
 
 use super::{
+    contents::Contents,
     inputs::{Disagreement, Inputs},
     route::{Conflict, compare},
+    states::States,
+    survey::Survey,
 };
 use crate::{
     base::finding::{self, Code, Finding, Place},
@@ -52,6 +55,19 @@ pub(super) fn cross_check(inputs: &mut Inputs<'_>) -> Result<(), AgainstError> {
     doubts.retain(|it| inputs.facts.get(it.old).is_some_and(|old| old.state.is_some()));
     inputs.disagreements = doubts;
     Ok(())
+}
+
+/// Compares the members as they were before some were marked as damaged, so that the answer still lists their differences. Returns
+/// `None` unless that comparison blames the same members.
+pub(super) fn unmarked_contents(inputs: &Inputs<'_>) -> Result<Option<Contents>, AgainstError> {
+    if inputs.lost_writes.is_empty() {
+        return Ok(None);
+    }
+    let unmarked = Inputs::new(inputs.examined, inputs.given, inputs.progress);
+    let contents = States::default().contents(&unmarked, &Survey::new(&unmarked.facts))?;
+    let is_sound = |place: &usize| inputs.facts.get(*place).is_some_and(|one| one.state.is_some());
+    let agrees = contents.right().is_some_and(|right| right.iter().all(is_sound));
+    Ok(agrees.then_some(contents))
 }
 
 struct Search<'s> {

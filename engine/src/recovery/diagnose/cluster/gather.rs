@@ -4,7 +4,7 @@ use super::{
     answer::Answer,
     check::check,
     choose::best,
-    cross_check::cross_check,
+    cross_check::{cross_check, unmarked_contents},
     distribution::Distribution,
     examined::Examined,
     gathered::Gathered,
@@ -72,10 +72,11 @@ pub(crate) fn recovered(
         facts.map_err(member::Error::from)?,
         paired.map(noted).transpose().map_err(member::Error::from)?,
     );
+    let unmarked = unmarked_contents(&inputs)?.filter(|_| best.chosen.is_some());
     let gathered = Gathered {
         facts: &facts,
         survey: &best.survey,
-        contents: &best.contents,
+        contents: unmarked.as_ref().unwrap_or(&best.contents),
         alone: &checked.alone,
         paired: paired.as_ref(),
         files: &best.files,

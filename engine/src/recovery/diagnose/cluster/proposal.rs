@@ -52,7 +52,7 @@ impl Proposal {
             // Otherwise the ledger has its own word on the older db, or that has another history.
             let is_passed = ledger.lines.iter().any(|it| {
                 it.place == doubt.old
-                    && it.part != "log"
+                    && it.kind != ledger::Part::Log
                     && it.is_tied
                     && !it.is_open()
                     && !it.is_outvoted
