@@ -45,14 +45,14 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
     assert!(told.contains("empty (0 bytes)") && told.contains("nothing but zeros"), "{told}");
 
     let newest_sound = listed["backups"][1]["path"].as_str().unwrap();
-    for (command, rest) in [("restore", " --data-dir new"), ("doctor", "")] {
-        let told = shown(dir, &format!("{command} snapshots{rest}"), 2);
-        assert!(told.contains("newer, but unusable"), "{told}");
-        assert!(
-            told.ends_with(&format!("next: etcdsnap {command} {newest_sound}{rest}\n")),
-            "{told}"
-        );
-    }
+    let told = shown(dir, "restore snapshots --data-dir new", 2);
+    assert!(told.contains("newer, but unusable"), "{told}");
+    assert!(
+        told.ends_with(&format!("next: etcdsnap restore {newest_sound} --data-dir new\n")),
+        "{told}"
+    );
+    let found = said(dir, "doctor snapshots", 1);
+    assert!(found["recoverFrom"] == newest_sound && found["doubt"] == true, "{found}");
 }
 
 #[test]

@@ -117,13 +117,13 @@ impl Strays<'_> {
                     "it cannot be used, but the state has gone past the revision that it states";
                 ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
             }
-            SiblingRole::Unusable(Stated { revision: Some(revision), .. })
-                if !entry.may_hold_data() =>
+            // A blank file still shows that the cluster ran on. Only a log can have the writes of that time.
+            SiblingRole::Unusable(Stated { revision, .. })
+                if !entry.may_hold_data()
+                    && (revision.is_some() || self.proof.own_log().next().is_none()) =>
             {
-                ledger.saw(*revision);
-                let why = format!(
-                    "it is empty, but its name shows that the cluster reached revision {revision}"
-                );
+                ledger.saw(revision.unwrap_or_default());
+                let why = "it should be a later backup, but nothing in it can be read";
                 ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
             }
             _ => self.entry(ledger, entry)?,
