@@ -25,7 +25,7 @@ use crate::{
     },
     keyspace::snapshot::{self, Check, Verification},
     recovery::diagnose::stray_warnings,
-    recovery::diagnose::{log_findings, spoiled},
+    recovery::diagnose::{log_findings, logical_damage},
 };
 
 /// The name of the check of the tar beside a backup.
@@ -270,7 +270,7 @@ fn against(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<(String, Vec<Finding>)>, Error> {
-    let Some(against) = spoiled(input, reading, progress)? else { return Ok(None) };
+    let Some(against) = logical_damage(input, reading, progress)? else { return Ok(None) };
     let detail = if against.findings.iter().any(|it| it.code == Code::StrayData) {
         "a part of the log was set aside, and the state lacks its entries"
     } else if against.is_whole {

@@ -23,7 +23,7 @@ use crate::{
     keyspace::mvcc::{self, KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
     keyspace::snapshot,
-    recovery::diagnose::{cluster::Again, spoiled},
+    recovery::diagnose::{cluster::Again, logical_damage},
 };
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
@@ -300,8 +300,9 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         self.require_whole()?;
-        let mut findings =
-            spoiled(self, reading, progress)?.map(|against| against.findings).unwrap_or_default();
+        let mut findings = logical_damage(self, reading, progress)?
+            .map(|against| against.findings)
+            .unwrap_or_default();
         findings.retain(|finding| finding.severity == Severity::Damage);
         if findings.is_empty() {
             return Ok(());

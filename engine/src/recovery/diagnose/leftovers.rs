@@ -123,7 +123,7 @@ pub(super) fn unjudged(
     Ok(opened.inventory(progress)?.into_iter().filter_map(finding).collect())
 }
 
-/// The warnings about stray data for the jobs that have no ledger. `spoiled` has those that are damage.
+/// The warnings about stray data for the jobs that have no ledger. `logical_damage` has those that are damage.
 pub(crate) fn stray_warnings(
     opened: &Opened,
     access: Access,

@@ -13,6 +13,7 @@ mod deprecated;
 mod founded;
 mod in_the_way;
 mod leftovers;
+mod logical_damage;
 mod machine;
 mod member;
 mod membership;
@@ -20,7 +21,6 @@ mod proven;
 mod records;
 mod replayed;
 mod shown;
-mod spoiled;
 mod versions;
 
 pub use against::{Against, AgainstError, against_log};
@@ -28,10 +28,10 @@ pub use compare::{Difference, compare};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Outcome;
 pub(crate) use leftovers::stray_warnings;
+pub(crate) use logical_damage::logical_damage;
 pub use member::{Evidence, diagnose, log_findings};
 pub(crate) use records::fingerprint;
 pub use shown::shown_findings;
-pub(crate) use spoiled::spoiled;
 pub use versions::downgrade;
 
 use std::path::PathBuf;

@@ -5,13 +5,13 @@ use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 use super::{
     align::{Fit, fit, locate},
     line::{LedgerLine, LedgerStatus, Part},
+    log_entries::LogEntries,
     logs::{HIGHEST, highest_named},
-    parts::{Error, Holder, Input},
-    proof::{Joint, Proof, Reach},
+    parts::{DbAndLog, Error, Input},
+    proof::{Proof, Reach, Splice},
     remains::Remains,
     stored::Stored,
     strays::Strays,
-    trail::Trail,
 };
 use crate::{
     base::progress::Progress,
@@ -26,7 +26,7 @@ pub struct State<'s> {
     /// Index of the input whose db it begins with.
     pub base: usize,
     /// The logs of other inputs that were applied, in order.
-    pub joints: &'s [Joint],
+    pub splices: &'s [Splice],
     /// Whether the caller says that the cluster was restored from that db.
     pub is_vouched: bool,
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every input needs evidence.
@@ -71,14 +71,14 @@ impl Ledger {
         };
         let files: Vec<_> = inputs.iter().map(file).collect::<Result<_, _>>()?;
         let holders = inputs.iter().zip(&runs).enumerate();
-        let holders = holders.map(|(place, (input, run))| Holder::of(place, input, run.as_ref()));
-        let mut holders: Vec<Holder<'_>> = holders.collect::<Result<_, _>>()?;
+        let holders = holders.map(|(place, (input, run))| DbAndLog::of(place, input, run.as_ref()));
+        let mut holders: Vec<DbAndLog<'_>> = holders.collect::<Result<_, _>>()?;
         for (holder, file) in holders.iter_mut().zip(&files) {
             holder.remains = file.as_ref().map(|it| it.bytes()).or(holder.remains);
         }
         holders.extend(state.joined.map(|entries| {
-            let log = Some(Trail { entries: entries.to_vec(), ..Trail::default() });
-            Holder { place: inputs.len(), log, ..Holder::default() }
+            let log = Some(LogEntries { entries: entries.to_vec(), ..LogEntries::default() });
+            DbAndLog { place: inputs.len(), log, ..DbAndLog::default() }
         }));
         let stored = Stored::of(state.opened)?;
         let is_from_log = state.opened.report().is_some_and(|report| report.base == Base::Empty)
@@ -96,7 +96,7 @@ impl Ledger {
         };
         let mut ledger = Self { highest: stored.revision, ..Self::default() };
 
-        let mut doubts = ledger.joints(&mut proof, state, inputs)?;
+        let mut doubts = ledger.splices(&mut proof, state, inputs)?;
         let mut dbs = dbs(&mut proof, state)?;
         for (holder, input) in holders.iter().zip(inputs) {
             let from = ledger.lines.len();
@@ -135,7 +135,7 @@ impl Ledger {
     }
 
     /// Learns the entries that were applied, and returns the lines of the logs that are not shown to fit.
-    fn joints(
+    fn splices(
         &mut self,
         proof: &mut Proof<'_, '_>,
         state: &State<'_>,
@@ -161,60 +161,60 @@ impl Ledger {
         }
         let holders = proof.holders;
         let base = inputs.get(state.base).and_then(|input| input.opened.ok());
-        let own = base.and_then(|base| Joint::of(state.base, base));
+        let own = base.and_then(|base| Splice::of(state.base, base));
         // The caller may have given a file together with a log.
         let lent = own.filter(|_| base.is_some_and(|base| base.located().member.is_none()));
         if lent.is_none() && holders.get(state.base).is_some_and(|base| base.is_replayed) {
-            let to = state.joints.first().map_or(proof.state.index, |first| first.after);
-            let is_restore = |joint: &Joint| {
-                holders.get(joint.place).and_then(|it| it.log.as_ref()?.restored)
-                    == Some(joint.after)
+            let to = state.splices.first().map_or(proof.state.index, |first| first.after);
+            let is_restore = |splice: &Splice| {
+                holders.get(splice.place).and_then(|it| it.log.as_ref()?.restored)
+                    == Some(splice.after)
             };
-            if !state.joints.first().is_some_and(is_restore) {
+            if !state.splices.first().is_some_and(is_restore) {
                 proof.learn(state.base, Reach::tied(to, APPLIED));
             }
         }
         let backup =
             holders.get(state.base).and_then(|base| base.db.as_ref()).filter(|_| lent.is_none());
         let mut doubts = BTreeMap::new();
-        for joint in lent.iter().chain(state.joints) {
-            let Some(log) = holders.get(joint.place).and_then(|it| it.log.as_ref()) else {
+        for splice in lent.iter().chain(state.splices) {
+            let Some(log) = holders.get(splice.place).and_then(|it| it.log.as_ref()) else {
                 continue;
             };
-            let mut fit = proof.joins(log, *joint, backup, state.is_vouched)?;
+            let mut fit = proof.joins(log, *splice, backup, state.is_vouched)?;
             // Any backup gives the same revisions with a bump that was fitted to it.
-            let is_unraised = backup.is_some_and(|db| db.revision == joint.revision);
+            let is_unraised = backup.is_some_and(|db| db.revision == splice.revision);
             let damaged = holders
-                .get(joint.place)
+                .get(splice.place)
                 .and_then(|it| it.remains)
                 .filter(|_| fit == Fit::Open && is_unraised);
             if damaged
                 .map(|bytes| Remains::read(proof, bytes))
                 .transpose()?
-                .is_some_and(|it| it.confirms(joint.revision))
+                .is_some_and(|it| it.confirms(splice.revision))
             {
                 fit = Fit::Yes;
             }
             let reason = match fit {
                 Fit::Yes => None,
                 Fit::No => Some("they were applied to a db of another history"),
-                Fit::Open if log.restored == Some(joint.after) => Some(
+                Fit::Open if log.restored == Some(splice.after) => Some(
                     "a restore began this log, and no entry shows that it used this backup. If it did, say so by giving the bump of that restore",
                 ),
                 Fit::Open => {
                     Some("they were applied, but nothing shows that they continue this db")
                 }
             };
-            let entries = (joint.after < joint.to).then(|| (joint.after + 1, joint.to));
+            let entries = (splice.after < splice.to).then(|| (splice.after + 1, splice.to));
             doubts.extend(reason.map(|reason| {
-                (joint.place, LedgerLine { entries, is_tied: true, ..LedgerLine::unknown(reason) })
+                (splice.place, LedgerLine { entries, is_tied: true, ..LedgerLine::unknown(reason) })
             }));
             self.is_misjoined |= fit == Fit::No;
             self.is_unbounded |= fit != Fit::Yes;
             if fit != Fit::Yes || log.restored.is_some() {
                 self.saw(highest_named(log));
             }
-            proof.learn(joint.place, Reach::tied(joint.to, APPLIED));
+            proof.learn(splice.place, Reach::tied(splice.to, APPLIED));
         }
         Ok(doubts)
     }
@@ -223,7 +223,7 @@ impl Ledger {
     pub(super) fn holder(
         &mut self,
         proof: &Proof<'_, '_>,
-        holder: &Holder<'_>,
+        holder: &DbAndLog<'_>,
         known: Known,
     ) -> Result<bool, Error> {
         let Known { mut db, log: doubt, mut reach } = known;

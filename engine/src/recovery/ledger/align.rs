@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    log_entries::{is_forced, request},
     stored::Stored,
-    trail::{is_forced, request},
 };
 use crate::{
     formats::pb::{

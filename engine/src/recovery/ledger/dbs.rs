@@ -7,7 +7,7 @@ use super::{
     forward::Followed,
     leaves::is_overwritten,
     line::{LedgerLine, LedgerStatus},
-    parts::Holder,
+    parts::DbAndLog,
     proof::{Proof, Reach, explain},
     records::{Compared, source},
     stored::Stored,
@@ -26,7 +26,7 @@ impl Proof<'_, '_> {
     /// The line of the db of `holder`, and how far the state has its log: at least up to `reach`.
     pub fn db(
         &self,
-        holder: &Holder<'_>,
+        holder: &DbAndLog<'_>,
         db: &Stored<'_>,
         reach: Option<Reach>,
     ) -> Result<(LedgerLine, Option<Reach>), Error> {
@@ -49,7 +49,7 @@ impl Proof<'_, '_> {
 
     fn db_at(
         &self,
-        holder: &Holder<'_>,
+        holder: &DbAndLog<'_>,
         db: &Stored<'_>,
         at: (u64, i64),
         reach: Option<Reach>,
@@ -112,7 +112,7 @@ enum ByEntries {
 #[derive(Clone, Copy)]
 struct Pair<'p> {
     proof: &'p Proof<'p, 'p>,
-    holder: &'p Holder<'p>,
+    holder: &'p DbAndLog<'p>,
     old: &'p Stored<'p>,
     at: (u64, i64),
     new: &'p Stored<'p>,

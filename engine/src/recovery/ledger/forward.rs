@@ -10,10 +10,10 @@ use std::{
 
 use super::{
     align::deletes,
+    log_entries::request,
     records::each_live,
     stored::Stored,
     subjects::{self, Subject},
-    trail::request,
 };
 use crate::{
     base::{crc32c::crc32c, progress::Progress},

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     account::{Known, Ledger},
     line::{LedgerLine, LedgerStatus, Origin, Part},
-    parts::{Error, Holder, Input},
+    parts::{DbAndLog, Error, Input},
     proof::Proof,
     remains::Remains,
     stored::Stored,
@@ -84,7 +84,7 @@ impl Ledger {
     pub(super) fn lost_commit(
         &mut self,
         proof: &Proof<'_, '_>,
-        holder: &Holder<'_>,
+        holder: &DbAndLog<'_>,
         opened: &Opened,
         options: &Options,
     ) -> Result<(), Error> {
@@ -117,7 +117,7 @@ impl Ledger {
         run: Option<&RunLog>,
         options: &Options,
     ) -> Result<bool, Error> {
-        let is_whole = Holder::of(0, input, run).and_then(|holder| {
+        let is_whole = DbAndLog::of(0, input, run).and_then(|holder| {
             let reach = holder.log.as_ref().and_then(|log| proof.shared(log));
             let (db, by_db) =
                 holder.db.as_ref().map(|db| proof.db(&holder, db, reach)).transpose()?.unzip();

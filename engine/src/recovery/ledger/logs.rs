@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     align::{Fit, deletes, fit, locate},
     line::{LedgerLine, LedgerStatus},
-    parts::Holder,
+    log_entries::{self, LogEntries, is_forced, request},
+    parts::DbAndLog,
     proof::{Proof, Reach, compared},
     subjects::{self, is_write},
-    trail::{self, Trail, is_forced, request},
 };
 use crate::{
     formats::pb::{requestpb::KeyWrite, wire::EntryRef},
@@ -21,7 +21,7 @@ pub const HIGHEST: i64 = 1 << 53;
 const ALIGNED: &str = "its last writes are revisions of the state, in their order";
 
 /// The highest revision that a client has named in a compare or a compaction.
-pub fn highest_named(log: &Trail<'_>) -> i64 {
+pub fn highest_named(log: &LogEntries<'_>) -> i64 {
     let named = log.entries.iter().filter_map(request).filter_map(|request| {
         let compacted = request.compaction.as_ref().map(|it| it.revision);
         compared(&request).map(|(named, _)| named).chain(compacted).filter(|it| *it < HIGHEST).max()
@@ -46,15 +46,15 @@ impl Proof<'_, '_> {
     }
 
     /// Whether the log of `holder` has every entry from `reach` to `index`, and none of them would change the state.
-    pub fn lacks_only_idle(&self, holder: &Holder<'_>, reach: Reach, index: u64) -> bool {
+    pub fn lacks_only_idle(&self, holder: &DbAndLog<'_>, reach: Reach, index: u64) -> bool {
         holder.log.as_ref().is_some_and(|log| {
-            let rest = trail::split(log.after(reach.index), index).0;
+            let rest = log_entries::split(log.after(reach.index), index).0;
             rest.len() as u64 == index.saturating_sub(reach.index) && self.are_idle(rest)
         })
     }
 
     /// Whether the member of `log` can have led the state's cluster through the entry `index`.
-    fn may_have(&self, log: &Trail<'_>, index: u64) -> bool {
+    fn may_have(&self, log: &LogEntries<'_>, index: u64) -> bool {
         let term = log.to(index).last().map(|last| last.term);
         self.rival(log, 0).is_none_or(|rival| rival.index > index)
             && log.owner.is_none_or(|owner| self.state.members.contains(&owner))
@@ -62,9 +62,9 @@ impl Proof<'_, '_> {
     }
 
     /// Whether the state ends within `log`. Only the entries up to its last revision are shown.
-    pub fn ends_in(&self, log: &Trail<'_>) -> Result<Option<Reach>, Error> {
+    pub fn ends_in(&self, log: &LogEntries<'_>) -> Result<Option<Reach>, Error> {
         let index = self.state.index;
-        let term = trail::at(&log.entries, index).map(|entry| entry.term);
+        let term = log_entries::at(&log.entries, index).map(|entry| entry.term);
         let is_same = term.is_some() && self.state.term.is_none_or(|own| Some(own) == term);
         let fits = is_same
             && self.may_have(log, index)
@@ -73,14 +73,14 @@ impl Proof<'_, '_> {
     }
 
     /// Searches the writes of a log that has no sound db among the state's revisions.
-    pub fn search(&self, log: &Trail<'_>) -> Result<Option<Reach>, Error> {
+    pub fn search(&self, log: &LogEntries<'_>) -> Result<Option<Reach>, Error> {
         let entries = log.to(self.state.index);
         // A job can repeat the values of the backup, so the state must be from after a restore too.
         let is_after = log.restored.is_none() || self.state.least_start() > 1;
         let Some(last) = entries.last().filter(|_| is_after) else { return Ok(None) };
         let Some((index, revision)) = locate(self.state, entries)? else { return Ok(None) };
         // The later entries made no revision, or a compaction has removed it.
-        let later = trail::split(entries, index).1;
+        let later = log_entries::split(entries, index).1;
         let puts = later.iter().filter_map(request).filter(|it| it.put.is_some()).count() as u64;
         let is_unseen = puts == 0 || revision.saturating_add_unsigned(puts) <= self.state.compacted;
         // Clients may compare with any number, so that outweighs only a row which a compaction has thinned.
@@ -100,7 +100,7 @@ impl Proof<'_, '_> {
     /// The line of a log. `is_replaced` is whether the state has other revisions than its last entries would give.
     pub fn log(
         &self,
-        log: &Trail<'_>,
+        log: &LogEntries<'_>,
         reach: Option<Reach>,
         is_replaced: bool,
     ) -> Result<LedgerLine, Error> {
@@ -167,7 +167,7 @@ impl Proof<'_, '_> {
     /// The line of entries that a forced start overrode in `log`, if they write. The db may have applied them before.
     pub fn dropped(
         &self,
-        log: &Trail<'_>,
+        log: &LogEntries<'_>,
         dropped: &[EntryRef<'_>],
     ) -> Result<Option<LedgerLine>, Error> {
         let Some((first, last)) = dropped.first().zip(dropped.last()) else { return Ok(None) };
@@ -175,7 +175,8 @@ impl Proof<'_, '_> {
             return Ok(None);
         }
         let before = first.index.saturating_sub(1);
-        let then = Trail { entries: [log.to(before), dropped].concat(), ..Trail::default() };
+        let then =
+            LogEntries { entries: [log.to(before), dropped].concat(), ..LogEntries::default() };
         let shared = self.shared(&then).map(|reach| reach.index);
         let located = locate(self.state, &then.entries)?;
         let after = located.map(|(index, _)| index).max(shared).unwrap_or_default().max(before);

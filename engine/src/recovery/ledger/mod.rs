@@ -5,7 +5,7 @@
 //!
 //! | evidence | shows | file |
 //! | --- | --- | --- |
-//! | two logs have the same request at one index | that they are equal up to there, because request ids are unique | `trail` |
+//! | two logs have the same request at one index | that they are equal up to there, because request ids are unique | `log_entries` |
 //! | a log's writes are a db's revisions, in order | that the db has applied that log | `align` |
 //! | two dbs share records, and no key contradicts | that one continues the other, unless a restore lies between | `records` |
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
@@ -20,6 +20,7 @@ mod forward;
 mod inside;
 mod leaves;
 mod line;
+mod log_entries;
 mod logs;
 mod parts;
 mod proof;
@@ -30,11 +31,10 @@ mod strays;
 mod subjects;
 #[cfg(test)]
 mod tests;
-mod trail;
 mod vanished;
 
 pub use account::{Ledger, State};
 pub use line::{LedgerLine, LedgerStatus};
 pub(crate) use line::{Origin, Part};
 pub use parts::{Error, Input};
-pub use proof::Joint;
+pub use proof::Splice;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{stored::Stored, trail::Trail};
+use super::{log_entries::LogEntries, stored::Stored};
 use crate::{
     base::ids::MemberId,
     formats::bolt,
@@ -36,7 +36,7 @@ pub struct Input<'a> {
 
 /// A db and the log that belongs to it. Either may be missing.
 #[derive(Default)]
-pub struct Holder<'a> {
+pub struct DbAndLog<'a> {
     /// Index of the input.
     pub place: usize,
     pub path: PathBuf,
@@ -52,16 +52,21 @@ pub struct Holder<'a> {
     /// Whether `db` comes from the log alone, whose checksums cover every value.
     pub is_from_log: bool,
     pub is_archived: bool,
-    pub log: Option<Trail<'a>>,
+    pub log: Option<LogEntries<'a>>,
 }
 
-impl<'a> Holder<'a> {
+impl<'a> DbAndLog<'a> {
     pub fn of(place: usize, input: &Input<'a>, run: Option<&'a RunLog>) -> Result<Self, Error> {
         let mut holder = Self { place, path: input.path.to_owned(), ..Self::default() };
         holder.is_archived = run.is_some();
         holder.log = run.map(|run| {
             let promised = run.promised;
-            Trail { entries: run.entries(), promised, committed: promised, ..Trail::default() }
+            LogEntries {
+                entries: run.entries(),
+                promised,
+                committed: promised,
+                ..LogEntries::default()
+            }
         });
         let Ok(opened) = input.opened else { return Ok(holder) };
         let report = opened.report();
@@ -86,12 +91,14 @@ impl<'a> Holder<'a> {
 
         if let Some(raft) = opened.raft_files() {
             let log = raft.log();
-            let mut trail = Trail::of(&log, report.is_some_and(|report| report.target.alone));
+            let mut log_entries =
+                LogEntries::of(&log, report.is_some_and(|report| report.target.alone));
             let later = raft.snapfiles().into_iter().filter(|file| file.shows_lost_end(&log));
             let promised = later.map(|file| file.name.index).chain(run.map(|run| run.promised));
-            trail.promised = promised.fold(trail.promised, u64::max);
-            trail.committed = report.map_or(0, |report| report.target.known).max(trail.committed);
-            holder.log = (!log.segments.is_empty()).then_some(trail).or(holder.log);
+            log_entries.promised = promised.fold(log_entries.promised, u64::max);
+            log_entries.committed =
+                report.map_or(0, |report| report.target.known).max(log_entries.committed);
+            holder.log = (!log.segments.is_empty()).then_some(log_entries).or(holder.log);
         }
         Ok(holder)
     }

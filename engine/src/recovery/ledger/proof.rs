@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::{
     align::{Fit, fit},
     leaves::copies,
-    parts::Holder,
+    log_entries::{self, LogEntries, is_forced, request},
+    parts::DbAndLog,
     stored::Stored,
     subjects::{self, Subject},
-    trail::{self, Trail, is_forced, request},
 };
 use crate::{
     base::progress::Progress,
@@ -28,7 +28,7 @@ const USUAL_BUMP: i64 = 1000;
 
 /// The claim that the log of an input was applied to another db than its own. The ledger checks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Joint {
+pub struct Splice {
     /// Index of the input.
     pub place: usize,
     /// Index and revision of the db before the first applied entry.
@@ -38,7 +38,7 @@ pub struct Joint {
     pub to: u64,
 }
 
-impl Joint {
+impl Splice {
     /// The last log that was applied to `opened`, which is that of the input at `place`.
     pub fn of(place: usize, opened: &Opened) -> Option<Self> {
         let report = opened.report()?;
@@ -67,10 +67,10 @@ pub struct Proof<'p, 'a> {
     /// Whether the state comes from logs alone.
     pub is_from_log: bool,
     /// The inputs, and for each how far the state has its log.
-    pub holders: &'p [Holder<'a>],
+    pub holders: &'p [DbAndLog<'a>],
     pub reaches: Vec<Option<Reach>>,
     /// The inputs whose dbs the state contains, the newest first.
-    pub witnesses: Vec<&'p Holder<'a>>,
+    pub witnesses: Vec<&'p DbAndLog<'a>>,
     pub progress: &'p dyn Progress,
 }
 
@@ -89,7 +89,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         }
     }
 
-    fn known(&self) -> impl Iterator<Item = (&'p Trail<'a>, Reach)> {
+    fn known(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, Reach)> {
         self.holders
             .iter()
             .zip(&self.reaches)
@@ -119,9 +119,9 @@ impl<'p, 'a> Proof<'p, 'a> {
         );
         stretches.sort_by_key(|own| own.first().map(|it| it.index));
         for own in stretches {
-            let own = trail::split(own, self.state.index).0;
+            let own = log_entries::split(own, self.state.index).0;
             entries.extend_from_slice(
-                trail::split(own, entries.last().map_or(index, |it| it.index)).1,
+                log_entries::split(own, entries.last().map_or(index, |it| it.index)).1,
             );
         }
         // The db may have applied entries that a forced start then overrode.
@@ -133,16 +133,16 @@ impl<'p, 'a> Proof<'p, 'a> {
     }
 
     /// How far `log` equals one that the state has.
-    pub fn shared(&self, log: &Trail<'_>) -> Option<Reach> {
+    pub fn shared(&self, log: &LogEntries<'_>) -> Option<Reach> {
         let evidence = "a log that the state has applied has the same entries";
-        let shared = |(known, reach): (&Trail<'_>, Reach)| {
+        let shared = |(known, reach): (&LogEntries<'_>, Reach)| {
             Some(Reach { index: log.shared(known.to(reach.index))?, evidence, ..reach })
         };
         self.known().filter_map(shared).max()
     }
 
     /// The first entry after `index` that the state has in place of one of `log`.
-    pub fn rival(&self, log: &Trail<'_>, index: u64) -> Option<EntryRef<'a>> {
+    pub fn rival(&self, log: &LogEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
         self.own_log().filter_map(|own| log.rival(own, index)).min_by_key(|entry| entry.index)
     }
 
@@ -157,7 +157,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         let whole =
             tied().filter(|(log, _)| log.has(log.promised)).filter_map(|(log, _)| log.owner);
         let here = BTreeSet::from_iter(whole).intersection(&self.state.voters).count();
-        let applied = |one: &&Holder<'_>| {
+        let applied = |one: &&DbAndLog<'_>| {
             one.committed.map(|(index, _)| index).or(one.db.as_ref().map(|db| db.index))
         };
         tied().any(|(log, reach)| log.committed.min(reach.index) >= index)
@@ -167,8 +167,9 @@ impl<'p, 'a> Proof<'p, 'a> {
 
     /// Whether `db` was at `revision` after the entry `index` of the state's own log.
     pub fn fit(&self, db: &Stored<'_>, (index, revision): (u64, i64)) -> Result<Fit, Error> {
-        let covering = self.own_log().filter(|own| trail::at(own, index).is_some());
-        let longest = covering.map(|own| trail::split(own, index).0).max_by_key(|own| own.len());
+        let covering = self.own_log().filter(|own| log_entries::at(own, index).is_some());
+        let longest =
+            covering.map(|own| log_entries::split(own, index).0).max_by_key(|own| own.len());
         longest.map_or(Ok(Fit::Open), |entries| fit(db, revision, entries))
     }
 
@@ -176,7 +177,7 @@ impl<'p, 'a> Proof<'p, 'a> {
     pub fn explain(&self, differing: &mut BTreeSet<Subject>, mut index: u64) -> bool {
         let mut is_whole = true;
         while index < self.state.index && !differing.is_empty() {
-            let next = self.own_log().filter_map(|own| trail::split(own, index).1.first());
+            let next = self.own_log().filter_map(|own| log_entries::split(own, index).1.first());
             let Some(next) = next.min_by_key(|entry| entry.index) else { return false };
             is_whole &= next.index - 1 == index;
             index = next.index;
@@ -234,52 +235,52 @@ impl<'p, 'a> Proof<'p, 'a> {
     /// caller says that a restore began with it.
     pub fn joins(
         &self,
-        log: &Trail<'_>,
-        joint: Joint,
+        log: &LogEntries<'_>,
+        splice: Splice,
         backup: Option<&Stored<'_>>,
         is_vouched: bool,
     ) -> Result<Fit, Error> {
         if self.rival(log, 0).is_some() {
             return Ok(Fit::No);
         }
-        let earlier = log.to(joint.after);
-        let is_first = joint.revision <= 1 && log.has(1) && log.restored.is_none();
+        let earlier = log.to(splice.after);
+        let is_first = splice.revision <= 1 && log.has(1) && log.restored.is_none();
         let is_shared = self.shared(log).is_some_and(|reach| reach.is_tied);
         if is_shared
             || (is_first && !earlier.iter().filter_map(request).any(|it| subjects::is_write(&it)))
         {
             return Ok(Fit::Yes);
         }
-        let is_shown = if log.restored == Some(joint.after) {
-            let is_usual = |from: i64| (joint.revision - from) % USUAL_BUMP == 0;
+        let is_shown = if log.restored == Some(splice.after) {
+            let is_usual = |from: i64| (splice.revision - from) % USUAL_BUMP == 0;
             let fits =
                 backup.is_none_or(|db| is_usual(db.revision) || is_usual(db.space.last_record()));
-            is_vouched || (fits && self.is_pinned(log, joint)?)
+            is_vouched || (fits && self.is_pinned(log, splice)?)
         } else {
             match log
-                .has(joint.after)
-                .then(|| fit(self.state, joint.revision, earlier))
+                .has(splice.after)
+                .then(|| fit(self.state, splice.revision, earlier))
                 .transpose()?
             {
-                Some(Fit::Open) | None => self.is_pinned(log, joint)?,
+                Some(Fit::Open) | None => self.is_pinned(log, splice)?,
                 Some(fit) => return Ok(fit),
             }
         };
         Ok(if is_shown { Fit::Yes } else { Fit::Open })
     }
 
-    /// Whether clients saw the revisions that the state has after `joint`: most of those that they compare with exist.
-    fn is_pinned(&self, log: &Trail<'_>, joint: Joint) -> Result<bool, Error> {
+    /// Whether clients saw the revisions that the state has after `splice`: most of those that they compare with exist.
+    fn is_pinned(&self, log: &LogEntries<'_>, splice: Splice) -> Result<bool, Error> {
         let mut named = BTreeSet::new();
-        for request in log.after(joint.after).iter().filter_map(request) {
-            let later = compared(&request).filter(|(revision, _)| *revision > joint.revision);
+        for request in log.after(splice.after).iter().filter_map(request) {
+            let later = compared(&request).filter(|(revision, _)| *revision > splice.revision);
             named.extend(later.map(|(revision, key)| (revision, key.to_vec())));
         }
         let mut found = 0;
         for item in self.state.items().take_while(|_| !named.is_empty()) {
             let kv = KeyValueRef::decode(item?.value).unwrap_or_default();
             found += usize::from(
-                kv.mod_revision > joint.revision
+                kv.mod_revision > splice.revision
                     && named.contains(&(kv.mod_revision, kv.key.to_vec())),
             );
         }

@@ -8,10 +8,10 @@ use std::{
 use super::{
     account::{Known, Ledger},
     line::{LedgerLine, LedgerStatus, Origin, Part},
-    parts::{Error, Holder, Input},
+    log_entries::LogEntries,
+    parts::{DbAndLog, Error, Input},
     proof::{Proof, Reach},
     remains::Remains,
-    trail::Trail,
 };
 use crate::{
     base::limits::Limits,
@@ -258,10 +258,10 @@ impl Strays<'_> {
     fn segment(&self, ledger: &mut Ledger, path: &Path, bytes: &[u8]) -> Result<(), Error> {
         let log = Log::read(&[Segment { name: SegmentName { sequence: 0, index: 0 }, bytes }]);
         let kept = self.kept_by_repair(path, &log);
-        let entries = Trail::of(&log.rejoined(), false);
+        let entries = LogEntries::of(&log.rejoined(), false);
         let kept = kept.filter(|_| self.proof.rival(&entries, 0).is_none());
         let reach = self.proof.shared(&entries).or(kept);
-        let holder = Holder { path: path.to_owned(), log: Some(entries), ..Holder::default() };
+        let holder = DbAndLog { path: path.to_owned(), log: Some(entries), ..DbAndLog::default() };
         ledger.holder(self.proof, &holder, Known { db: None, log: None, reach }).map(drop)
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 
-use super::{line::NAMED, trail};
+use super::{line::NAMED, log_entries};
 use crate::{
     formats::bolt::{self, Bucket},
     formats::pb::{
@@ -122,7 +122,7 @@ impl Subjects {
             });
             return removes(request)
                 || named
-                    .filter_map(trail::request)
+                    .filter_map(log_entries::request)
                     .any(|it| removes(&it) && of(&it).as_ref() == Some(&subject));
         };
         let roles = || User::decode(record).unwrap_or_default().roles;

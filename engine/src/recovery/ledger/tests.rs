@@ -4,12 +4,12 @@ use super::{
     align::{Fit, fit, locate},
     forward::Followed,
     line::LedgerStatus::{Contained, LeftOut, Unknown},
-    parts::Holder,
+    log_entries::LogEntries,
+    parts::DbAndLog,
     proof::{Proof, Reach},
     records::Compared,
     stored::Stored,
     subjects::{self, names},
-    trail::Trail,
     vanished::vanished,
 };
 use crate::{
@@ -21,8 +21,8 @@ fn stored(words: &str) -> Stored<'static> {
     Stored::read(db(words)).unwrap()
 }
 
-fn trail(first: u64, words: &str) -> Trail<'static> {
-    Trail { entries: entries(first, words), ..Trail::default() }
+fn log_entries(first: u64, words: &str) -> LogEntries<'static> {
+    LogEntries { entries: entries(first, words), ..LogEntries::default() }
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn two_logs_are_equal_up_to_their_last_common_request() {
         (8, ". c=1", None, None),
         (9, "c=1", None, None),
     ] {
-        let (own, entries) = (trail(5, ". a=1 b=1 ."), entries(first, other));
+        let (own, entries) = (log_entries(5, ". a=1 b=1 ."), entries(first, other));
         assert_eq!(
             (own.shared(&entries), own.rival(&entries, 0).map(|it| it.index)),
             (shared, rival),
@@ -209,17 +209,17 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
         ("(a=1) b=1 c=1 compact:4 index:2", 1, ". c=1?0", Unknown, "a"),
     ] {
         let new = stored(&format!("{state} member:1"));
-        let own = Trail { restored: (first == 1).then_some(1), ..trail(first, log) };
+        let own = LogEntries { restored: (first == 1).then_some(1), ..log_entries(first, log) };
         let proof = Proof {
             state: &new,
             is_from_log: false,
-            holders: &[Holder { log: Some(own), ..Holder::default() }],
+            holders: &[DbAndLog { log: Some(own), ..DbAndLog::default() }],
             reaches: vec![Some(Reach::tied(new.index, ""))],
             witnesses: Vec::new(),
             progress: &Silent,
         };
         let (line, _) =
-            proof.db(&Holder::default(), &stored("a=1 b=1 index:6 member:1"), None).unwrap();
+            proof.db(&DbAndLog::default(), &stored("a=1 b=1 index:6 member:1"), None).unwrap();
         let named = words(line.keys.iter().map(|key| &key.0));
         assert_eq!((line.status, &*named), (status, keys), "{state} | {log}: {}", line.reason);
     }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{align::deletes, records::each_live, stored::Stored, trail::request};
+use super::{align::deletes, log_entries::request, records::each_live, stored::Stored};
 use crate::{
     base::progress::Progress,
     formats::bolt::Bucket,

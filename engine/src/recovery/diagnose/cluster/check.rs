@@ -76,11 +76,11 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     let offered =
         best.salvage.as_ref().filter(|_| obstacle.is_none() && best.survey.kinship == Kinship::One);
     let salvage = offered
-        .and_then(|one| Some(recovery(inputs, one, one.lead.facts(inputs)?.state.as_ref()?)))
+        .and_then(|one| Some(recovery(inputs, one, one.candidate.facts(inputs)?.state.as_ref()?)))
         .transpose()?;
     let checked = Checked { salvage, obstacle, choices, apart, ..Checked::default() };
     let chosen = best.chosen.as_ref().and_then(|one| {
-        let facts = one.lead.facts(inputs)?;
+        let facts = one.candidate.facts(inputs)?;
         Some((one, facts, facts.state.as_ref()?))
     });
     let Some((one, facts, state)) = chosen else {
@@ -102,16 +102,16 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
             keys,
             count: line.keys_written?,
         };
-        Some((Alone { place: line.place, lacking: one.lead.place(), from, to }, held))
+        Some((Alone { place: line.place, lacking: one.candidate.place(), from, to }, held))
     };
     let alone = one.ledger.lines.iter().filter_map(lacking).collect();
-    let db = one.lead.opened(inputs).and_then(|opened| opened.database().ok());
+    let db = one.candidate.opened(inputs).and_then(|opened| opened.database().ok());
     let meta = db.map(|db| MetaRecords::read(&Store::new(db))).transpose();
     Ok(Checked {
         meta: meta.map_err(mvcc::Error::from)?.unwrap_or_default().0,
         recovery: obstacle.is_none().then_some(recovery),
         obstacle,
-        origin: one.lead.origin,
+        origin: one.candidate.origin,
         alone,
         ..checked
     })
@@ -139,25 +139,30 @@ fn recovery(
     one: &Proposal,
     state: &StateFacts,
 ) -> Result<Recovery, AgainstError> {
-    let Proposal { lead, ledger, .. } = one;
+    let Proposal { candidate, ledger, .. } = one;
     let is_unbounded =
-        ledger.is_unbounded || lead.origin.is_some_and(|origin| origin.bump.is_none());
+        ledger.is_unbounded || candidate.origin.is_some_and(|origin| origin.bump.is_none());
     let gap = ledger.highest.abs_diff(state.revision) + if is_unbounded { UNKNOWN_BUMP } else { 0 };
-    let mending = lead.mending.clone().unwrap_or_default();
+    let mending = candidate.mending.clone().unwrap_or_default();
     let mut recovery = Recovery {
         taken: mending.taken,
         records_from_logs: mending.from_logs,
         holes: mending.holes,
         doubtful_keys: mending.doubtful_keys,
-        rule: lead.rule(inputs),
-        base: inputs.path(lead.base),
-        logs: lead.joints.iter().map(|joint| inputs.path(joint.place)).collect(),
-        entries_applied: lead.applied,
+        rule: candidate.rule(inputs),
+        base: inputs.path(candidate.base),
+        logs: candidate.splices.iter().map(|splice| inputs.path(splice.place)).collect(),
+        entries_applied: candidate.applied,
         revision: state.revision,
         keys: state.keys,
-        restored_with_bump: lead.origin.and_then(|origin| origin.bump),
-        repairs: [lead.repairs.as_slice(), &inputs.lost_writes].concat(),
-        unsettled: lead.unsettled.iter().cloned().chain(lead.origin.and_then(doubts)).collect(),
+        restored_with_bump: candidate.origin.and_then(|origin| origin.bump),
+        repairs: [candidate.repairs.as_slice(), &inputs.lost_writes].concat(),
+        unsettled: candidate
+            .unsettled
+            .iter()
+            .cloned()
+            .chain(candidate.origin.and_then(doubts))
+            .collect(),
         left_out: ledger.lines.iter().filter_map(LeftOut::of).collect(),
         ledger: ledger.lines.clone(),
         initial_cluster: String::new(),
@@ -167,7 +172,7 @@ fn recovery(
         quota_bytes: inputs.given.quota_bytes.unwrap_or(DEFAULT_QUOTA),
         quota_assumed: inputs.given.quota_bytes.is_none(),
     };
-    if let Some(opened) = lead.opened(inputs).filter(|_| !recovery.fits_quota()) {
+    if let Some(opened) = candidate.opened(inputs).filter(|_| !recovery.fits_quota()) {
         recovery.db_bytes = live_bytes(opened, inputs)?.unwrap_or(state.bytes);
     }
     Ok(recovery)

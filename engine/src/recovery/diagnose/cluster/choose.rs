@@ -56,7 +56,7 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
 
     let rivals = rivals(inputs, &all);
     let is_member = |one: &Proposal| {
-        one.lead
+        one.candidate
             .facts(inputs)
             .is_some_and(|it| !it.is_file && it.usable().is_some_and(|it| it.revision > 1))
     };
@@ -72,7 +72,7 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
     let members = all.first().filter(|first| {
         let continues =
             |one: &Proposal| !is_member(one) && !first.ledger.open().any(|line| line.is_forked);
-        first.lead.facts(inputs).is_some_and(|it| !it.is_file)
+        first.candidate.facts(inputs).is_some_and(|it| !it.is_file)
             && winner.is_none_or(|(_, one)| continues(one))
     });
     let shown = members.or(winner.or(rivals.first().copied()).map(|(_, one)| one));
@@ -104,7 +104,7 @@ fn cost(one: &Proposal, place: usize) -> (usize, usize) {
         line.origin == Origin::Input
             && matches!(line.kind, Part::Db | Part::DbAndLog | Part::History)
     });
-    let doubt = usize::from(one.is_doubtful && one.lead.base == place);
+    let doubt = usize::from(one.is_doubtful && one.candidate.base == place);
     (own.map(weight).sum(), lines().map(weight).sum::<usize>() + doubt)
 }
 
@@ -118,10 +118,11 @@ fn loses(one: &Proposal, other: &Proposal) -> bool {
 fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Proposal)> {
     let mut sorted = Vec::from_iter(all.iter().enumerate());
     sorted.sort_by_key(|(_, one)| {
-        let facts = one.lead.facts(inputs);
+        let facts = one.candidate.facts(inputs);
         let position = one.position(inputs);
         // Two backups of etcd 3.4 that differ only in leases have the same index.
-        let written = one.lead.opened(inputs).and_then(|it| Some(it.database().ok()?.meta().txid));
+        let written =
+            one.candidate.opened(inputs).and_then(|it| Some(it.database().ok()?.meta().txid));
         (Reverse((position, written)), facts.map(|it| &it.path))
     });
     let covers = |one: &Proposal, other: &Proposal| {
@@ -139,7 +140,7 @@ fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Propo
 
 /// The data dirs that do not belong to the cluster of this state.
 fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
-    let own = one.lead.place();
+    let own = one.candidate.place();
     let is_tied = |place: &usize| {
         *place == own
             || one
@@ -157,11 +158,11 @@ fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
     let group = group.max_by_key(|group| {
         (group.contains(&own), group.iter().all(|place| one.has(*place)), group.len())
     });
-    let facts = one.lead.facts(inputs);
+    let facts = one.candidate.facts(inputs);
     let is_apart = |(place, dir): &(usize, &Facts)| match (groups.is_empty(), facts) {
         (true, Some(own))
             if own.is_file
-                || one.lead.origin.is_some()
+                || one.candidate.origin.is_some()
                 || (own.member == dir.member && dir.reach() > own.reach()) =>
         {
             !dir.has_nothing() && !is_tied(place) && one.has(*place)
@@ -182,7 +183,7 @@ fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
 impl Best {
     fn take(&mut self, inputs: &Inputs<'_>, one: Proposal) {
         self.apart = apart(inputs, &self.survey, &one);
-        let (place, pair) = (one.lead.place(), one.lead.pair());
+        let (place, pair) = (one.candidate.place(), one.candidate.pair());
         let facts = inputs.only(|place| !self.apart.contains(&place));
         if !self.apart.is_empty() {
             self.survey = Survey::new(&facts);
@@ -201,12 +202,12 @@ impl Best {
             return;
         }
         let choice = |one: &&Proposal| {
-            let facts = one.lead.facts(inputs)?;
+            let facts = one.candidate.facts(inputs)?;
             let state = facts.state.as_ref()?;
             let is_forked =
                 |place: usize| one.ledger.open().any(|line| line.place == place && line.is_forked);
             let fits = |place: &usize| {
-                [one.lead.base, one.lead.place()].contains(place)
+                [one.candidate.base, one.candidate.place()].contains(place)
                     || (!is_forked(*place)
                         && rivals.iter().all(|other| cost(one, *place) <= cost(other, *place)))
             };
@@ -216,8 +217,8 @@ impl Best {
                 revision: state.revision,
                 keys: state.keys,
                 ledger: one.ledger.lines.clone(),
-                base: one.lead.base,
-                place: one.lead.place(),
+                base: one.candidate.base,
+                place: one.candidate.place(),
                 places,
             })
         };

@@ -46,11 +46,11 @@ impl FileStanding {
 
 /// Compares each other backup with the state of `one`.
 pub(super) fn beside(inputs: &Inputs<'_>, one: &Proposal) -> Result<Vec<FileStanding>, Error> {
-    let (mut standings, chosen) = (Vec::new(), one.lead.place());
-    let Some(state) = one.lead.opened(inputs).map(space).transpose()?.flatten() else {
+    let (mut standings, chosen) = (Vec::new(), one.candidate.place());
+    let Some(state) = one.candidate.opened(inputs).map(space).transpose()?.flatten() else {
         return Ok(standings);
     };
-    let is_restored = |place: usize| one.lead.origin.is_some() && place == one.lead.base;
+    let is_restored = |place: usize| one.candidate.origin.is_some() && place == one.candidate.base;
     for (place, _, opened) in
         inputs.backups().filter(|(place, ..)| *place != chosen && !is_restored(*place))
     {

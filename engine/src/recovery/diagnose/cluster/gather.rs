@@ -63,11 +63,12 @@ pub(crate) fn recovered(
     cross_check(&mut inputs)?;
     let best = best(&inputs)?;
     let checked = check(&inputs, &best)?;
-    let built = best.chosen.as_ref().and_then(|one| one.lead.built.as_ref());
+    let built = best.chosen.as_ref().and_then(|one| one.candidate.built.as_ref());
     built.iter().try_for_each(|(opened, _)| opened.check())?;
     let noted = |input| with_notes(&inputs, input, checked.recovery.as_ref());
     let facts = inputs.facts.iter().enumerate().map(noted).collect::<Result<Vec<_>, _>>();
-    let paired = best.chosen.as_ref().zip(built).map(|(one, (_, facts))| (one.lead.base, facts));
+    let paired =
+        best.chosen.as_ref().zip(built).map(|(one, (_, facts))| (one.candidate.base, facts));
     let (facts, paired) = (
         facts.map_err(member::Error::from)?,
         paired.map(noted).transpose().map_err(member::Error::from)?,
@@ -102,7 +103,7 @@ pub(crate) fn recovered(
         members: roster.known().collect(),
         name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),
         distribution: Distribution::of(&inputs.facts),
-        base: best.chosen.as_ref().map_or(0, |one| one.lead.base),
-        built: best.chosen.and_then(|one| one.lead.built).map(|(opened, _)| opened),
+        base: best.chosen.as_ref().map_or(0, |one| one.candidate.base),
+        built: best.chosen.and_then(|one| one.candidate.built).map(|(opened, _)| opened),
     })
 }

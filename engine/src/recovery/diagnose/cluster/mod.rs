@@ -13,6 +13,7 @@
 //! Start reading at `gather`, which runs these steps in order. No file here uses one that uses it.
 
 mod answer;
+mod candidate;
 mod check;
 mod choose;
 mod contents;
@@ -25,18 +26,17 @@ mod etcdctl;
 mod examined;
 mod facts;
 mod file;
+mod foreign_base;
 mod gather;
 mod gathered;
 mod history;
 mod inputs;
+mod joined_candidates;
 mod judge;
 #[cfg(test)]
 mod judged;
 mod launch;
-mod lead;
-mod lend;
 mod losses;
-mod mend;
 mod nodes;
 mod pair;
 mod proposal;

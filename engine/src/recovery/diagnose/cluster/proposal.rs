@@ -1,6 +1,6 @@
 //! A proposed state, as the ledger has judged it.
 
-use super::{inputs::Inputs, lead::Lead};
+use super::{candidate::Candidate, inputs::Inputs};
 use crate::{
     formats::pb::wire::EntryRef,
     recovery::diagnose::AgainstError,
@@ -9,7 +9,7 @@ use crate::{
 
 /// A state with its ledger.
 pub(super) struct Proposal {
-    pub lead: Lead,
+    pub candidate: Candidate,
     pub ledger: Ledger,
     /// Whether its own db and log disagree.
     pub is_doubtful: bool,
@@ -17,22 +17,28 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// Returns `None` if no cluster ever had this state.
-    pub fn judged(inputs: &Inputs<'_>, lead: Lead) -> Result<Option<Self>, AgainstError> {
-        Self::claiming(inputs, lead, None)
+    pub fn judged(inputs: &Inputs<'_>, candidate: Candidate) -> Result<Option<Self>, AgainstError> {
+        Self::claiming(inputs, candidate, None)
     }
 
     /// The same for a state that may be `joined` from several inputs, with these entries.
     pub fn claiming(
         inputs: &Inputs<'_>,
-        mut lead: Lead,
+        mut candidate: Candidate,
         joined: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
-        let (Some(opened), Some(facts)) = (lead.opened(inputs), lead.facts(inputs)) else {
+        let (Some(opened), Some(facts)) = (candidate.opened(inputs), candidate.facts(inputs))
+        else {
             return Ok(None);
         };
         let is_vouched = inputs.given.restored_with_bump.is_some();
-        let state =
-            ledger::State { opened, base: lead.base, joints: &lead.joints, is_vouched, joined };
+        let state = ledger::State {
+            opened,
+            base: candidate.base,
+            splices: &candidate.splices,
+            is_vouched,
+            joined,
+        };
         let ledger = Ledger::of(
             &state,
             &inputs.for_ledger(),
@@ -47,7 +53,7 @@ impl Proposal {
         })?;
         let has_two_ways = facts.ways().len() > 1;
         for doubt in
-            inputs.disagreements.iter().filter(|it| it.new == lead.base || joined.is_some())
+            inputs.disagreements.iter().filter(|it| it.new == candidate.base || joined.is_some())
         {
             // Otherwise the ledger has its own word on the older db, or that has another history.
             let is_passed = ledger.lines.iter().any(|it| {
@@ -57,22 +63,22 @@ impl Proposal {
                     && !it.is_open()
                     && !it.is_outvoted
             });
-            if is_passed && !lead.unsettled.contains(&doubt.finding) {
-                lead.unsettled.push(doubt.finding.clone());
+            if is_passed && !candidate.unsettled.contains(&doubt.finding) {
+                candidate.unsettled.push(doubt.finding.clone());
             }
         }
-        let is_doubtful = !lead.unsettled.is_empty() || has_two_ways;
-        Ok((!ledger.is_misjoined).then_some(Self { lead, ledger, is_doubtful }))
+        let is_doubtful = !candidate.unsettled.is_empty() || has_two_ways;
+        Ok((!ledger.is_misjoined).then_some(Self { candidate, ledger, is_doubtful }))
     }
 
     /// Whether it lacks something of which no input has an intact copy.
     pub fn has_holes(&self) -> bool {
-        self.lead.mending.as_ref().is_some_and(|it| !it.holes.is_empty())
+        self.candidate.mending.as_ref().is_some_and(|it| !it.holes.is_empty())
     }
 
     /// Its revision and its last entry.
     pub fn position(&self, inputs: &Inputs<'_>) -> Option<(i64, u64)> {
-        self.lead.facts(inputs)?.state.as_ref().map(|it| (it.revision, it.contained))
+        self.candidate.facts(inputs)?.state.as_ref().map(|it| (it.revision, it.contained))
     }
 
     pub fn is_clean(&self) -> bool {

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 
 use super::{
+    candidate::Candidate,
     contents::Contents,
     facts::Facts,
     inputs::Inputs,
-    lead::Lead,
-    mend,
+    joined_candidates,
     proposal::Proposal,
     states::States,
     survey::{Kinship, Survey},
@@ -56,9 +56,9 @@ impl<'p> Proposals<'p> {
     }
 
     /// Adds a state, and then that state with each log that continues it. Returns whether the state is possible.
-    fn offer(&mut self, mut lead: Lead) -> Result<bool, AgainstError> {
-        lead.unsettled.extend(mend::overwritten_values(self.inputs, &lead)?);
-        let Some(mut last) = Proposal::judged(self.inputs, lead)? else { return Ok(false) };
+    fn offer(&mut self, mut candidate: Candidate) -> Result<bool, AgainstError> {
+        candidate.unsettled.extend(joined_candidates::overwritten_values(self.inputs, &candidate)?);
+        let Some(mut last) = Proposal::judged(self.inputs, candidate)? else { return Ok(false) };
         while let Some(longer) = self.longer(&last)? {
             self.all.push(std::mem::replace(&mut last, longer));
         }
@@ -73,8 +73,8 @@ impl<'p> Proposals<'p> {
         }));
         logs.sort_unstable();
         for (.., place) in logs {
-            if let Some(lead) = one.lead.continued(self.inputs, place)?
-                && let Some(longer) = Proposal::judged(self.inputs, lead)?
+            if let Some(candidate) = one.candidate.continued(self.inputs, place)?
+                && let Some(longer) = Proposal::judged(self.inputs, candidate)?
             {
                 return Ok(Some(longer));
             }
@@ -84,11 +84,12 @@ impl<'p> Proposals<'p> {
 
     /// Offers the input at `place` with its own log, unless a proposal has all that already.
     fn offer_input(&mut self, place: usize) -> Result<(), AgainstError> {
-        let is_it = |one: &Proposal| one.lead.base == place && one.lead.joints.is_empty();
+        let is_it =
+            |one: &Proposal| one.candidate.base == place && one.candidate.splices.is_empty();
         let has_it = |one: &Proposal| is_it(one) || (one.has(place) && !one.is_doubtful);
         if !self.is_done() && !self.all.iter().any(has_it) {
-            let lead = Lead::of_input(self.inputs, &mut self.states, place)?;
-            self.offer(lead)?;
+            let candidate = Candidate::of_input(self.inputs, &mut self.states, place)?;
+            self.offer(candidate)?;
         }
         Ok(())
     }
@@ -120,8 +121,8 @@ fn newest_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
             if found.is_done() {
                 return Ok(());
             }
-            if let Some(lead) = Lead::of_pair(inputs, pair, found.contents)?
-                && found.offer(lead)?
+            if let Some(candidate) = Candidate::of_pair(inputs, pair, found.contents)?
+                && found.offer(candidate)?
             {
                 break;
             }
@@ -159,8 +160,8 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
         if found.is_done() || found.all.iter().any(is_later) {
             continue;
         }
-        match Lead::of_restore(found.inputs, place)? {
-            Some(Ok(lead)) => drop(found.offer(lead)?),
+        match Candidate::of_restore(found.inputs, place)? {
+            Some(Ok(candidate)) => drop(found.offer(candidate)?),
             Some(Err(unsure)) => found.unsure = found.unsure.or(Some((place, unsure))),
             None => {}
         }
@@ -174,7 +175,7 @@ fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
     let is_disputed =
         |one: &Proposal| one.is_doubtful || one.ledger.open().any(|line| line.is_disputed);
     let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);
-    let mut joined = mend::proposals(inputs, do_differ)?;
+    let mut joined = joined_candidates::proposals(inputs, do_differ)?;
     joined.sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));
     for one in joined {
         let mut others = found.all.iter().chain(&found.salvage);
@@ -201,7 +202,7 @@ fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
 pub(super) mod sabotage {
     use std::cell::Cell;
 
-    use super::{AgainstError, Lead, Proposal, Proposals};
+    use super::{AgainstError, Candidate, Proposal, Proposals};
 
     thread_local! {
         pub static IS_ON: Cell<bool> = const { Cell::new(false) };
@@ -209,8 +210,8 @@ pub(super) mod sabotage {
 
     pub(super) fn oldest_input(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
         if let Some(place) = found.usable().pop() {
-            let lead = Lead::of_input(found.inputs, &mut found.states, place)?;
-            found.all.extend(Proposal::judged(found.inputs, lead)?);
+            let candidate = Candidate::of_input(found.inputs, &mut found.states, place)?;
+            found.all.extend(Proposal::judged(found.inputs, candidate)?);
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::{
 
 /// Compares the state of a member with its log, and with parts of its log that a server has set aside. Returns `None` if no
 /// log was applied to its db and nothing was set aside.
-pub(crate) fn spoiled(
+pub(crate) fn logical_damage(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,

@@ -13,7 +13,7 @@ use crate::{
 
 /// A WAL, or the entries of a run of an archive.
 #[derive(Default)]
-pub struct Trail<'a> {
+pub struct LogEntries<'a> {
     /// Ascending, each index at most once.
     pub entries: Vec<EntryRef<'a>>,
     /// The entries that each forced start overrode. No election overruled them, so a client may have seen them succeed.
@@ -27,7 +27,7 @@ pub struct Trail<'a> {
     pub owner: Option<MemberId>,
 }
 
-impl<'a> Trail<'a> {
+impl<'a> LogEntries<'a> {
     /// `is_alone` is whether its member is the only voter at its end.
     pub fn of(log: &Log<'a>, is_alone: bool) -> Self {
         let behind = log.behind.as_ref();

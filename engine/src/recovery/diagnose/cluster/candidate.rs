@@ -23,15 +23,15 @@ use crate::{
     keyspace::schema::Store,
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
     recovery::join::Mending,
-    recovery::ledger::Joint,
+    recovery::ledger::Splice,
 };
 
 /// A state, and how it was built.
-pub(super) struct Lead {
+pub(super) struct Candidate {
     /// The input whose db it begins with.
     pub base: usize,
     /// The logs that were applied to another db than their own, in order.
-    pub joints: Vec<Joint>,
+    pub splices: Vec<Splice>,
     /// Whether the first of them continues the base's own log.
     pub after_own: bool,
     /// The state and its facts, unless they are those of `base` as it was examined.
@@ -59,12 +59,12 @@ const REPLACED: [Code; 7] = [
     Code::ValueChanged,
 ];
 
-impl Lead {
+impl Candidate {
     /// The input at `place` as it was examined.
     pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
         Self {
             base: place,
-            joints: Vec::new(),
+            splices: Vec::new(),
             after_own: false,
             built: None,
             applied: inputs.opened(place).and_then(Opened::entries_applied).unwrap_or_default(),
@@ -77,7 +77,7 @@ impl Lead {
 
     /// The input with the last log, or the base.
     pub fn place(&self) -> usize {
-        self.joints.last().map_or(self.base, |last| last.place)
+        self.splices.last().map_or(self.base, |last| last.place)
     }
 
     /// The name of the rule that proposes such a state.
@@ -89,7 +89,7 @@ impl Lead {
         match () {
             () if self.mending.is_some() => JOINED,
             () if self.origin.is_some() => "restored-log",
-            () if !self.joints.is_empty() => "continued-log",
+            () if !self.splices.is_empty() => "continued-log",
             () if is_member => "newest-member",
             () if inputs.facts.iter().any(has_data) => "newer-backup",
             () => "newest-backup",
@@ -97,7 +97,7 @@ impl Lead {
     }
 
     pub fn pair(&self) -> Option<Pair> {
-        self.joints.last().map(|last| Pair {
+        self.splices.last().map(|last| Pair {
             log: last.place,
             db: self.base,
             after_own: self.after_own,
@@ -118,13 +118,13 @@ impl Lead {
         states: &mut States,
         place: usize,
     ) -> Result<Self, AgainstError> {
-        let mut lead = Self::of(inputs, place);
+        let mut candidate = Self::of(inputs, place);
         let (Some(one), Some(examined)) = (inputs.facts.get(place), inputs.opened(place)) else {
-            return Ok(lead);
+            return Ok(candidate);
         };
         let opened = match (states.take(place), one.ways()) {
             (Some(proven), _) => {
-                (lead.repairs, lead.unsettled) = (proven.repairs, proven.unsettled);
+                (candidate.repairs, candidate.unsettled) = (proven.repairs, proven.unsettled);
                 let state = Some(state_of(&proven.opened, inputs)?);
                 Some((proven.opened, Facts { state, ..one.clone() }))
             }
@@ -138,10 +138,11 @@ impl Lead {
         if report.is_some_and(|report| report.base != Base::Db) {
             let replaced =
                 |it: &&Finding| it.severity == Severity::Damage && REPLACED.contains(&it.code);
-            lead.repairs.extend(one.findings().iter().filter(replaced).cloned());
+            candidate.repairs.extend(one.findings().iter().filter(replaced).cloned());
         }
-        (lead.applied, lead.built) = (report.map_or(lead.applied, |report| report.applied), opened);
-        Ok(lead)
+        (candidate.applied, candidate.built) =
+            (report.map_or(candidate.applied, |report| report.applied), opened);
+        Ok(candidate)
     }
 
     /// A log that has lost its db, on the db of another input.
@@ -155,13 +156,13 @@ impl Lead {
             is_compared && contents.right().is_some_and(|right| !right.contains(&pair.db));
         let db = inputs.facts.get(pair.db).filter(|db| !db.differs_from_log() && !is_outvoted);
         let (Some(db), Some(wal_dir)) = (db, wal_dir(inputs, pair.log)) else { return Ok(None) };
-        let lead = Self::of(inputs, pair.db);
+        let candidate = Self::of(inputs, pair.db);
         if db.is_file || pair.after_own {
-            return lead.continued(inputs, pair.log);
+            return candidate.continued(inputs, pair.log);
         }
         let options = Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.options(pair.db) };
         let opened = member::open(&db.path, &options, inputs.progress)?;
-        Self { applied: 0, ..lead }.with_log(inputs, pair.log, opened)
+        Self { applied: 0, ..candidate }.with_log(inputs, pair.log, opened)
     }
 
     /// The log of the restored member at `place`, on the backup that it was restored from, or why it is unsure which that is.
@@ -200,8 +201,12 @@ impl Lead {
         let Some((base, backup)) = backups.get(origin.backup) else { return Ok(None) };
         let opened =
             backup.restored(wal_dir, origin.start, &inputs.options(*base), inputs.progress)?;
-        let lead = Self { origin: Some(origin), ..Self::of(inputs, *base) };
-        Ok(opened.map(|opened| lead.with_log(inputs, place, opened)).transpose()?.flatten().map(Ok))
+        let candidate = Self { origin: Some(origin), ..Self::of(inputs, *base) };
+        Ok(opened
+            .map(|opened| candidate.with_log(inputs, place, opened))
+            .transpose()?
+            .flatten()
+            .map(Ok))
     }
 
     /// This state with the later entries of the member or the archive at `place`, or `None` if it has none that follow.
@@ -223,9 +228,9 @@ impl Lead {
         else {
             return Ok(None);
         };
-        let mut lead = Self {
-            joints: self.joints.clone(),
-            after_own: self.after_own || (self.joints.is_empty() && !own.is_file),
+        let mut candidate = Self {
+            splices: self.splices.clone(),
+            after_own: self.after_own || (self.splices.is_empty() && !own.is_file),
             built: None,
             repairs: self.repairs.clone(),
             unsettled: self.unsettled.clone(),
@@ -235,22 +240,27 @@ impl Lead {
         let (options, after) = (inputs.options(place), state.contained);
         if let Some(wal_dir) = wal_dir(inputs, place) {
             let longer = opened.extended(wal_dir, &options, inputs.progress)?;
-            return lead.with_log(inputs, place, longer);
+            return candidate.with_log(inputs, place, longer);
         }
         let log = holder.run_log(true, &options)?;
         let longer = log.map(|log| log.applied_to(opened, after, inputs.progress)).transpose()?;
         let Some(longer) = longer.flatten() else { return Ok(None) };
         let reached = state_of(&longer, inputs)?;
-        lead.applied += reached.contained.saturating_sub(after);
-        lead.joints.push(Joint { place, after, revision: state.revision, to: reached.contained });
+        candidate.applied += reached.contained.saturating_sub(after);
+        candidate.splices.push(Splice {
+            place,
+            after,
+            revision: state.revision,
+            to: reached.contained,
+        });
         let judged = Diagnosis {
             verdict: Verdict::Recoverable,
             findings: Vec::new(),
             ways: vec![Way::Plain],
         };
-        lead.built =
+        candidate.built =
             Some((longer, Facts { state: Some(reached), judged: Ok(judged), ..other.clone() }));
-        Ok(Some(lead))
+        Ok(Some(candidate))
     }
 
     /// Makes `opened` the state, if it has all entries of the log of the input at `place`, and some of them are new.
@@ -290,7 +300,7 @@ impl Lead {
             ..own.clone()
         };
         self.applied += report.applied;
-        self.joints.extend(Joint::of(place, &opened));
+        self.splices.extend(Splice::of(place, &opened));
         self.built = Some((opened, facts));
         Ok(Some(self))
     }

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use rayon::prelude::*;
 
 use super::{
+    candidate::Candidate,
     examined::state,
     facts::{Facts, StateFacts},
     inputs::{Inputs, space},
-    lead::Lead,
     proposal::Proposal,
 };
 use crate::{
@@ -42,12 +42,13 @@ fn has_damage(one: &Facts) -> bool {
 /// If a disk has damaged any input, names the values of `lead` that look overwritten. No check of pages notices that.
 pub(super) fn overwritten_values(
     inputs: &Inputs<'_>,
-    lead: &Lead,
+    candidate: &Candidate,
 ) -> Result<Option<Finding>, mvcc::Error> {
     let has_digest = inputs
-        .opened(lead.base)
+        .opened(candidate.base)
         .is_some_and(|it| it.is_snapshot() || it.outline().is_some() || it.archived.is_some());
-    let opened = lead.opened(inputs).filter(|_| !has_digest && inputs.facts.iter().any(has_damage));
+    let opened =
+        candidate.opened(inputs).filter(|_| !has_digest && inputs.facts.iter().any(has_damage));
     let Some((opened, space)) = opened.zip(opened.map(space).transpose()?.flatten()) else {
         return Ok(None);
     };
@@ -55,7 +56,7 @@ pub(super) fn overwritten_values(
     let named = listed(keys.iter().map(|key| key.escape_ascii()), NAMED);
     let message = format!(
         "a sector of {} looks overwritten, in the value of {named}",
-        inputs.path(lead.base)
+        inputs.path(candidate.base)
     );
     Ok((!keys.is_empty()).then(|| Finding::damage(Code::NotSettled, Place::File, message)))
 }
@@ -99,18 +100,21 @@ pub(super) fn proposals(
         let Some((base, ..)) = newest.filter(|_| is_needed) else { continue };
         for mut joined in family.join(inputs.progress)? {
             let entries = std::mem::take(&mut joined.entries);
-            let mut lead = lead(inputs, base, joined)?;
-            lead.unsettled.extend(stale_root(inputs, &lead).filter(|_| entries.is_empty()));
-            lead.unsettled.extend(lost_writes(&lead, &entries)?);
-            found.extend(Proposal::claiming(inputs, lead, Some(&entries))?);
+            let mut candidate = candidate(inputs, base, joined)?;
+            candidate
+                .unsettled
+                .extend(stale_root(inputs, &candidate).filter(|_| entries.is_empty()));
+            candidate.unsettled.extend(lost_writes(&candidate, &entries)?);
+            found.extend(Proposal::claiming(inputs, candidate, Some(&entries))?);
         }
     }
     Ok(found)
 }
 
 /// If the pages of a db are intact and yet records are missing, one page is stale. It may be the root, with the leases and users.
-fn stale_root(inputs: &Inputs<'_>, lead: &Lead) -> Option<Finding> {
-    let (own, state) = (inputs.facts.get(lead.base)?, lead.facts(inputs)?.state.as_ref()?);
+fn stale_root(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
+    let (own, state) =
+        (inputs.facts.get(candidate.base)?, candidate.facts(inputs)?.state.as_ref()?);
     let mut damage = own.findings().iter().filter(|it| it.severity == Severity::Damage);
     let is_stale = own.has(Code::RevisionGap)
         && damage.all(|it| matches!(it.code, Code::RevisionGap | Code::Generation));
@@ -121,16 +125,21 @@ fn stale_root(inputs: &Inputs<'_>, lead: &Lead) -> Option<Finding> {
         .any(|it| (it.contained, it.revision) == (state.contained, state.revision));
     let message = format!(
         "a page of {} has earlier content, and no other input shows that its leases and users are the newest",
-        inputs.path(lead.base)
+        inputs.path(candidate.base)
     );
     (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))
 }
 
 /// A stale page looks intact, so a joined state can inherit its loss. Names the writes in `entries` that show this.
-fn lost_writes(lead: &Lead, entries: &[EntryRef<'_>]) -> Result<Option<Finding>, mvcc::Error> {
-    let is_whole =
-        lead.unsettled.is_empty() && lead.mending.as_ref().is_some_and(|it| it.holes.is_empty());
-    let Some((opened, facts)) = lead.built.as_ref().filter(|_| is_whole) else { return Ok(None) };
+fn lost_writes(
+    candidate: &Candidate,
+    entries: &[EntryRef<'_>],
+) -> Result<Option<Finding>, mvcc::Error> {
+    let is_whole = candidate.unsettled.is_empty()
+        && candidate.mending.as_ref().is_some_and(|it| it.holes.is_empty());
+    let Some((opened, facts)) = candidate.built.as_ref().filter(|_| is_whole) else {
+        return Ok(None);
+    };
     let store = Store::new(opened.database()?);
     let mut outcomes = Outcomes::new(&store, true)?;
     let last = facts.state.as_ref().map_or(0, |it| it.contained);
@@ -176,7 +185,11 @@ fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstE
 }
 
 /// `base` is the input that stands for the state.
-fn lead(inputs: &Inputs<'_>, base: usize, joined: Joined<'_>) -> Result<Lead, mvcc::Error> {
+fn candidate(
+    inputs: &Inputs<'_>,
+    base: usize,
+    joined: Joined<'_>,
+) -> Result<Candidate, mvcc::Error> {
     let Joined { db, verification, start, mending, .. } = joined;
     let own = &inputs.facts[base];
     let opened = Opened::alone(Located::file(&own.path), db);
@@ -191,11 +204,11 @@ fn lead(inputs: &Inputs<'_>, base: usize, joined: Joined<'_>) -> Result<Lead, mv
         judged: Ok(Diagnosis { verdict, findings, ways: vec![Way::Plain] }),
         ..own.clone()
     };
-    Ok(Lead {
+    Ok(Candidate {
         built: Some((opened, facts)),
         applied,
         unsettled: mending.unsettled.clone(),
         mending: Some(mending),
-        ..Lead::of(inputs, base)
+        ..Candidate::of(inputs, base)
     })
 }
