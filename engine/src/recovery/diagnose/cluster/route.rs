@@ -315,6 +315,6 @@ impl Pair<'_> {
         let is_source = |it: &Mismatch| {
             it.is_loss() && !it.has_older && has_written && (start - revision) % USUAL_BUMP == 0
         };
-        Ok(found.filter(is_source).map(|it| Err(self.conflict(it, Some(self.new)))))
+        Ok(found.filter(is_source).map(|it| self.conflict(it, Some(self.new))).map(Err))
     }
 }
