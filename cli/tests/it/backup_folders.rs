@@ -93,6 +93,8 @@ fn a_fallen_revision_is_a_doubt() {
             found["doubt"] == true && found.to_string().contains("falls from 61 to 3"),
             "{found}"
         );
+        // Without the folder, the printed recovery would hide the doubt.
+        assert!(found["next"].to_string().contains(&format!("recover {paths} --")), "{found}");
         assert_eq!(arguments(&found["settle"][0]), format!("doctor {other}"));
         assert_eq!(state(&said(dir, arguments(&found["settle"][1]), 0)).0, revision);
     }
@@ -112,4 +114,19 @@ fn another_cluster_is_passed_over_but_a_recovered_one_is_not() {
     shown(dir, &format!("recover cp1 backups --data-dir new {moved}"), 0);
     nightly(dir, &[MIDDLE, NEWEST, "new"]);
     assert_eq!(state(&recover(dir, "plain", 0)), (1_000_000_635, 163));
+}
+
+/// An empty start brings the first cluster id back.
+#[test]
+fn a_recovered_cluster_between_two_lives_of_one_id_is_no_stranger() {
+    let dir = case("member-set-aside-no-backup");
+    let dir = dir.path();
+    sh(dir, "mv data/member.bak full; mkdir all");
+    shown(dir, "recover full --data-dir recovered", 0);
+    for (day, input) in (1..).zip(["full", "recovered", "data"]) {
+        shown(dir, &format!("save {input} all/{day}.db.zst"), 0);
+    }
+    assert_eq!(state(&recover(dir, "all", 1)), (1_000_000_061, 60));
+    assert_eq!(statuses(&recover(dir, "data all", 1), "2.db.zst"), ["unknown"]);
+    assert_eq!(statuses(&recover(dir, "recovered all", 1), "3.db.zst"), ["unknown"]);
 }

@@ -185,3 +185,24 @@ fn a_doubt_is_not_called_a_loss_and_its_command_settles_it() {
         assert_eq!(state(&said(dir, next, 0)), (786, 183));
     }
 }
+
+#[test]
+fn a_renamed_log_leads_to_a_recovery_and_not_to_a_start() {
+    let dir = case("member-set-aside-no-backup");
+    let dir = dir.path();
+    sh(dir, "cd data; rm -r member; mv member.bak member; mv member/wal member/wal.old");
+    let found = said(dir, arguments(&said(dir, "doctor data", 1)["next"][0]), 0);
+    assert_eq!(state(&said(dir, arguments(&found["next"][0]), 0)), (61, 60));
+}
+
+#[test]
+fn each_choice_between_a_member_and_a_snapshot_in_its_data_dir_ends_the_alarm() {
+    let dir = case("member-set-aside-no-backup");
+    let dir = dir.path();
+    shown(dir, "save data/member.bak data/snapshot.db", 0);
+    sh(dir, "rm -r data/member.bak");
+    let both = said(dir, arguments(&said(dir, "doctor data", 1)["next"][0]), 1);
+    let steps = both["next"].as_array().unwrap().iter().map(arguments);
+    let states = steps.filter(|it| it.starts_with("doctor")).map(|it| state(&said(dir, it, 0)));
+    assert_eq!(Vec::from_iter(states), [(3, 2), (61, 60)]);
+}

@@ -112,7 +112,13 @@ impl Opened {
         let meta = self.database().and_then(|db| Ok(MetaRecords::read(&Store::new(db))?.0)).ok();
         let contained = meta.and_then(|meta| meta.consistent_index).unwrap_or_default();
         let last = entries.last().map_or(contained, |(index, _)| contained.max(*index));
-        Written { entries, last, alone: self.report().is_some_and(|report| report.target.alone) }
+        let has_log = self.files().is_some_and(|files| !files.segments.is_empty());
+        Written {
+            entries,
+            last,
+            has_log,
+            alone: self.report().is_some_and(|report| report.target.alone),
+        }
     }
 }
 
@@ -122,6 +128,7 @@ struct Written {
     entries: Vec<(u64, u64)>,
     /// Index of the last entry in its log or its db.
     last: u64,
+    has_log: bool,
     /// Whether the member is the only voter.
     alone: bool,
 }
@@ -131,7 +138,7 @@ impl Written {
         match self.entries.binary_search_by_key(&index, |own| own.0) {
             // Only a single voter decides itself what replaces an entry. Otherwise a leader of a later term did.
             Ok(at) => self.alone && self.entries.get(at).is_some_and(|own| own.1 != term),
-            Err(_) => index > self.last,
+            Err(_) => index > self.last || !self.has_log,
         }
     }
 }

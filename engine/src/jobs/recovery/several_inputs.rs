@@ -316,7 +316,9 @@ impl<'e> Examiner<'e> {
     ) -> Result<Recovered, Error> {
         let reading = self.slots.first().map(|slot| slot.reading.for_file()).unwrap_or_default();
         let with_neighbours = self.diagnoses && self.release.is_none();
+        let folders = (0..).zip(&self.slots).filter(|(_, slot)| slot.folder.is_some());
         let given = Given {
+            folders: folders.map(|(place, slot)| (place, slot.path.clone())).collect(),
             reading,
             with_neighbours,
             restored_with_bump,

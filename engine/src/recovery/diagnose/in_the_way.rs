@@ -51,8 +51,12 @@ pub fn in_the_way(opened: &Opened, from_wal: bool) -> Option<Vec<PathBuf>> {
     Some(aside)
 }
 
-/// Whether the member dir has a name such as `member.bak`. A server on its node would start on other files, or empty.
+/// Whether the member dir or its log has a name such as `member.bak` or `member/wal.old`. A server on its node would start on other files, or empty.
 pub(super) fn is_renamed(opened: &Opened) -> bool {
+    let wal_dir = opened.files().and_then(|it| it.wal_dir.strip_prefix(&it.member).ok()?.to_str());
+    if wal_dir.is_some_and(|name| name.starts_with("wal") && name != "wal") {
+        return true;
+    }
     let name = opened.files().and_then(|files| files.member.file_name()?.to_str());
     let suffix = name.and_then(|name| name.strip_prefix("member"));
     // Copies from several nodes have names such as `member-2`.

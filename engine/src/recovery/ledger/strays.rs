@@ -52,7 +52,8 @@ impl Strays<'_> {
                 true => ledger.add(&entry.path, Part::File, LedgerLine::skipped(Sibling::EARLIER)),
                 false => self.entry(ledger, entry)?,
             }
-            let is_unread = matches!(entry.kind, EntryKind::Unread(_));
+            let is_unread =
+                matches!(entry.kind, EntryKind::Unread(_) | EntryKind::File(Holds::Secret));
             for line in ledger.lines.iter_mut().skip(from) {
                 line.origin = if is_unread { Origin::Unread } else { Origin::Stray };
             }

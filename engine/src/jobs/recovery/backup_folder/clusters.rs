@@ -65,15 +65,17 @@ pub(super) fn related(
         if all.len() == 1 || own == Some(series) || is_own(series) || !has_ids(series) {
             return true;
         }
-        if let Some(((first, last), (own_first, own_last))) = ends(series).zip(own.and_then(ends)) {
-            let is_before = last.order() < own_first.order();
-            // One cluster does not take turns with itself. But a copy can mix the times of plain files.
-            if !is_before && first.order() < own_last.order() && first.cluster.is_some() {
-                return false;
-            } else if is_before && last.revision <= own_first.revision && !inputs.is_empty() {
-                // Nobody will read it.
-                return true;
-            }
+        if own.is_some_and(|own| alternate(series, own)) {
+            return false;
+        }
+        let is_passed = |(last, next): (&Stated, &Stated)| {
+            last.order() < next.order() && last.revision <= next.revision
+        };
+        // Nobody will read such a series.
+        if !inputs.is_empty()
+            && series.last().zip(own.and_then(|own| own.first())).is_some_and(is_passed)
+        {
+            return true;
         }
         let (Some(other), backup) = (latest(series), own.and_then(latest)) else { return true };
         let known = inputs.iter().filter_map(|input| input.opened.as_ref()).chain(&backup);
@@ -86,8 +88,13 @@ fn has_ids(series: &Series) -> bool {
     series.iter().any(|one| one.cluster.is_some() || !one.members.is_empty())
 }
 
-fn ends(series: &Series) -> Option<(&Stated, &Stated)> {
-    series.first().zip(series.last())
+/// Whether two clusters ran side by side, so that their backups take turns. An old id also returns after each empty start, and a
+/// copy can mix the times of plain files.
+fn alternate(one: &Series, other: &Series) -> bool {
+    const TURNS: usize = 6;
+    let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));
+    both.sort_by_cached_key(|it| it.order());
+    both.chunk_by(|one, next| one.cluster == next.cluster).count() >= TURNS
 }
 
 /// Whether two dbs have a member at one address, or most of their oldest records in common. `None` if one cannot be read.

@@ -114,10 +114,13 @@ impl Node {
         for path in paths {
             let has_log = LogClaim::of(path, &options.reading) == LogClaim::Member;
             let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
-            let wal_dir = has_log.then(|| given.next().unwrap_or_else(usual));
+            let named = has_log.then(|| given.next()).flatten();
             if !self.is_own(path) {
                 inputs.push(path.clone());
-                options.wal_dirs.extend(wal_dir);
+                options.wal_dirs.extend(has_log.then(|| named.unwrap_or_else(usual)));
+            } else if let Some(dir) = named.filter(|_| with_own) {
+                // The caller knows better than the node's settings, as for a renamed log.
+                options.wal_dirs.splice(..1, [dir]);
             }
         }
         options.wal_dirs.extend(given);

@@ -1,5 +1,7 @@
 //! The examined inputs together, and what the caller knows besides.
 
+use std::{collections::BTreeMap, path::PathBuf};
+
 use super::{
     examined::Examined,
     facts::{Conf, Facts},
@@ -32,6 +34,8 @@ pub(crate) struct Given {
     pub unread: Vec<usize>,
     /// Whether the caller will write the state, rather than describe it.
     pub is_recovery: bool,
+    /// The folder that each of these inputs was taken from.
+    pub folders: BTreeMap<usize, PathBuf>,
     /// The settings of one node.
     pub launch: Option<Launch>,
 }

@@ -244,7 +244,16 @@ fn new_cluster(
     let keys = checked.salvage.as_ref().map(|_| with_keys(recovery)).unwrap_or_default();
     let bump = recovery.bump_revision.max(BUMP);
     let state = format!("the state at revision {}{keys}", recovery.revision);
-    let task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
+    let mut task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
+    // With the chosen backup alone, the recovery would not ask to accept what the rest of its folder shows.
+    for line in recovery.ledger.iter().filter(|line| line.is_open()) {
+        if let Task::Recover { paths, .. } = &mut task
+            && let Some((path, folder)) =
+                paths.get_mut(line.place).zip(given.folders.get(&line.place))
+        {
+            path.clone_from(folder);
+        }
+    }
     let command = (gathered.command)(&task);
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let then = match (nodes.launch, voters.len()) {

@@ -72,7 +72,7 @@ impl Doubts<'_> {
 
     fn unread(&self) -> Option<Step> {
         let paths = Some(self.paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
-        let why = "make these readable, or run as their owner, and try again";
+        let why = "try again as the owner of these, or with the identity if they are encrypted";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 

@@ -443,7 +443,17 @@ fn choices(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
             "to continue with {}, keep copies of the others, and check this choice alone",
             named(gathered, choice)
         );
-        step(why, doctor(gathered, &choice.places))
+        // A rejected input may lie in a chosen data dir, beside `member`.
+        let rejected =
+            || (0..).zip(gathered.facts).filter(|(place, _)| !choice.places.contains(place));
+        let narrowed = |one: &Facts| {
+            let member = one.path.join("member");
+            let has_rival =
+                member.is_dir() && rejected().any(|(_, it)| it.path.starts_with(&one.path));
+            Facts { path: if has_rival { member } else { one.path.clone() }, ..one.clone() }
+        };
+        let facts = &Vec::from_iter(gathered.facts.iter().map(narrowed));
+        step(why, doctor(&Gathered { facts, ..*gathered }, &choice.places))
     });
     steps.collect()
 }

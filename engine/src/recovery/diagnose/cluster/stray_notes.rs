@@ -8,7 +8,7 @@ use crate::{
     base::progress::Interrupted,
     base::shell,
     input::member::Opened,
-    recovery::diagnose::{Verdict, leftovers},
+    recovery::diagnose::leftovers,
     recovery::ledger::{LedgerLine, LedgerStatus, Origin},
 };
 
@@ -32,9 +32,8 @@ pub(super) fn with_notes(
                 judged.findings.retain(|it| !names_unapplied(it));
             }
             // Until all is well, any file may turn out to be needed.
-            let may_remove = recovery.is_whole()
-                && judged.verdict <= Verdict::Recoverable
-                && facts.strays.is_empty();
+            let may_remove =
+                recovery.is_whole() && facts.starts.is_some() && facts.strays.is_empty();
             for same in lines.chunk_by(|one, next| one.path == next.path) {
                 let is_told = |line: &&LedgerLine| {
                     line.is_open() || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
@@ -82,7 +81,11 @@ fn note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding
         path.exists()
             && !path.ancestors().take_while(|it| *it != opened.top()).any(Path::is_symlink)
     };
-    if is_needless && is_inside && is_direct() {
+    // A server reads this log unless it gets the WAL dir that the caller gave.
+    let is_usual_log = opened.files().is_some_and(|it| {
+        it.wal_dir != it.member.join("wal") && path.starts_with(it.member.join("wal"))
+    });
+    if is_needless && !is_usual_log && is_inside && is_direct() {
         message += &format!("; to remove it: {}", shell::line(["rm", "-r", "--", &line.path]));
     }
     Some(Finding::note(code, Place::File, message))

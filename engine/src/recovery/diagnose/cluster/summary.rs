@@ -131,10 +131,11 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         .join("; ")
 }
 
-/// The first stray file with writes that the state lacks, unless an input's own files have such writes too.
+/// The first stray file or other backup with writes that the state lacks, unless an input's own files have such writes too.
 fn only_elsewhere(recovery: &Recovery) -> Option<&str> {
     let lost = || recovery.ledger.iter().filter(|it| it.status == LedgerStatus::LeftOut);
-    let is_all = recovery.holes.is_empty() && lost().all(|it| it.origin == Origin::Stray);
+    let is_all = recovery.holes.is_empty()
+        && lost().all(|it| matches!(it.origin, Origin::Stray | Origin::Sibling));
     lost().next().filter(|_| is_all).map(|line| line.path.as_str())
 }
 
