@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: localhost/etcdsnap:0.1.0
+          image: localhost/etcdsnap:0.1.4
           command:
             - etcdsnap
             - archive

@@ -28,7 +28,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: verify
-          image: localhost/etcdsnap:0.1.0
+          image: localhost/etcdsnap:0.1.4
           command:
             - etcdsnap
             - verify
