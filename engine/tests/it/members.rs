@@ -77,3 +77,13 @@ pub fn facts(name: &str) -> serde_json::Value {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../testdata/members/{name}.json"));
     serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
 }
+
+#[test]
+fn every_case_has_its_origin_recorded() {
+    let testdata = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata");
+    let table = std::fs::read_to_string(testdata.join("cases.tsv")).unwrap();
+    for entry in std::fs::read_dir(testdata.join("cases")).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        assert!(table.contains(&format!("\n{name}\t")), "testdata/cases.tsv lacks {name}");
+    }
+}
