@@ -18,7 +18,7 @@ use crate::{
         files::names,
         gateway::{list, text},
         machine::Ability,
-        markdown::{Page, Part, repository},
+        markdown::{Page, repository},
         peers::{Line, Needs},
         server::free_url,
         store_servers::Store,
@@ -63,12 +63,7 @@ fn live(dir: &Path, runtime: Runtime) -> Result<()> {
 
 /// The blocks of the README in a language, joined.
 fn readme(wanted: &str) -> Result<String> {
-    let blocks =
-        Page::read(shipped("README.md"))?.parts.into_iter().filter_map(|(_, part)| match part {
-            Part::Block { language, body } if language == wanted => Some(body),
-            _ => None,
-        });
-    Ok(blocks.collect())
+    Ok(Page::read(shipped("README.md"))?.blocks(wanted).concat())
 }
 
 /// Fills in the README's settings. Those of the desk keep every request on loopback.

@@ -1,4 +1,4 @@
-//! Runs the commands of the README and the book, and checks their links, translations, help and man pages.
+//! Runs the commands of the README and the book, and checks their output, translations, help and man pages.
 //!
 //! Guards against documentation that has stopped being true. A new page or block is run without being listed here.
 
@@ -11,7 +11,7 @@ use crate::{
     manual::reader::{Reader, needs_api_server},
     support::{
         files::names,
-        markdown::{Page, Part, repository},
+        markdown::{Page, Part, ensure_shown, repository},
         peers::{Line, Needs},
         run::works_on_node,
         suite::Suite,
@@ -19,20 +19,19 @@ use crate::{
     },
 };
 
-const CONTENTS: &str = "cli/docs/README.md";
+/// The beginnings of the commands that are not run, because the test itself runs inside cargo.
+const NOT_RUN: [&str; 2] = ["cargo ", "export PATH="];
 /// The page whose tables consist of commands.
 const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
 /// The pages whose commands only run in the nodes of `testdata/lab`.
 const DRILLED: [&str; 3] =
     ["cli/docs/crashed-node.md", "cli/docs/lost-machine.md", "cli/docs/node.md"];
-const RECIPES: &str = "cli/docs/recipes.md";
 
 pub fn trials(suite: &mut Suite) {
     suite.add("book::every_block_is_run_or_named_as_not_run", Needs::default(), |_| {
         english()?.iter().try_for_each(|page| examples(page).map(drop))
     });
     suite.add("book::a_drill_types_every_command_for_a_node", Needs::default(), |_| drilled());
-    suite.add("book::no_link_is_dead", Needs::default(), |_| links());
     suite.add("book::korean_pages_have_the_same_commands", Needs::default(), |_| translations());
     suite.add("book::every_command_has_a_man_page_and_a_valid_example", Needs::default(), help);
     // The first test reports the errors that are ignored here.
@@ -41,7 +40,8 @@ pub fn trials(suite: &mut Suite) {
         let plain: Vec<_> = all.iter().filter(|one| !one.needs_kubectl()).cloned().collect();
         let needs = Needs::lines(&[Line::V37]).and_bbolt().and_fixtures();
         let needs = needs.and_tools(match page.as_str() {
-            RECIPES => &["openssl", "zstd", "duckdb", "helm"],
+            "cli/docs/inside.md" => &["openssl", "zstd", "duckdb"],
+            "cli/docs/kubernetes.md" => &["openssl", "zstd", "helm"],
             _ => &["openssl", "age", "zstd"],
         });
         let name = format!("book::commands_of_{}_work", page.replace(['/', '.', '-'], "_"));
@@ -80,27 +80,26 @@ impl Example {
     }
 }
 
-/// Returns what to run for a page. Only the list at the end of the contents can exempt something.
+/// Returns what to run for a page.
 fn examples(page: &str) -> Result<Vec<Example>> {
-    let contents = fs::read_to_string(repository().join(CONTENTS))?;
-    let (_, not_run) = contents.split_once("No test runs these:").context("no list")?;
-    let is_exempt = |text: &str| not_run.contains(&format!("`{}`", without_comment(text)));
+    let is_exempt = |text: &str| NOT_RUN.iter().any(|start| text.starts_with(start));
     let mut examples: Vec<Example> = Vec::new();
     for (line, part) in Page::read(page)?.parts {
         let mut commands = match part {
             Part::Block { language, body } => match language.as_str() {
                 // [`drilled`] and `undo/chapter.rs` fail unless they run all of these.
-                "sh" if DRILLED.contains(&page) => continue,
-                "sh" if page == crate::undo::CHAPTER => continue,
+                "sh" | "text" if DRILLED.contains(&page) => continue,
+                "sh" | "text" if page == crate::undo::CHAPTER => continue,
                 "sh" => commands(&body)?,
                 "text" => {
-                    examples.last_mut().context("output without a command")?.output += &body;
+                    let last = examples.last_mut();
+                    last.with_context(|| format!("{page}:{line}: output without a command"))?
+                        .output += &body;
                     continue;
                 }
-                _ if body.lines().next().is_some_and(is_exempt) => continue,
-                _ => {
-                    bail!("{page}:{line}: no test runs this block, and {CONTENTS} does not say so")
-                }
+                // A drill records the transcript, and the program is compiled as an example.
+                "console" | "rust" if page == "README.md" => continue,
+                _ => bail!("{page}:{line}: no test runs this block"),
             },
             Part::Code { text, in_table } if in_table && page == OTHER_TOOLS => vec![text],
             // `layouts.rs` runs each row.
@@ -143,11 +142,8 @@ fn commands(body: &str) -> Result<Vec<String>> {
 /// A drill names a line of the manual by some of its words, and types the first line that has them.
 fn drilled() -> Result<()> {
     let lines = |page: &str| -> Result<Vec<String>> {
-        let bodies = Page::read(page)?.parts.into_iter().filter_map(|(_, part)| match part {
-            Part::Block { language, body } if language == "sh" => Some(body),
-            _ => None,
-        });
-        Ok(String::from_iter(bodies).lines().map(|line| without_comment(line).to_owned()).collect())
+        let blocks = Page::read(page)?.blocks("sh").concat();
+        Ok(blocks.lines().map(|line| without_comment(line).to_owned()).collect())
     };
     let lab = repository().join("testdata/lab");
     let mut drills = fs::read_to_string(lab.join("run"))?;
@@ -158,6 +154,15 @@ fn drilled() -> Result<()> {
     for page in DRILLED {
         let (all, name) =
             (lines(page)?, page.trim_start_matches("cli/docs/").trim_end_matches(".md"));
+        for (line, part) in Page::read(page)?.parts {
+            let Part::Block { language, body } = part else { continue };
+            let start = body.split(':').next().unwrap_or_default();
+            let is_compared = drills.contains(&format!("shown {name} '{start}'"));
+            ensure!(
+                language == "sh" || is_compared,
+                "{page}:{line}: no drill compares this output"
+            );
+        }
         for call in [format!("typed {name} '"), format!("manual {name} '")] {
             for words in drills.split(&call).skip(1).filter_map(|rest| rest.split('\'').next()) {
                 let line = all.iter().find(|line| line.contains(words));
@@ -184,32 +189,7 @@ fn follow(examples: &[Example], dir: &Path) -> Result<()> {
     let mut reader = Reader::new(dir)?;
     for Example { line, commands, output } in examples {
         let printed = reader.paste(commands).with_context(|| format!("line {line}"))?;
-        for shown in output.lines() {
-            ensure!(
-                printed.lines().any(|one| one == shown),
-                "line {line}: no {shown:?} in\n{printed}"
-            );
-        }
-    }
-    Ok(())
-}
-
-fn links() -> Result<()> {
-    let contents = fs::read_to_string(repository().join(CONTENTS))?;
-    for page in pages()?.into_iter().chain(["cli/dist/deploy/README.md".to_owned()]) {
-        if let Some(chapter) = page.strip_prefix("cli/docs/").filter(|_| page != CONTENTS) {
-            ensure!(contents.contains(&format!("]({chapter})")), "{CONTENTS} lacks {chapter}");
-        }
-        for (line, part) in Page::read(&page)?.parts {
-            let Part::Link(link) = part else { continue };
-            let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
-            let own = repository().join(&page);
-            let target = if file.is_empty() { own } else { own.with_file_name(file) };
-            let is_alive = link.starts_with("https://")
-                || target.exists()
-                    && (anchor.is_empty() || Page::read(&target)?.has_anchor(anchor));
-            ensure!(is_alive, "{page}:{line}: the link to {link} is dead");
-        }
+        ensure_shown(output, &printed).with_context(|| format!("line {line}"))?;
     }
     Ok(())
 }

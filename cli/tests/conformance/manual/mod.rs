@@ -4,6 +4,7 @@ pub mod benched;
 pub mod book;
 pub mod completion;
 pub mod documented;
+pub mod pages;
 pub mod reader;
 pub mod security;
 
@@ -12,6 +13,7 @@ use crate::support::suite::Suite;
 pub fn trials(suite: &mut Suite) {
     benched::trials(suite);
     book::trials(suite);
+    pages::trials(suite);
     completion::trials(suite);
     security::trials(suite);
     documented::trials(suite);

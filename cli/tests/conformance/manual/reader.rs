@@ -25,6 +25,12 @@ const FILES: &str = r#"
     tar xf "$TESTDATA/cases/learner-promotion-3515"/*.zst --exclude '*.tmp'; truncate -s 64K n?/member/*/*
     echo 'SET autoinstall_known_extensions = false;' > .duckdbrc
     cp -r n1 DIR; mv n1 cp1; mv n2 cp2; mv n3 cp3"#;
+/// A member with a damaged db, its older backups, one that is cut short, and a disk with a deleted db.
+const ACCIDENT: &str = "test -d crashed && exit; cp -r var/lib/etcd crashed; mkdir nightly
+    dd if=/dev/zero of=crashed/member/snap/db bs=4096 seek=200 count=4 conv=notrunc; cp crashed/member/snap/db damaged.db
+    for index in 400 600; do etcdsnap save var/lib/etcd nightly/ --to $index; done
+    etcdsnap save var/lib/etcd last.db --to 600; head -c 5000 last.db > cut.db
+    head -c 1M /dev/zero | cat - var/lib/etcd/member/snap/db > partition.img";
 const PKI: &str = "etc/kubernetes/pki/etcd";
 /// Words that begin with a slash and stay as they are. All others become paths in the test's directory.
 const KEPT: [&str; 3] = ["/registry", "/app/", "/bin/sh"];
@@ -97,6 +103,9 @@ impl Reader {
             }
             if command.contains("/backups/nightly ") {
                 self.fill_shelf()?;
+            }
+            if [" crashed ", " damaged.db "].iter().any(|name| command.contains(name)) {
+                self.desk.ok(ACCIDENT)?;
             }
             if command.ends_with("# after Ctrl-C") {
                 server = None;

@@ -60,6 +60,15 @@ impl Page {
         Ok(Self { parts })
     }
 
+    /// Returns the bodies of the blocks in a language.
+    pub fn blocks(self, wanted: &str) -> Vec<String> {
+        let bodies = self.parts.into_iter().filter_map(|(_, part)| match part {
+            Part::Block { language, body } if language == wanted => Some(body),
+            _ => None,
+        });
+        bodies.collect()
+    }
+
     /// Returns whether a heading has this anchor, by GitHub's rules.
     pub fn has_anchor(&self, anchor: &str) -> bool {
         self.parts.iter().any(|(_, part)| {
@@ -78,4 +87,20 @@ fn within(paragraph: &str) -> Vec<Part> {
     code.map(|text| Part::Code { text: text.to_owned(), in_table })
         .chain(links.map(|(target, _)| Part::Link(target.to_owned())))
         .collect()
+}
+
+/// Fails unless `printed` has the lines that a page shows, in their order. `…` stands for any text.
+pub fn ensure_shown(shown: &str, printed: &str) -> Result<()> {
+    let mut lines = printed.lines();
+    for wanted in shown.lines().filter(|line| !["", "…"].contains(line)) {
+        ensure!(lines.any(|line| fits(wanted, line)), "no {wanted:?} at its place in\n{printed}");
+    }
+    Ok(())
+}
+
+fn fits(pattern: &str, line: &str) -> bool {
+    let Some((start, pattern)) = pattern.split_once('…') else { return pattern == line };
+    line.strip_prefix(start).is_some_and(|rest| {
+        (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| fits(pattern, end))
+    })
 }

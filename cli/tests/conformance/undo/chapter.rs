@@ -11,7 +11,7 @@ use crate::support::{
     authority::Authority,
     facts::keys_at,
     gateway::key,
-    markdown::{Page, Part},
+    markdown::{Page, ensure_shown},
     peers::{Line, Needs},
     server::{Member, Spec, free_url},
     serving::etcdctl,
@@ -33,10 +33,7 @@ pub fn trials(suite: &mut Suite) {
 
 /// The blocks for the archiver, a look, a prefix, a namespace, a change and a restore, with the test's paths.
 pub(super) fn blocks() -> Result<[String; 6]> {
-    let blocks = Page::read(CHAPTER)?.parts.into_iter().filter_map(|(_, part)| match part {
-        Part::Block { body, .. } => Some(body),
-        _ => None,
-    });
+    let blocks = Page::read(CHAPTER)?.blocks("sh").into_iter();
     let own = [
         ("/backups/archive", "a"),
         ("/var/lib/etcd", "data"),
@@ -68,7 +65,7 @@ fn prefix(dir: &Path) -> Result<()> {
     caught_up(&desk, "a")?;
     desk.expect(&look, 0, &["sound", "delete", "undo: etcdsnap put-back"])?;
     let mut written = 1;
-    std::thread::scope(|scope| {
+    let printed = std::thread::scope(|scope| {
         let putting = scope.spawn(|| desk.ok(&at(&back, time)));
         while written < 300 && !putting.is_finished() {
             put(&gateway, &name(written), "new")?;
@@ -76,6 +73,7 @@ fn prefix(dir: &Path) -> Result<()> {
         }
         putting.join().expect("no panic")
     })?;
+    ensure_shown(&Page::read(CHAPTER)?.blocks("text").concat(), &printed)?;
     let wanted = (0..400).map(|number| key(if number < written { b"new" } else { b"old" }));
     ensure!(keys_at(&gateway, 0)?.1.into_iter().map(|kv| kv.value).eq(wanted));
     desk.ok(&at(&restore, time))?;
