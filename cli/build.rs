@@ -1,4 +1,5 @@
 //! Finds the commit for `--version`. Without a git checkout, the variable `ETCDSNAP_COMMIT` can name it.
+//! Also strips the optimised program.
 
 use std::{env, process::Command};
 
@@ -23,6 +24,11 @@ fn main() {
     println!("cargo::rerun-if-env-changed=ETCDSNAP_COMMIT");
     let commit = env::var("ETCDSNAP_COMMIT").ok().or_else(head);
     println!("cargo::rustc-env=COMMIT={}", commit.as_deref().unwrap_or("unknown"));
+    // `strip` in a profile would miss an install from the package, which has none of the workspace's profiles.
+    let is = |name, value| env::var(name).is_ok_and(|set| set == value);
+    if is("PROFILE", "release") && is("DEBUG", "false") {
+        println!("cargo::rustc-link-arg-bins=-s");
+    }
 }
 
 fn head() -> Option<String> {
