@@ -62,6 +62,11 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
             "bench writes the content of an encrypted backup to --dir in clear: choose a --dir that may hold it, and leave out --no-plaintext-temp"
         );
     }
+    if cfg!(debug_assertions) {
+        context.warn(
+            "warning: this build is not optimised, so its times are far too long: measure the program that `cargo install --locked --path cli` builds",
+        );
+    }
     let answer = compare(&subject, &options, &context.ui, &|note| context.warn(note))?;
     answer.ended.iter().for_each(say_error);
     let exit = answer.ended.as_ref().map_or(Exit::Sound, fail_code);

@@ -28,6 +28,8 @@ fn bench_measures_a_synthetic_file() {
         Command::new(env!("CARGO_BIN_EXE_etcdsnap")).args(args).env("PATH", "").output().unwrap();
     assert!(ran.status.success(), "{ran:?}");
     let said: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let warns = String::from_utf8_lossy(&ran.stderr).contains("this build is not optimised");
+    assert_eq!(warns, cfg!(debug_assertions), "{ran:?}");
     let jobs = said["files"][0]["jobs"].as_array().unwrap();
     let names: Vec<&str> = jobs.iter().map(|job| job["name"].as_str().unwrap()).collect();
     let all = [
