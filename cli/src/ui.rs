@@ -23,7 +23,7 @@ const TICK: Duration = Duration::from_millis(200);
 
 /// Shows progress, and checks whether the user wants to stop.
 pub struct Ui {
-    quiet: bool,
+    quiet: AtomicBool,
     started: Instant,
     interrupt: Arc<AtomicBool>,
     /// The same for object stores, which `serve` and `archive` still need after the signal that ends them.
@@ -82,7 +82,7 @@ impl Ui {
 
     fn showing(how: How, quiet: bool) -> Self {
         Self {
-            quiet,
+            quiet: quiet.into(),
             started: Instant::now(),
             interrupt: Arc::default(),
             stops_transfers: Arc::default(),
@@ -135,9 +135,14 @@ impl Ui {
         Ok(())
     }
 
+    /// Drops all later notes, as `--quiet` does.
+    pub fn mute_notes(&self) {
+        self.quiet.store(true, Ordering::Relaxed);
+    }
+
     /// Prints a note on stderr, unless `--quiet` is set.
     pub fn note(&self, sentence: &str) {
-        if self.quiet {
+        if self.quiet.load(Ordering::Relaxed) {
             return;
         }
         let lines = output::error_line(&output::for_terminal(sentence.as_bytes()));

@@ -260,7 +260,7 @@ pub enum Command {
         after_help = "Without an argument, explain lists all codes.\n\nExample:\n  etcdsnap explain multiple-references\n  etcdsnap explain 'walpb: crc mismatch'\n  etcdsnap explain 'Error: snapshot missing hash'\n  journalctl -u etcd | etcdsnap explain -"
     )]
     Explain(Explain),
-    /// Run doctor, info, verify, save and restore on a small member that ships with the program.
+    /// Recover a damaged member that ships with the program, and check that no write is lost.
     #[command(after_help = "Example:\n  etcdsnap demo")]
     Demo {
         /// Work in this new directory and keep it, to try other commands on its files.

@@ -98,7 +98,7 @@ const GROUPS: [Group; 9] = [
     (
         "About this program",
         &[
-            ("demo", "Try the main commands on a small crashed member"),
+            ("demo", "Watch the recovery of a small damaged member"),
             ("bench", "Measure the speed, and compare it with etcd's tools"),
             ("completion", "Print a completion script for a shell"),
             ("man", "Write the man pages"),

@@ -165,7 +165,28 @@ fn demo_keeps_its_files_only_in_a_new_private_directory() {
     let new = dir.path().join("new");
     assert_eq!(run(&["demo", "--keep", new.to_str().unwrap()]).0, Some(0));
     assert_eq!(new.metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    assert!(new.join("restored/member/snap/db").is_file());
+    for file in ["data/member/snap/db", "backup.db", "restored/member/snap/db", "clients.txt"] {
+        assert!(new.join(file).is_file(), "{file}");
+    }
+}
+
+#[test]
+fn demo_recovers_on_one_screen_and_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let ran = etcdsnap(&["demo"]).current_dir(&dir).env("TMPDIR", ".").output().unwrap();
+    let screen = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
+    assert!(ran.status.success(), "{screen}");
+    for words in [
+        "DAMAGE: ",
+        "RECOVERED: revision 301 from old.db with the log of damaged",
+        "old.db     148 correct, 80 missing, 4 outdated",
+        "recovered  228 correct, 0 missing, 0 outdated",
+    ] {
+        assert!(screen.contains(words), "{screen}");
+    }
+    assert!(screen.lines().count() <= 24, "{screen}");
+    assert!(screen.lines().all(|line| line.chars().count() <= 100), "{screen}");
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]

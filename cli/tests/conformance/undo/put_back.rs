@@ -19,7 +19,7 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     suite.add("undo::the_demo_needs_no_server", Needs::default(), |dir| {
         Desk::new(dir)
-            .expect("etcdsnap demo", 0, &["created /shop/orders/2", "kept /shop/orders/21"])
+            .expect("etcdsnap demo -w json", 0, &[r#""created":9,"replaced":0,"kept":1"#])
             .map(drop)
     });
     for line in Line::ALL {

@@ -1,15 +1,15 @@
-//! `demo`: shows the main commands on a small real member.
+//! Runs the main commands on a crashed member. Scripts rely on its files after `demo --keep`, and on its answers in `demo -w json`.
 
-use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
+use std::{fs, io, path::Path};
 
-use super::{Context, doctor, info, put_back, restore, save, verify};
 use crate::{
     args::{
         Doctor, Evidence, Input, InputAt, Inputs, PutBack, Reading, Restore, Save, Verify, When,
     },
+    commands::{Context, doctor, info, put_back, restore, save, verify},
     exit::Answer,
 };
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use etcdsnap_engine::{
     jobs::{put_back::Target, serve},
     pb::{
@@ -21,36 +21,13 @@ use etcdsnap_engine::{
 };
 
 /// A member of etcd 3.6 that was killed when its db lacked a third of the WAL entries; see `testdata/README.md`.
-const MEMBER: &[u8] = include_bytes!("demo.tar.zst");
+pub const FILES: &[u8] = include_bytes!("tour.tar.zst");
 
-/// Runs the tour in the new directory `keep`, or in a temporary one.
-pub fn run(context: &Context, keep: Option<&Path>) -> Result<Answer> {
-    let intro = "A member whose etcd 3.6 was killed under load.";
-    let text = if let Some(dir) = keep {
-        let name = dir.display();
-        let created = fs::DirBuilder::new().mode(0o700).create(dir);
-        created.with_context(|| format!("{name}: create a new directory"))?;
-        format!("{intro} In {name}:\n{}\nThe files stay in {name}.\n", tour(context, dir)?)
-    } else {
-        let work = tempfile::Builder::new().prefix("etcdsnap-demo-").tempdir();
-        let work = work.context("make a temporary directory")?;
-        let tour = tour(context, work.path())?;
-        format!(
-            "{intro} In a temporary directory:\n{tour}\nThe temporary directory is removed again.\n"
-        )
-    };
-    Ok(Answer::sound(text))
-}
-
-/// Unpacks the member into `work`, and runs doctor, info, verify, save, put-back and restore on it. Returns what they print.
-fn tour(context: &Context, work: &Path) -> Result<String> {
-    let unpacked = zstd::Decoder::new(MEMBER)
-        .map(tar::Archive::new)
-        .and_then(|mut archive| archive.unpack(work));
-    unpacked.with_context(|| format!("unpack the demo member to {}", work.display()))?;
+/// Runs doctor, info, verify, save, put-back and restore on [`FILES`] in `work`. Returns what they print.
+pub fn run(context: &Context, work: &Path) -> Result<String> {
     let data_dir = work.join("data");
     let (snapshot, restored) = (work.join("backup.db"), work.join("restored"));
-    let mut text = String::new();
+    let mut text = "A member whose etcd 3.6 was killed under load.\n".to_owned();
     let (data, backup) = (data_dir.display(), snapshot.display());
     let now = Reading::default;
     let input = || InputAt {
