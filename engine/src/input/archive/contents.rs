@@ -284,8 +284,13 @@ impl Search<'_> {
         }
         // A server with a separate WAL dir leaves two directories.
         if let [one, other] = all.as_mut_slice() {
-            let ((_, db), (dir, log)) = if one.1.has_db() { (one, other) } else { (other, one) };
-            if db.files.contains_key(MemberFile::DB) && !db.has_log() && !log.has_db() {
+            let ((member, db), (dir, log)) =
+                if one.1.has_db() { (one, other) } else { (other, one) };
+            if db.files.contains_key(MemberFile::DB)
+                && !db.has_log()
+                && !log.has_db()
+                && names::may_be_wal_dir(dir, member)
+            {
                 db.wal_dir = Some(dir.clone());
                 db.files.append(&mut log.files);
                 all.retain(|(_, one)| one.has_db());

@@ -107,6 +107,15 @@ pub(super) fn top(member: &str) -> &str {
     if member == "member" { "" } else { member.strip_suffix("/member").unwrap_or(member) }
 }
 
+/// Whether the segments of `log` can be the separate WAL dir of the db in `member`. Otherwise one of them was set aside in the
+/// other's data dir. Both are named as by [`MemberFile::of`].
+pub(super) fn may_be_wal_dir(log: &str, member: &str) -> bool {
+    let is_inside = |inner: &str, outer: &str| top(outer) != outer && is_within(inner, top(outer));
+    let has_its_name =
+        log == top(member) || log.rsplit('/').next().is_some_and(|it| it.contains("wal"));
+    !is_inside(member, log) && (!is_inside(log, member) || has_its_name)
+}
+
 /// Whether the caller means the file or member dir `name` by `wanted`, which may be only the end of its name.
 pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
     let wanted = joined("", wanted.as_bytes());
