@@ -17,6 +17,7 @@ use super::{
     asked::{Asked, Numbers},
     outcomes::{Outcomes, Refused},
     writes::{digest, keeps, may_refuse},
+    zeroed::{has_zeros, is_zeroed},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted, first_of, listed},
@@ -31,7 +32,7 @@ use crate::{
     },
     formats::wal::{Log, LoggedEntry},
     keyspace::mvcc::{
-        self, KeySpace, Record,
+        self, KeySpace, Record, ValueForm,
         log::{Revisions, scan},
     },
     keyspace::schema::{RecordKey, Store},
@@ -51,7 +52,8 @@ pub fn against_rest(
 ) -> Result<Vec<Finding>, mvcc::Error> {
     let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
     let sure = writes.sure(&pins);
-    let changed = writes.changed(records.iter(), sure, &entries).map(|(count, named)| {
+    let differing = writes.damaged(&records, &pins, &entries);
+    let changed = writes.named(&differing, &entries).map(|(count, named)| {
         format!(
             "{} from what the log wrote: {named}",
             counted(count, "record in the db differs", "records in the db differ")
@@ -78,6 +80,8 @@ pub fn against_rest(
         let outcomes = writes.outcomes(Outcomes::new(store, knows_leases)?, &pins, &entries)?;
         let lost =
             outcomes.finding().or_else(|| writes.vanished(sure, &outcomes.refused, &entries));
+        let space = KeySpace::open(store)?;
+        let lost = lost.or_else(|| writes.unrepeated(&space, &records, &pins, &entries));
         findings = lost.map_or(findings, |lost| vec![lost]);
     }
     Ok(findings)
@@ -124,7 +128,7 @@ pub fn right_values(
 ) -> Result<Vec<Right>, mvcc::Error> {
     let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
     let mut right = Vec::new();
-    for (record, numbers) in writes.differing(records.iter(), writes.sure(&pins)) {
+    for (record, numbers) in writes.damaged(&records, &pins, &entries) {
         let before = records
             .iter()
             .rev()
@@ -136,10 +140,15 @@ pub fn right_values(
         };
         let logged =
             numbers.feasible(&writes).filter_map(|number| entries.get(writes.place(number)?));
-        let mut puts = logged.flat_map(|logged| {
+        let puts = logged.flat_map(|logged| {
             let puts = logged.request().map(|request| puts(&request, record.key, before));
             puts.into_iter().flatten().map(|put| (logged.entry.index, put))
         });
+        let mut puts = Vec::from_iter(puts);
+        if puts.iter().any(|(_, put)| is_zeroed(record.kv.value, &put.value)) {
+            puts.retain(|(_, put)| is_zeroed(record.kv.value, &put.value));
+        }
+        let mut puts = puts.into_iter();
         let Some((entry, put)) = puts.next() else { continue };
         if keeps(&put) || puts.any(|(_, other)| other != put) {
             continue;
@@ -435,6 +444,64 @@ impl Writes {
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
+    }
+
+    /// Finds a plain put that the log repeats more often than the db has its record. Only the time after a pin counts whose
+    /// later revisions no compaction has thinned.
+    fn unrepeated(
+        &self,
+        space: &KeySpace<'_>,
+        records: &[Found<'_>],
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<Finding> {
+        let start = Pin {
+            revision: space.current_revision().saturating_sub(self.last()).max(0),
+            number: 0,
+        };
+        let from =
+            [&start].into_iter().chain(pins).find(|pin| pin.revision >= space.compact_revision());
+        let from = from.filter(|_| !self.certain.is_empty() && space.form() == ValueForm::Bytes)?;
+        let mut stored = HashMap::<u64, usize>::new();
+        for record in records.iter().filter(|it| it.revision > from.revision) {
+            if let Some(Numbers::Many(_)) = self.by_content.get(&record.content) {
+                *stored.entry(record.content).or_default() += 1;
+            }
+        }
+        let is_certain = |it: &&i64| **it > from.number && self.certain.binary_search(it).is_ok();
+        let surplus = stored.iter().filter_map(|(content, count)| {
+            self.by_content.get(content)?.as_slice().iter().filter(is_certain).nth(*count)
+        });
+        let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
+        let message = format!(
+            "the db lacks a revision that the log wrote: entry {index} repeats a put, and the db has too few records of it"
+        );
+        Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
+    }
+
+    /// The `records` that certainly differ from what the log wrote. Before the sure pins, only a run of zeros shows that.
+    fn damaged<'r>(
+        &self,
+        records: &'r [Found<'r>],
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Vec<(&'r Found<'r>, Between)> {
+        let sure = self.sure(pins);
+        let later = self.differing(records.iter(), sure);
+        let end = later.first().map_or(i64::MAX, |(record, _)| record.revision);
+        let end = sure.first().map_or(end, |pin| pin.revision.min(end));
+        let earlier = records.iter().filter(|it| {
+            it.revision < end && has_zeros(it.kv.value) && self.has_only_other_values(it)
+        });
+        let mut found = self.early(earlier, sure, entries);
+        found.retain(|(record, numbers)| {
+            let requests = (numbers.from()..=numbers.to())
+                .filter_map(|it| entries.get(self.place(it)?)?.request());
+            requests
+                .flat_map(|it| puts(&it, record.key, None))
+                .any(|put| is_zeroed(record.kv.value, &put.value))
+        });
+        found.into_iter().rev().chain(later).collect()
     }
 
     /// Counts and names the `records` that the log wrote with another content.

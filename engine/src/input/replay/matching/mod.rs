@@ -18,3 +18,4 @@ pub mod origins;
 pub mod outcomes;
 mod ranges;
 pub mod writes;
+mod zeroed;
