@@ -138,7 +138,7 @@ impl Written {
         match self.entries.binary_search_by_key(&index, |own| own.0) {
             // Only a single voter decides itself what replaces an entry. Otherwise a leader of a later term did.
             Ok(at) => self.alone && self.entries.get(at).is_some_and(|own| own.1 != term),
-            Err(_) => index > self.last || !self.has_log,
+            Err(_) => index > self.last,
         }
     }
 }
@@ -162,7 +162,10 @@ fn log_segment(path: &Path, bytes: &[u8], written: &Written) -> StrayKind {
     let log = Log::read(&[Segment { name: name.unwrap_or(unnamed), bytes }]);
     let behind = log.behind.iter().flat_map(|behind| &behind.entries);
     let all = log.effective();
-    let lacking = all.iter().chain(behind).map(position).filter(|entry| written.lacks(*entry));
+    let entries = all.iter().chain(behind).map(position);
+    // A member cannot start without a log, even if its db has every entry.
+    let is_only_log = !written.has_log && !entries.clone().any(|entry| written.lacks(entry));
+    let lacking = entries.filter(|entry| is_only_log || written.lacks(*entry));
     let lacking = lacking.map(|(index, _)| (index, index));
     let lacking = lacking.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
     StrayKind::Log { name, lacking }
