@@ -250,7 +250,12 @@ impl Pair<'_> {
             if only_lacks && missing.is_empty() {
                 return Ok(agreed);
             }
-            if is_certain && (fit == Fit::Yes || only_lacks) {
+            // No write ties the db that a restore made to its log, but its index lies before the first one.
+            let is_first_db =
+                index == self.at.0 && fit == Fit::Open && proof.is_before_writes(index);
+            if is_certain
+                && (fit == Fit::Yes || only_lacks || (is_first_db && revision > new.revision))
+            {
                 let reason = match revision == new.revision {
                     true => "with the entries since, these keys are not as the state has them"
                         .to_owned(),

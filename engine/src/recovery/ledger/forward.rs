@@ -1,6 +1,6 @@
 //! Follows the keys of an earlier db through the entries since, and compares the result with the state.
 //!
-//! This is no replay: it keeps no values, and takes every request as permitted. So agreement is always evidence, but a difference
+//! This is no replay: it keeps only checksums of values, and takes every request as permitted. So agreement is always evidence, but a difference
 //! only if no server can have refused a request.
 
 use std::{
@@ -38,7 +38,7 @@ pub struct Followed {
     pub revision: i64,
     /// The keys that the state lacks.
     pub missing: BTreeSet<Vec<u8>>,
-    /// The keys that it has, and should not have or have at another revision.
+    /// The keys that it has, and should not have, or has with another revision or value.
     pub differing: BTreeSet<Vec<u8>>,
     /// Whether every server gets this result.
     pub is_certain: bool,
@@ -73,22 +73,26 @@ impl Followed {
         let mut found =
             Self { revision: keys.revision, is_certain: keys.is_certain, ..Self::default() };
         let now = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
-        let mut compare = |key: &[u8], expected: Option<Numbers>| {
-            match now.get(key)?.map(|it| Numbers::of(&it.kv)) {
-                stored if stored == expected => false,
-                None => found.missing.insert(key.to_vec()),
-                Some(_) => found.differing.insert(key.to_vec()),
+        let mut compare = |key: &[u8], expected: Option<Live>| {
+            let is_same = |kv: &KeyValueRef<'_>, (numbers, sum): Live| {
+                let has_sum =
+                    |sum| new.space.form().value(kv.value).crc32c().is_none_or(|it| it == sum);
+                Numbers::of(kv) == numbers && sum.is_none_or(has_sum)
+            };
+            match (now.get(key)?, expected) {
+                (None, None) => false,
+                (Some(stored), Some(expected)) if is_same(&stored.kv, expected) => false,
+                (None, _) => found.missing.insert(key.to_vec()),
+                (Some(_), _) => found.differing.insert(key.to_vec()),
             };
             Ok::<_, Error>(())
         };
-        keys.changed
-            .iter()
-            .try_for_each(|(key, it)| compare(key, it.map(|(numbers, _)| numbers)))?;
+        keys.changed.iter().try_for_each(|(key, it)| compare(key, *it))?;
         // Without a compaction between them, the comparison of their records covers the other keys.
         if new.compacted > to {
             each_live(&keys.index, |it| match keys.changed.contains_key(it.kv.key) {
                 true => Ok(()),
-                false => compare(it.kv.key, Some(Numbers::of(&it.kv))),
+                false => compare(it.kv.key, Some((Numbers::of(&it.kv), None))),
             })?;
             each_live(&now, |it| {
                 match it.kv.create_revision > to && !keys.changed.contains_key(it.kv.key) {
@@ -121,7 +125,7 @@ impl Numbers {
     }
 }
 
-/// The same with the checksum of its value, if that is known.
+/// The same with the checksum of its value, if an entry wrote that.
 type Live = (Numbers, Option<u32>);
 
 struct Keys<'k, 'a> {
@@ -143,10 +147,14 @@ impl Keys<'_, '_> {
         if let Some(changed) = self.changed.get(key) {
             return Ok(*changed);
         }
-        Ok(self
-            .index
-            .get(key)?
-            .map(|it| (Numbers::of(&it.kv), self.old.space.form().value(it.kv.value).crc32c())))
+        Ok(self.index.get(key)?.map(|it| (Numbers::of(&it.kv), None)))
+    }
+
+    /// Like `get`, but also reads a value of the earlier db. Few requests need that.
+    fn with_value(&self, key: &[u8]) -> Result<Option<Live>, Error> {
+        let Some((numbers, None)) = self.get(key)? else { return self.get(key) };
+        let stored = self.index.get(key)?;
+        Ok(Some((numbers, stored.and_then(|it| self.old.space.form().value(it.kv.value).crc32c()))))
     }
 
     fn set(&mut self, key: &[u8], live: Option<Live>, revision: i64) {
@@ -204,7 +212,11 @@ impl Keys<'_, '_> {
     fn branch<'t>(&mut self, txn: &'t TxnRequest) -> Result<Vec<KeyWrite<'t>>, Error> {
         let mut succeeds = true;
         for compare in &txn.outermost().compare {
-            let holds = holds(compare, self.get(&compare.key)?);
+            let live = match compare.target == CompareTarget::Value as i32 {
+                true => self.with_value(&compare.key)?,
+                false => self.get(&compare.key)?,
+            };
+            let holds = holds(compare, live);
             self.is_certain &= holds.is_some();
             succeeds &= holds.unwrap_or(true);
         }

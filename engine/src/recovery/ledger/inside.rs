@@ -35,6 +35,8 @@ impl Ledger {
                     continue;
                 }
                 let (end, log) = RunLog::with_end(run, options, proof.progress)?;
+                // Each history numbers its own entries, so they cannot show that this run is the later one.
+                let is_later = opened.own_run().is_some_and(|own| own.history < run.history);
                 let opened = end.as_ref().ok_or("");
                 if !self.other(
                     proof,
@@ -42,7 +44,7 @@ impl Ledger {
                     Some(&log),
                     options,
                 )? && end.is_none()
-                    && log.has_base
+                    && (log.has_base || (is_later && log.promised > 0))
                 {
                     self.add(
                         &run.path,

@@ -66,6 +66,13 @@ impl<'a> LogEntries<'a> {
         }
     }
 
+    /// Assumes a forced start in the damaged part of `log`. It overrode the entries that were not committed before the damage.
+    pub fn force_in_gap(&mut self, log: &Log<'_>) {
+        let last = log.last_index().unwrap_or_default();
+        let open = self.to(log.hard_state.commit().min(last)).len()..self.to(last).len();
+        self.dropped.extend((!open.is_empty()).then(|| self.entries.drain(open).collect()));
+    }
+
     /// The entries up to `index`.
     pub fn to(&self, index: u64) -> &[EntryRef<'a>] {
         split(&self.entries, index).0

@@ -117,6 +117,11 @@ impl Proof<'_, '_> {
             Some(_) => self.are_idle(rest),
             None => !rest.iter().filter_map(request).any(|it| is_write(&it)),
         };
+        if is_idle && reach.is_none() && log.restored.is_none() && first > self.state.index {
+            let why = "it begins after the state ends, and no input has the entries between";
+            let entries = Some((self.state.index + 1, first));
+            return Ok(LedgerLine { entries, ..LedgerLine::unknown(why) });
+        }
         if is_idle && (is_readable || is_passed) {
             let evidence = reach.map_or("it holds no write", |reach| reach.evidence);
             return Ok(LedgerLine { is_tied, ..LedgerLine::contained(evidence) });

@@ -91,8 +91,15 @@ impl<'a> DbAndLog<'a> {
 
         if let Some(raft) = opened.raft_files() {
             let log = raft.log();
-            let mut log_entries =
-                LogEntries::of(&log, report.is_some_and(|report| report.target.alone));
+            let is_alone = report.is_some_and(|report| report.target.alone);
+            let mut log_entries = LogEntries::of(&log, is_alone);
+            // The db has lost its other voters by entries that the log no longer has.
+            let has_shrunk = |db: &Stored<'_>| {
+                db.voters.len() == 1 && !db.removed.is_empty() && Some(db.index) > log.last_index()
+            };
+            if !is_alone && holder.db.as_ref().is_some_and(has_shrunk) {
+                log_entries.force_in_gap(&log);
+            }
             let later = raft.snapfiles().into_iter().filter(|file| file.shows_lost_end(&log));
             let promised = later.map(|file| file.name.index).chain(run.map(|run| run.promised));
             log_entries.promised = promised.fold(log_entries.promised, u64::max);

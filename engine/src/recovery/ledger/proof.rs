@@ -111,6 +111,15 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.known().filter(|(_, reach)| reach.is_tied).find_map(|(log, _)| log.restored)
     }
 
+    /// Whether a restore began the state's own log, and no client wrote to it up to the entry `index`.
+    pub fn is_before_writes(&self, index: u64) -> bool {
+        self.restored().filter(|restored| *restored <= index).is_some_and(|restored| {
+            let (entries, is_whole) = self.since(restored);
+            let earlier = log_entries::split(&entries, index).0;
+            is_whole && !earlier.iter().filter_map(request).any(|it| subjects::is_write(&it))
+        })
+    }
+
     /// The state's entries after `index`, and whether they are all that it has applied since.
     pub fn since(&self, index: u64) -> (Vec<EntryRef<'a>>, bool) {
         let mut entries: Vec<EntryRef<'a>> = Vec::new();

@@ -156,6 +156,7 @@ fn entries_lead_from_the_keys_of_one_db_to_those_of_the_next() {
         ("a=2?2 c=1?0", "a=1 b=1~7", (5, "c", "a", true)),
         ("-lease:7 c=1~7 -x", "a=1 b=1~7 -b", (4, "", "", true)),
         ("b=2 -lease:7", "a=1 b=1~7 b=2", (4, "", "", true)),
+        ("b=2", "a=1 b=1~7 b=3", (4, "", "b", true)),
         ("c=1 -c..e d=1 -c..e -c..e", "a=1 b=1~7 c=1 -c d=1 -d", (7, "", "", true)),
         ("c=1", "(a=1) b=1~7 c=1 compact:4", (4, "a", "", true)),
         ("-a c=1", "a=1 b=1~7 (-a) c=1 compact:5", (5, "", "a", true)),

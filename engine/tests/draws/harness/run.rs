@@ -24,6 +24,17 @@ use super::{
     tally::{Fault, Tally},
 };
 
+/// Draws of kinds that are too rare for a short run.
+const RARE: &[u64] = &[
+    214_409, // The newest run of an archive has lost its base, and its entries write nothing.
+    204_804, // A db lacks the last of two equal puts.
+    209_827, // The same after a restore, beside the db that the restore made.
+    218_816, // An old value has lost its overflow page.
+    205_199, // A forced start lies in a hole of the log.
+    203_993, // A tar has its db in another folder of the data dir.
+    211_249, // The same with its log.
+];
+
 /// What is checked besides that no exit 0 is wrong. By default, nothing.
 #[derive(Clone, Copy, Default)]
 pub struct Checks {
@@ -61,12 +72,19 @@ pub fn run(checks: Checks, find: Find<'_>) -> Tally {
         }
     }
     each_seed((500, 20_000), &|seed| run.one(seed));
+    if env::var_os("ETCDSNAP_DRAW_SEED").is_none() {
+        each_of(RARE.iter().copied(), &|seed| run.one(seed));
+    }
     run.tally.into_inner().unwrap()
 }
 
 /// Calls `draw` with the seeds that the environment selects. `counts` are those of the gate and of a long run.
 pub fn each_seed(counts: (u64, u64), draw: &(dyn Fn(u64) + Sync)) {
-    let seeds = Mutex::new(seeds(counts));
+    each_of(seeds(counts), draw);
+}
+
+fn each_of(seeds: impl Iterator<Item = u64> + Send, draw: &(dyn Fn(u64) + Sync)) {
+    let seeds = Mutex::new(seeds);
     let next = || seeds.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..rayon::current_num_threads() {

@@ -120,6 +120,11 @@ impl Opened {
         self.archived.iter().flat_map(|it| it.runs.iter()).filter(|run| !self.is_from(run))
     }
 
+    /// The run that the state comes from.
+    pub(crate) fn own_run(&self) -> Option<&Run> {
+        self.archived.as_ref()?.runs.iter().find(|run| self.is_from(run))
+    }
+
     fn is_from(&self, run: &Run) -> bool {
         self.located.db.starts_with(&run.path)
     }
@@ -131,7 +136,7 @@ impl Opened {
         options: &Options,
     ) -> Result<Option<RunLog>, Error> {
         let Some(archived) = &self.archived else { return Ok(None) };
-        let Some(run) = archived.runs.iter().find(|run| self.is_from(run)) else { return Ok(None) };
+        let Some(run) = self.own_run() else { return Ok(None) };
         let from = archived.index.saturating_sub(if with_applied { archived.applied } else { 0 });
         let is_lost = archived.lost.is_some()
             || self
