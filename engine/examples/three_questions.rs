@@ -4,7 +4,7 @@ use etcdsnap_engine::{Error, Reader};
 
 fn main() -> Result<(), Error> {
     let member = Reader::open(std::env::args_os().nth(1).unwrap_or_default())?;
-    println!("sound: {}", member.verify()?.answer.sound);
+    println!("intact: {}", member.verify()?.answer.sound);
     let top = member.top(&Default::default())?.answer;
     println!("{} keys at revision {}", top.keys, top.revision);
     for kv in member.keys("")?.answer {

@@ -37,7 +37,7 @@ fn the_examples_work() {
     assert!(all.lines().count() > expected.len() && !expected.is_empty(), "{all}");
     let (asked, keys) = (stdout("three_questions", &[&data]), all.lines().count());
     assert!(
-        asked.starts_with(&format!("sound: true\n{keys} keys"))
+        asked.starts_with(&format!("intact: true\n{keys} keys"))
             && asked.lines().count() == keys + 2,
         "{asked}"
     );
@@ -62,6 +62,13 @@ fn the_examples_work() {
     bytes[middle] ^= 1;
     fs::write(&snapshot, bytes).unwrap();
     assert_eq!(example("verify", &[&snapshot]).status.code(), Some(1));
+}
+
+#[test]
+fn the_readme_shows_an_example_that_runs_here() {
+    let (_, code) = include_str!("../../examples/three_questions.rs").split_once("\n\n").unwrap();
+    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
+    assert!(readme.contains(&format!("```rust\n{code}```")), "the README lacks\n{code}");
 }
 
 /// Limits the number of lines that a task needs, without documentation and imports.
