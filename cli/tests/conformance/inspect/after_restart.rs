@@ -206,11 +206,15 @@ fn old_rules(dir: &Path) -> Result<()> {
             "etcdsnap save {name} {name}.db; etcdsnap get {name} k --from-wal | grep answered"
         ))?;
         let ran = desk.run(&format!("etcdsnap verify {name} -w json"))?;
-        let is_unknown = ran.stdout_text().contains("do not show whether that is damage");
-        ensure!(ran.code == Some(0) && is_unknown != is_in_db, "{ran}");
+        let is_explained =
+            ran.stdout_text().contains("because the servers before and after a restart");
+        ensure!(ran.code == Some(0) && is_explained != is_in_db, "{ran}");
     }
     let ran = Desk::new(dir)
         .run("sed -i 's/<later>/<other>/g' stopped/member/snap/db; etcdsnap verify stopped")?;
     ensure!(ran.code == Some(1), "the upgrade hides a changed value: {ran}");
+    // The rules of 3.5 explain the missing put, but no replay gives this value.
+    let changed = "sed -i 's/<later>/<other>/g' crashed/member/snap/db; etcdsnap verify crashed";
+    Desk::new(dir).expect(changed, 1, &["no replay shows", "[log-differs]"])?;
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 pub mod after_restart;
 pub mod clock;
+pub mod divergent;
 pub mod foreign;
 pub mod inside;
 pub mod locked;
@@ -25,6 +26,7 @@ pub fn trials(suite: &mut Suite) {
     threads::trials(suite);
     inside::trials(suite);
     after_restart::trials(suite);
+    divergent::trials(suite);
     torn::trials(suite);
     uncommitted::trials(suite);
     promoted::trials(suite);

@@ -29,8 +29,10 @@ pub(crate) struct Ambiguous<'r> {
     pub request: &'r InternalRaftRequest,
     /// The revision before it.
     pub revision: i64,
-    /// Whether an ordinary replay accepts it.
-    pub is_accepted: bool,
+    /// Whether the member of the log accepts it while it runs.
+    pub while_running: bool,
+    /// Whether that member accepts it if it applies the entry again after a crash.
+    pub after_crash: bool,
 }
 
 impl<'r> Rerun<'r> {
@@ -65,8 +67,13 @@ impl<'r> Rerun<'r> {
                 continue;
             };
             let (index, revision) = (entry.index, state.keys().revision());
-            state.apply_either_way(index, &request, |is_accepted| {
-                accepts(&Ambiguous { index, request: &request, revision, is_accepted })
+            state.apply_either_way(index, &request, |it| {
+                // The id of a request begins with the last 16 bits of the member that received it.
+                let receiver = request.header.as_ref().map(|header| header.id >> 48);
+                let is_own = receiver == self.log.metadata.map(|it| it.node_id() & 0xffff);
+                let while_running = if is_own { it.by_receiver } else { it.by_others };
+                let (request, after_crash) = (&request, it.after_crash);
+                accepts(&Ambiguous { index, request, revision, while_running, after_crash })
             })?;
         }
         Ok(state)

@@ -70,6 +70,17 @@ pub(crate) struct Divergent {
     pub keys: Vec<Vec<u8>>,
 }
 
+/// Which servers accept a request.
+#[derive(Clone, Copy)]
+pub(super) struct Acceptance {
+    /// The server that got it from the client.
+    pub by_receiver: bool,
+    /// The other running servers.
+    pub by_others: bool,
+    /// A server that applies it again after a crash.
+    pub after_crash: bool,
+}
+
 /// Maximum number of transactions in [`State::divergent`].
 const KEPT: usize = 1000;
 
@@ -131,6 +142,11 @@ impl<'a> State<'a> {
     /// The line of the server that answered the current request.
     fn answering(&self) -> Line {
         self.earlier.map_or(self.line, |(line, _)| line)
+    }
+
+    /// The rules of the server that applies the current request again if a crash keeps it from the db.
+    fn restarted(&self) -> (Line, Gate) {
+        (self.earlier.map_or(self.line, |(_, next)| next), self.alarms.gate_at_boot())
     }
 
     /// The first request on which two servers of the member disagree.
@@ -227,8 +243,8 @@ impl<'a> State<'a> {
         self.note_divergent(index, gate, request)?;
         let line = self.answering();
         let admitted = self.admits((line, gate), request)?;
-        if let (Some((_, next)), None) = (self.earlier, self.undecided)
-            && let next = (next, self.alarms.gate_at_boot())
+        if self.undecided.is_none()
+            && let next = self.restarted()
             && next != (line, gate)
             && self.admits(next, request)?.is_ok() != admitted.is_ok()
         {
@@ -240,12 +256,12 @@ impl<'a> State<'a> {
         self.execute(index, Reads::of(line), request)
     }
 
-    /// Applies a request. If servers of the member can disagree on it, `accepts` gets the usual outcome and decides.
+    /// Applies a request. If servers of the member can disagree on it, `accepts` decides.
     pub(super) fn apply_either_way(
         &mut self,
         index: u64,
         request: &InternalRaftRequest,
-        accepts: impl FnOnce(bool) -> bool,
+        accepts: impl FnOnce(Acceptance) -> bool,
     ) -> Result<(), Error> {
         let only_reads =
             (request.range.is_some() || request.txn.is_some()) && request.writes().next().is_none();
@@ -264,12 +280,18 @@ impl<'a> State<'a> {
         };
         let own = (self.answering(), self.alarms.gate());
         let usual = passes(own, Reads::of(own.0))?;
-        let next = self
-            .earlier
-            .map(|(_, next)| passes((next, self.alarms.gate_at_boot()), Reads::of(next)))
-            .transpose()?;
-        let is_ambiguous = next == Some(!usual) || passes(own, Reads::Checked)? != usual;
-        let is_accepted = if is_ambiguous { accepts(usual) } else { usual };
+        let under = |rules: (Line, Gate)| match rules == own {
+            true => Ok(usual),
+            false => passes(rules, Reads::of(rules.0)),
+        };
+        let (by_receiver, after_crash) = (passes(own, Reads::Checked)?, under(self.restarted())?);
+        // A db does not show whether its server was running when the alarm was raised. See `Gate::auth`.
+        let auth = own.1.auth && !(own.1.no_space && own.0 < Line::V3_6);
+        let unchecked = under((own.0, Gate { auth, ..own.1 }))?;
+        let is_accepted = match [by_receiver, after_crash, unchecked].contains(&!usual) {
+            true => accepts(Acceptance { by_receiver, by_others: usual, after_crash }),
+            false => usual,
+        };
         is_accepted.then(|| self.execute(index, Reads::Dropped, request)).transpose().map(drop)
     }
 

@@ -141,6 +141,7 @@ fn is_result_of(
     let newer = Newer {
         store: &Store::new(db),
         stored_to: report.revision_before,
+        stored_index: report.consistent_index,
         knows_leases: knows_leases(report),
     };
     Ok(matches!(if_applied(Mismatch::of(rerun, &newer, progress))?, Some(None)))
@@ -238,7 +239,14 @@ fn both(
         findings.extend(raised_mark(&ours, &theirs).map_err(mvcc::Error::from)?);
     }
     let records = records::against_log(&ours, &theirs, &replayed.resalted);
-    findings.extend(records.map_err(mvcc::Error::from)?.into_iter().map(|it| by_restart(it, None)));
+    for finding in records.map_err(mvcc::Error::from)? {
+        // Who may revoke a lease depends on its keys.
+        let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
+        let follows_keys = is_lease && finding.code == Code::LogDiffers;
+        let found = Found { from: None, finding };
+        let explained = found.explained(&replayed.divergent).filter(|_| follows_keys);
+        findings.push(explained.unwrap_or_else(|| by_restart(found.finding, None)));
+    }
     findings.dedup();
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage);
     let codes: Vec<Code> = damage.map(|finding| finding.code).collect();

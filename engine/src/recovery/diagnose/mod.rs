@@ -11,6 +11,7 @@ mod compare;
 mod contents;
 mod deprecated;
 mod founded;
+mod guesses;
 mod in_the_way;
 mod leftovers;
 mod logical_damage;

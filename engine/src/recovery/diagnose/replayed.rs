@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::records;
+use super::{
+    guesses::{Guesses, Search},
+    records,
+};
 use crate::{
     base::finding::{counted, listed},
     base::progress::Progress,
@@ -15,14 +18,18 @@ use crate::{
 
 /// Maximum number of keys to name.
 const NAMED: usize = 20;
-/// Maximum number of replays that try other outcomes for requests on which servers disagree.
-const ATTEMPTS: u64 = 16;
+/// How many replays may try other outcomes for requests on which servers disagree: for large inputs, and for small ones.
+const ATTEMPTS: (u64, u64) = (16, 256);
+/// Between these limits, the replays together read this many bytes.
+const SEARCH_BYTES: u64 = 64 << 20;
 
 /// The db to check.
 pub(super) struct Newer<'n> {
     pub store: &'n Store<'n>,
     /// The revision of its file. Later ones come from its log, and inherit its damage.
     pub stored_to: i64,
+    /// The last entry in its file. Later ones were applied as after a crash.
+    pub stored_index: u64,
     /// Whether both dbs have the leases of exactly their entries.
     pub knows_leases: bool,
 }
@@ -37,6 +44,8 @@ pub(super) struct Mismatch {
     pub revisions: (i64, i64),
     /// The first revision at which the db has a record that the replay never had. A lost write leaves none.
     pub foreign: Option<i64>,
+    /// Like `foreign`, but also for the records that come from the log of that db.
+    wrong_at: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be the damaged one.
     pub has_older: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
@@ -66,43 +75,60 @@ impl Mismatch {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let space = KeySpace::open(newer.store)?;
-        let mut first = None;
-        // Each bit turns one decision around for which the db has no evidence.
-        for turned in (0..ATTEMPTS).chain([u64::MAX]) {
-            let (mut guesses, mut ambiguous) = (0_u32, None);
+        let log_bytes: u64 = rerun.entries.iter().map(|it| it.data.len() as u64).sum();
+        let bytes = log_bytes + newer.store.db().bytes_in_file() + rerun.base.db().bytes_in_file();
+        let (mut first, mut search, mut guesses) = (None, Search::default(), Guesses::default());
+        for _ in 0..=(SEARCH_BYTES / bytes.max(1)).clamp(ATTEMPTS.0, ATTEMPTS.1) {
+            let (mut open, mut ambiguous) = (Vec::new(), None);
             let mut accepts = |one: &Ambiguous<'_>| {
                 let shown = was_accepted(&space, one);
                 ambiguous = ambiguous.or((shown != Some(true)).then_some(one.index));
-                shown.unwrap_or_else(|| {
-                    let is_turned = turned >> guesses.min(u64::BITS - 1) & 1 == 1;
-                    guesses = guesses.saturating_add(1);
-                    one.is_accepted != is_turned
-                })
+                if shown == Some(false) {
+                    return false;
+                }
+                open.push((one.index, one.revision));
+                match one.index > newer.stored_index {
+                    true => guesses.accepts(one.index, false, one.after_crash),
+                    false => guesses.accepts(one.index, shown.is_some(), one.while_running),
+                }
             };
             let state = rerun.run(&mut accepts, progress)?;
             let revisions = (space.current_revision(), state.keys().revision());
             let mut found = Self { revisions, ambiguous, ..Self::default() };
             found.histories(rerun, &state, newer, progress)?;
             found.live_keys(rerun, &state, &space, progress)?;
-            for (name, is_unknown) in records::against_replay(
-                newer.store,
-                newer.knows_leases,
-                rerun.base,
-                &state.small_buckets(),
-            )? {
-                found.others.push(name);
-                found.has_older |= is_unknown;
-                found.lacks_older = true;
+            // Hashing the passwords of a replay takes long.
+            if first.is_none() || found.keys.is_empty() {
+                found.small_buckets(rerun, &state, newer)?;
             }
-            if found.keys.is_empty() && found.others.is_empty() && revisions.0 == revisions.1 {
+            let differences = found.keys.len() + found.others.len();
+            if differences == 0 && revisions.0 == revisions.1 {
                 return Ok(None);
             }
+            let wrong_at = found.wrong_at.unwrap_or(i64::MAX);
             first.get_or_insert(found);
-            if turned.saturating_add(1) >= 2_u64.saturating_pow(guesses) {
-                break;
-            }
+            let Some(next) = search.after(guesses, &open, wrong_at, differences) else { break };
+            guesses = next;
         }
         Ok(first)
+    }
+
+    /// Compares leases, users and roles.
+    fn small_buckets(
+        &mut self,
+        rerun: Rerun<'_>,
+        state: &State<'_>,
+        newer: &Newer<'_>,
+    ) -> Result<(), bolt::Error> {
+        let changed = state.small_buckets();
+        for (name, is_unknown) in
+            records::against_replay(newer.store, newer.knows_leases, rerun.base, &changed)?
+        {
+            self.others.push(name);
+            self.has_older |= is_unknown;
+            self.lacks_older = true;
+        }
+        Ok(())
     }
 
     /// Compares record by record.
@@ -139,6 +165,7 @@ impl Mismatch {
             };
             if differs {
                 self.keys.extend(expected.or(found).map(|kv| kv.key.to_vec()));
+                self.wrong_at = self.wrong_at.or(found.map(|_| at.main));
                 self.foreign = self
                     .foreign
                     .or((found.is_some() && at.main <= newer.stored_to).then_some(at.main));
@@ -241,7 +268,7 @@ fn record<'a>(space: &KeySpace<'a>, key: RecordKey) -> Result<Option<Record<'a>>
     item.as_ref().map(Record::decode).transpose()
 }
 
-/// Whether the next revision in the db comes from this request. Returns `None` if the db does not show that.
+/// Whether the next revision in the db can come from this request. Returns `None` if the db does not show that.
 fn was_accepted(space: &KeySpace<'_>, one: &Ambiguous<'_>) -> Option<bool> {
     one.request.writes().next()?;
     let revision = Revision { main: one.revision.saturating_add(1), sub: 0 };

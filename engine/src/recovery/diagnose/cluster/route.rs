@@ -215,6 +215,7 @@ impl Pair<'_> {
             stored_to: report
                 .filter(|it| it.base != Base::Empty)
                 .map_or(revision, |it| it.revision_before),
+            stored_index: report.map_or(u64::MAX, |it| it.consistent_index),
             knows_leases: (line > Line::V3_4 && to.meta.term.is_some() && from.meta.term.is_some())
                 || (is_at_end && revision > from.space.current_revision()),
         };
