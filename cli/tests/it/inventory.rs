@@ -119,9 +119,10 @@ fn what_cannot_be_read_is_named() {
     assert_eq!(state(&said(dir, arguments(first), 0)).0, 33);
 
     fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), dir.join("etcdsnap")).unwrap();
+    said(dir, "restore backup/snapshot.db --data-dir intact", 0);
     sh(
         dir,
-        "chmod -R a+rwX .; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain",
+        "chmod -R a+rwX .; mkdir -m 0 intact/old; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain",
     );
     let as_user = match rustix::process::geteuid().is_root() {
         true => "setpriv --reuid=65534 --regid=65534 --clear-groups",
@@ -131,6 +132,8 @@ fn what_cannot_be_read_is_named() {
         ("restore backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
+        ("verify data", 1, "data/member/wal.bak: it cannot be read"),
+        ("verify intact", 2, "intact/old: Permission denied"),
         ("recover chain/Full-*51-* --output p.db", 1, "chain: the folder cannot be searched"),
         ("status chain/Full-*51-*", 0, "chain: the folder cannot be searched"),
     ] {
@@ -139,7 +142,7 @@ fn what_cannot_be_read_is_named() {
         let told = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.code() == Some(code) && told.contains(words), "{line}: {output:?}");
     }
-    sh(dir, "chmod 755 chain data/member/wal.bak");
+    sh(dir, "chmod 755 chain intact/old data/member/wal.bak");
 }
 
 #[test]

@@ -101,7 +101,9 @@ impl<'i> Inventory<'i> {
         loop {
             self.progress.go_on()?;
             if let Some(dir) = self.pending.pop_front() {
-                match self.unpacking.folder(&dir, true) {
+                // A disk may fail only once. A store has retried already.
+                let list = || self.unpacking.folder(&dir, true);
+                match list().or_else(|error| if is_local(&dir) { list() } else { Err(error) }) {
                     Ok(folder) => self.folder(folder)?,
                     Err(error) if is_absent(&error) => {}
                     Err(error) => self.add(Entry::new(dir, unread(&error))),

@@ -1,6 +1,9 @@
 //! Verifies an input as far as possible without restoring it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
@@ -12,11 +15,13 @@ use crate::{
     base::finding::{self, Code, Finding, Severity, counted},
     base::limits::Limits,
     base::progress::Progress,
+    base::staging::IoError,
     error::Error,
     formats::{bolt::Passes, wal::LogEnd},
     input::container::Checked,
     input::datadir::Kind,
     input::in_place::{Confirm, Wanted},
+    input::inventory::EntryKind,
     input::member::{self, Opened},
     jobs::{
         Answered, Input, ask,
@@ -127,14 +132,7 @@ pub fn verify(
         }
         let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
         of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
-        let strays = stray_warnings(input, options.reading.access, progress)?;
-        if !strays.is_empty() {
-            verification.add(
-                "strays",
-                "other files in the data dir may hold more".to_owned(),
-                strays,
-            );
-        }
+        of_strays(input, &options.reading, &mut verification, progress)?;
         remarks(input, &mut verification);
         Ok(Verified::of(path, verification))
     })?;
@@ -142,6 +140,39 @@ pub fn verify(
     verified.state.archive_damage.clear();
     verified.state.remarks.clear();
     Ok(verified)
+}
+
+/// Adds the warnings about other files in a data dir. If one of them cannot be read, only damage is a certain answer.
+fn of_strays(
+    input: &Input,
+    reading: &member::Options,
+    verification: &mut Verification,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let strays = stray_warnings(input, reading.access, progress)?;
+    if strays.is_empty() {
+        return Ok(());
+    }
+    let entries = input.inventory(progress).map_err(member::Error::from)?;
+    let unread = entries.iter().filter(|it| it.may_hold_data()).find_map(|it| match &it.kind {
+        EntryKind::Unread(why) => {
+            Some(IoError::at("read", &it.path)(io::Error::other(why.clone())))
+        }
+        _ => None,
+    });
+    match unread {
+        None => verification.add(
+            "strays",
+            "other files in the data dir may hold more".to_owned(),
+            strays,
+        ),
+        Some(error) if verification.is_sound() => return Err(error.into()),
+        Some(_) => {
+            verification.findings.extend(strays);
+            finding::sort(&mut verification.findings);
+        }
+    }
+    Ok(())
 }
 
 /// Checks the node files of the backup at `path`, also against its `store`. Without them, names the keys that it lacks.
