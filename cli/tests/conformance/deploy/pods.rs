@@ -2,7 +2,7 @@
 //!
 //! Guards against a manifest that is refused, and against a Pod that lacks a file, a variable or a flag.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -20,6 +20,7 @@ use crate::{
         machine::Ability,
         markdown::{Page, repository},
         peers::{Line, Needs},
+        run::run,
         server::free_url,
         store_servers::Store,
         suite::{Suite, is_long},
@@ -168,16 +169,27 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// Of three backups of one day, the rules remove the second.
-    fn runs_three_times(&self, pod: &Value) -> Result<()> {
-        ["early", "noon", "late"].iter().try_for_each(|value| {
+    /// Takes three backups with the times of an earlier day, and two now. The rules remove only the second.
+    fn runs_five_times(&self, pod: &Value) -> Result<()> {
+        const DAY: u64 = 86_400;
+        let midnight = (UNIX_EPOCH.elapsed()?.as_secs() / DAY - 5) * DAY;
+        for hour in 1..=3 {
+            let mut save = containers(pod).next().context("a container")?.clone();
+            let time =
+                json!({"name": "SOURCE_DATE_EPOCH", "value": (midnight + hour * 3600).to_string()});
+            save["env"].as_array_mut().context("variables")?.push(time);
+            self.node.put("days ago")?;
+            let ran = run(&mut self.kubelet.command(pod, &save)?)?;
+            ensure!(ran.code == Some(0), "{ran}");
+        }
+        ["early", "late"].iter().try_for_each(|value| {
             self.node.put(value)?;
             self.ends(pod, 0)
         })
     }
 
     fn nightly(&self, pod: &Value) -> Result<()> {
-        self.runs_three_times(pod)?;
+        self.runs_five_times(pod)?;
         let shelf = Desk::new(&self.node.path("/var/backups/etcd"));
         let kept = shelf.ok("ls -v")?;
         let newest = newest_of_pruned(&kept)?;
@@ -199,7 +211,7 @@ impl Site<'_> {
     }
 
     fn bucket(&self, pod: &Value) -> Result<()> {
-        self.runs_three_times(pod)?;
+        self.runs_five_times(pod)?;
         let get = format!("etcdsnap get s3://bucket/{} k", newest_of_pruned(&self.uploads()?)?);
         self.desk.expect(&get, 2, &["--identity"])?;
         self.desk.expect(&format!("{get} --identity key.txt"), 0, &["late"])?;
@@ -255,9 +267,10 @@ impl Site<'_> {
     }
 }
 
-/// Returns the last line of a listing, which must lack one of three backups unless midnight has passed between them.
+/// Returns the last line of a listing, which must lack only the second of five backups.
 fn newest_of_pruned(listing: &str) -> Result<&str> {
-    let days = Vec::from_iter(listing.lines().map(|name| name.split('T').next()));
-    ensure!(days.len() < 3 || days.first() != days.last(), "nothing was pruned:\n{listing}");
+    let is_pruned = matches!(Vec::from_iter(listing.lines())[..],
+        [first, third, _, _] if first.contains("T010000Z") && third.contains("T030000Z"));
+    ensure!(is_pruned, "the rules keep other backups than these:\n{listing}");
     listing.lines().last().context("no backup")
 }
