@@ -2,6 +2,9 @@
 //!
 //! A sync makes the earlier changes of its own file or directory durable, and nothing else. Every other change may or
 //! may not have reached the disk, independently of all others: each sector, each length, each directory entry.
+//!
+//! `syncfs` makes everything durable, and `O_DIRECT` nothing. A rename changes two entries, and each can be lost alone. The model
+//! ignores owners and modes, and sees one order of the threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

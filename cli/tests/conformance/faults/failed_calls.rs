@@ -1,6 +1,9 @@
-//! Makes each system call of each writing command fail, and compares the results with the table in `faults.md`.
+//! Makes each system call of each writing command fail, and compares the results with `tables/failed_calls.tsv`.
 //!
 //! Guards against half an output under its final name, a lost older file, a swallowed error, and an error without advice.
+//!
+//! *Read* includes listing a directory and mapping a file. *Write* includes allocating space and setting a mode. A *short* call
+//! transfers half of its bytes, in whole blocks if it asked for those. *Kill* is SIGKILL just before a call that changes or syncs a file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -83,7 +86,8 @@ fn sweep(writing: Writing, dir: &Path) -> Result<()> {
     }
     eprintln!("conformance: {runs} faults in {}", writing.title);
     ensure!(broken.is_empty(), "{}", broken.join("\n"));
-    Table::of_writing(&FAULTS.map(|(title, _)| title)).compare(writing.title, &cells)
+    Table::of_writing("failed_calls", &FAULTS.map(|(title, _)| title))
+        .compare(writing.title, &cells)
 }
 
 pub struct Judge<'p> {
@@ -94,7 +98,7 @@ pub struct Judge<'p> {
 }
 
 impl Judge<'_> {
-    /// Checks the promises of the chapter, and returns the letter for its table.
+    /// Checks the promises of the manual, and returns the letter for the table.
     pub fn result(&self, fault: Fault, ran: &Traced) -> Result<&'static str> {
         let desk = &self.prepared.desk;
         let (before, after) = (&self.before.outputs, &self.after.outputs);

@@ -1,6 +1,10 @@
 //! Records each writing command, and tries every state that a loss of power can leave at any of its steps.
 //!
 //! Guards against a sync that is missing or comes too late, which no kill and no failed call can show.
+//!
+//! The last four columns of `tables/power_loss.tsv` test the test. It removes one kind of sync from the recording, and must then find
+//! a broken promise: a *torn* output, a data dir with *no WAL*, or a result that is *lost* after exit code 0. *Old* directories existed
+//! before the command.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -81,7 +85,7 @@ fn replay(writing: Writing, dir: &Path) -> Result<()> {
         };
         cells.push(found.to_owned());
     }
-    Table::of_writing(&COLUMNS).compare(writing.title, &cells)
+    Table::of_writing("power_loss", &COLUMNS).compare(writing.title, &cells)
 }
 
 struct Replay<'r> {
@@ -111,7 +115,7 @@ impl Replay<'_> {
         Ok(results)
     }
 
-    /// Returns the word of `faults.md` for the first promise that `steps` break.
+    /// Returns the word of the table for the first promise that `steps` break.
     fn violation(&self, steps: &[&Step]) -> Result<&'static str> {
         let Err(error) = self.every_state(steps) else { bail!("the replay notices nothing") };
         Ok(match error.downcast()? {

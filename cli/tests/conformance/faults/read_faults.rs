@@ -1,6 +1,13 @@
-//! Makes the reads of each command fail, or changes its input under it, and compares the results with `faults.md`.
+//! Makes the reads of each command fail, or changes its input under it, and compares the results with `tables/read_faults.tsv`.
 //!
 //! Guards against a crash, an answer from bytes that were never in the file, and a sound file that is called damaged.
+//!
+//! - *Bad pages* raise SIGBUS, as a bad sector under a map does. *Once*, they are those of the n-th map after its first 8 KiB.
+//!   Otherwise they are all pages of the n-th map and of every later one.
+//! - A file *shrinks* to half of its length right after the n-th call that examines, reads or maps it.
+//! - A file *is replaced* by another intact one right after the n-th call that opens it.
+//!
+//! The test does not compare warnings, and its few Kubernetes objects give some `kube` commands little to say.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -60,7 +67,11 @@ fn sweep(group: Group, dir: &Path) -> Result<()> {
     let desk = group.prepare(dir)?;
     let mut tracer = Tracer::new(&desk.dir)?;
     tracer.scope = "in";
-    let table = Table { columns: FAULTS.map(|(title, _)| title).into(), rows: titles() };
+    let table = Table {
+        name: "read_faults",
+        columns: FAULTS.map(|(title, _)| title).into(),
+        rows: titles(),
+    };
     let mut broken = Vec::new();
     let only = std::env::var("ETCDSNAP_COMMANDS").ok();
     let is_wanted =

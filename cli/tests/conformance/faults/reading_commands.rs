@@ -1,14 +1,10 @@
 //! Every command that reads a PATH, and the small inputs with which its reads are made to fail.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use crate::{
-    faults::fault_tables::CHAPTER,
-    support::{files::names, markdown::repository, workdir::Desk},
-};
+use crate::support::{files::names, markdown::repository, workdir::Desk};
 
 #[derive(Clone, Copy)]
 pub struct Reading {
@@ -132,21 +128,27 @@ impl Group {
     }
 }
 
-/// Checks that each command has a row, unless `faults.md` names it as one without.
+#[rustfmt::skip]
+const WITHOUT_ROW: &[&str] = &[
+    // They read no input, or only text.
+    "demo", "version", "completion", "man", "explain",
+    // They run other commands. `kube up` reads and saves with the code of `serve`.
+    "snapshot", "bench", "kube-up",
+    // One never ends, and the other writes to a server. `undo::failures` tests them.
+    "archive", "put-back",
+    // They only run on the real nodes of `testdata/lab`, where no read fails.
+    "node", "node-stop", "node-start", "node-rejoin",
+];
+
+/// Checks that each command has a row, or a reason to have none.
 pub fn are_complete(dir: &Path) -> Result<()> {
     Desk::new(dir).ok("etcdsnap man .")?;
-    let text = fs::read_to_string(repository().join(CHAPTER))?;
-    let exempt = text.split("\n\n").find(|part| part.starts_with("These commands have no row"));
-    let exempt = exempt.unwrap_or_default().replace(' ', "-");
     for page in names(dir)? {
         let Some(name) = page.strip_prefix("etcdsnap-") else { continue };
         let name = name.trim_start_matches("snapshot-").trim_end_matches(".1");
         let is_row =
             |title: &&str| (title.replace(' ', "-") + "-").starts_with(&format!("{name}-"));
-        ensure!(
-            titles().iter().any(is_row) || exempt.contains(&format!("`{name}`")),
-            "{name} has no row"
-        );
+        ensure!(titles().iter().any(is_row) || WITHOUT_ROW.contains(&name), "{name} has no row");
     }
     Ok(())
 }

@@ -1,6 +1,10 @@
 //! Runs each writing command on real file systems that are full, read-only, or stop in the middle of the work.
 //!
 //! Guards against promises that hold only for simulated faults.
+//!
+//! In `tables/real_disks.tsv`, the tmpfs *fills up* just before the n-th call that changes or syncs a file. The ext4 *stops* just before
+//! that call, or right after the command, and drops what it has not written. If it *commits* its journal first, names reach the disk
+//! without their data. The test needs root and loop devices, and is ignored without them. It does not use dm-flakey.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -143,7 +147,7 @@ fn sweep(writing: Writing, dir: &Path) -> Result<()> {
         cells.push(cell(&results.collect::<Result<_>>()?));
     }
     ensure!(traces(&desk.dir.join("in"))? == input, "the input changed");
-    Table::of_writing(&COLUMNS).compare(writing.title, &cells)
+    Table::of_writing("real_disks", &COLUMNS).compare(writing.title, &cells)
 }
 
 /// More calls than any command makes.
