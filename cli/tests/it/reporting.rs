@@ -45,6 +45,28 @@ fn the_report_of_a_sound_member_has_its_hashes() {
 }
 
 #[test]
+fn only_a_damaged_member_gets_steps_that_move_data() {
+    let dir = unpack("clean-36");
+    let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
+    let moves =
+        |told: &str| ["etcdsnap recover", "mv ", "rejoin"].iter().any(|it| told.contains(it));
+    let check = |code, wanted| {
+        let (exit, html) = report(&data, &out, &[]);
+        assert_eq!(exit, Some(code));
+        let doctor = String::from_utf8(etcdsnap(&["doctor", text(&data)]).stdout).unwrap();
+        for told in [shown(&html), doctor] {
+            assert_eq!(moves(&told), wanted, "{told}");
+        }
+    };
+    check(0, false);
+    // A warning makes doctor list its steps.
+    fs::write(data.join("member/snap/0000000000000001-0000000000000001.snap"), "torn").unwrap();
+    check(0, false);
+    fs::write(data.join("member/snap/db"), [1; 1 << 16]).unwrap();
+    check(1, true);
+}
+
+#[test]
 fn a_report_does_not_depend_on_threads_and_is_written_atomically() {
     let dir = unpack("kube-36");
     let (snapshot, out) = (dir.path().join("snapshot.db"), dir.path().join("report.html"));

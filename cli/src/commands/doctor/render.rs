@@ -62,11 +62,15 @@ fn is_calm(answer: &Answer) -> bool {
     let is_quiet = findings.all(|it| {
         it.severity == Severity::Note || matches!(it.code, Code::Running | Code::NewlyFounded)
     });
+    is_quiet && needs_no_repair(answer)
+}
+
+/// Whether every voter is here and can start, or all members run.
+fn needs_no_repair(answer: &Answer) -> bool {
     let all_start = answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
     answer.verdict == "healthy"
         && answer.sound
-        && is_quiet
-        && (all_start || members().all(|member| member.running))
+        && (all_start || answer.members.iter().all(|member| member.running))
 }
 
 /// The verdict, and the first of `steps` with its command. If the steps are listed below, a command that does not fit the line is left
@@ -154,7 +158,12 @@ fn simple(answer: &Answer, verbose: bool) -> String {
     if !text.is_empty() {
         text += "\n";
     }
-    let next = if verbose { &answer.next } else { &answer.next_short };
+    let mut next = if verbose { &answer.next } else { &answer.next_short }.clone();
+    // The steps for emergencies move data.
+    let is_brief =
+        !verbose && needs_no_repair(answer) && next.first().is_some_and(|it| it.only_if.is_none());
+    next.retain(|step| !is_brief || step.only_if.is_none());
+    let next = &next;
     text = format!("{}\n{text}", head(answer, next, true));
     for member in &answer.members {
         text += &paragraph(member, answer, verbose);
@@ -164,7 +173,7 @@ fn simple(answer: &Answer, verbose: bool) -> String {
     if let Some(quorum) = &answer.quorum {
         text += &votes(quorum, several);
     }
-    if let (Some(path), true) = (&answer.recover_from, several) {
+    if let (Some(path), true) = (&answer.recover_from, several && !is_brief) {
         text += &wrapped("recover from: ", &escape(path));
         if let Some(reason) = &answer.reason {
             text += &wrapped("  ", &escape(reason));

@@ -73,7 +73,7 @@ pub fn checks(scope: &Scope, facts: &Facts<'_>) -> Markup {
                     @for check in &facts.verification.checks {
                         tr {
                             td { b { (check.name) } }
-                            td { @if check.sound { span.ok { "sound" } } @else { span.no { "not sound" } } }
+                            td { @if check.sound { span.ok { "passed" } } @else { span.no { "failed" } } }
                             td.msg { (strange(check.detail.as_bytes())) }
                         }
                     }

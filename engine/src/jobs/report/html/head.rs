@@ -8,7 +8,7 @@ use crate::{
     formats::pb::etcdserverpb::AlarmType,
     input::replay::NotableKind,
     jobs::{Input, report::DbFacts},
-    recovery::diagnose::cluster::Step,
+    recovery::diagnose::cluster::Answer,
 };
 
 /// Maximum number of alarms to show, and of notable entries.
@@ -20,10 +20,12 @@ fn command(command: &str) -> Markup {
     html! { bdi { (visible(command.as_bytes())) } }
 }
 
-/// Renders the next steps, or nothing if there are none.
-pub fn next(steps: &[Step]) -> Markup {
+/// Renders the next steps, or nothing if there are none. Intact inputs get no steps for emergencies, because those move data.
+pub fn next(answer: &Answer) -> Markup {
+    let is_healthy = super::verdict::is_healthy(answer);
+    let steps = Vec::from_iter(answer.next.iter().filter(|it| !is_healthy || it.only_if.is_none()));
     html! {
-        @if !steps.is_empty() {
+        @if !answer.next.is_empty() {
             section.next {
                 h2 { "What to do next" }
                 ol.steps {
@@ -38,6 +40,9 @@ pub fn next(steps: &[Step]) -> Markup {
                             }
                         }
                     }
+                }
+                @if steps.len() < answer.next.len() {
+                    p { "These files need no repair. If the cluster is down, give them to " code { "etcdsnap doctor" } ", which prints the steps." }
                 }
             }
         }

@@ -62,7 +62,7 @@ pub fn page(report: &Report<Section>) -> String {
                 @if super::verdict::lacks_majority(answer) {
                     p { b { "Of its cluster: " (text::short(answer.summary.as_bytes())) "." } }
                 }
-                (head::next(&answer.next))
+                (head::next(answer))
                 @if let Some(content) = content { (content) }
             };
             document(&title, &body)

@@ -13,7 +13,7 @@ pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
     html! {
         section id=(scope.id("saved")) {
             h2 { "What can be saved" }
-            p.lead { "Better than this is a snapshot that " code { "etcdsnap verify" } " calls sound. Without one, " code { "etcdsnap salvage" } " names the keys that are doubtful and saves:" }
+            p.lead { "A backup that passes " code { "etcdsnap verify" } " is better than this. Without one, " code { "etcdsnap salvage" } " names the keys that are doubtful and saves:" }
             @match saved {
                 Some(report) => { (found(report)) }
                 None => p { "nothing: no etcd key space was recognised." }

@@ -30,7 +30,7 @@ pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
     html! {
         h1 { (title(parts.len())) }
         (Judgement::together(answer).shown())
-        (head::next(&answer.next))
+        (head::next(answer))
         (together(answer))
         section #members {
             h2 { "Members" }

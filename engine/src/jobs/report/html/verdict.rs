@@ -52,9 +52,12 @@ impl Judgement {
         {
             let voters = several(quorum.voters as u64, "voter", "voters");
             let (intact, verb) = (quorum.intact, if quorum.intact == 1 { "is" } else { "are" });
-            sentence = format!(
-                "{intact} of {voters} {verb} intact, a majority: start what is intact. Only if that cannot be done: {sentence}"
-            );
+            let start =
+                format!("{intact} of {voters} {verb} intact, a majority: start what is intact.");
+            sentence = match is_healthy(answer) {
+                true => start,
+                false => format!("{start} Only if that cannot be done: {sentence}"),
+            };
         }
         let lacks_majority = lacks_majority(answer);
         if lacks_majority || answer.recovery.as_ref().is_none_or(|recovery| !recovery.is_whole()) {
@@ -125,6 +128,11 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
 /// Converts an identifier such as `salvage-only` to words.
 fn titled(word: &str) -> String {
     titled_sentence(&word.replace('-', " "))
+}
+
+/// Whether each input is a healthy member or an intact snapshot, and they agree.
+pub(super) fn is_healthy(answer: &Answer) -> bool {
+    answer.sound && answer.members.iter().all(|it| it.verdict == "healthy" || it.role == "snapshot")
 }
 
 /// Whether a cluster of several voters has no intact majority among the inputs.
