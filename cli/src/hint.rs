@@ -33,7 +33,7 @@ pub fn said(hint: Hint) -> String {
         Hint::AllowPath => "if you expect that, add --allow-path for each path or its directory".to_owned(),
         Hint::FilesOnly => "add --files-only, and then restore the data on its own".to_owned(),
         Hint::FewerKeys => "or leave keys out with --drop-prefix".to_owned(),
-        Hint::Moments => "`etcdsnap info` lists the moments".to_owned(),
+        Hint::Moments => "`etcdsnap info` lists the times that the archive covers".to_owned(),
         Hint::GoOnTo(to) | Hint::PiecesTo(to) => format!("add --to {to} to use the intact part"),
         Hint::PagesOnly => "`etcdsnap check`, `pages`, `page` and `buckets` work with any bbolt file".to_owned(),
         Hint::NoLogOptions => "--commit, --to and --from-wal apply to a data dir or member dir, or to a file with --wal-dir".to_owned(),

@@ -44,7 +44,7 @@ Example:
     --key client.key backup.db.zst";
 
 const PRUNE_HELP: &str = "The rules are those of `restic forget`, in UTC, and apply to each cluster on its own. N can be `unlimited`. Prune only removes \
-compressed snapshots whose manifest it can read, and never the newest sound one. A damaged backup does not count for a rule.
+compressed snapshots whose manifest it can read, and never the newest intact one. A damaged backup does not count for a rule.
 
 Example:
   etcdsnap prune /backups --keep-last 3 --keep-daily 7 --keep-weekly 4 --dry-run";
@@ -84,7 +84,7 @@ Example:
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = false,
-    after_help = "Exit codes: 0 success, and the input is sound; 1 found damage or a difference; 2 failed.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
+    after_help = "Exit codes: 0 success; 1 found damage or a difference; 2 failed. Most commands check only what they read: use `verify` to learn whether an input is intact.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
 )]
 pub struct Arguments {
     /// Flags of every command.
@@ -107,7 +107,7 @@ pub enum Command {
         after_help = SAVE_HELP
     )]
     Save(Save),
-    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`.
+    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`. To learn whether a backup is intact, use `verify`.
     #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
     Status(InputAt),
     /// Verify everything that can be checked without a restore: digest, page tree, key space, records, members.
@@ -130,7 +130,7 @@ pub enum Command {
     /// Remove the backups in a directory that no rule keeps.
     #[command(after_help = PRUNE_HELP)]
     Prune(Prune),
-    /// Keep a continuous archive of a running member, from which any moment can be restored.
+    /// Keep a continuous archive of a running member, from which you can restore any point in time.
     #[command(override_usage = "etcdsnap archive [OPTIONS] <DATA-DIR> <DEST> --endpoints <URL>", after_help = ARCHIVE_HELP)]
     Archive(Archive),
     /// Write keys from a backup, an archive or a data dir back into a running etcd.
@@ -139,7 +139,7 @@ pub enum Command {
     /// Compute etcd's HashKV at the latest or an older revision.
     #[command(after_help = "Example:\n  etcdsnap hashkv backup.db --rev 1200")]
     Hashkv(HashKv),
-    /// Check only the page tree, and print findings in bbolt's words.
+    /// Check only the page tree, and print findings in bbolt's words. This misses a changed value, so use `verify` to check a backup.
     #[command(after_help = "Example:\n  etcdsnap check /var/lib/etcd/member/snap/db")]
     Check(File),
     /// Describe a file or data dir: kind, revisions, raft position, versions.
@@ -237,7 +237,7 @@ pub enum Command {
         after_help = "Searches free pages, the tree of the older meta page, remains of overwritten pages, unused space in pages, and bytes after the end of the database. Of a data dir it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (one of these two), uncommitted, live (only in a damaged db) or unknown. Its tier says how well that is known: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
     )]
     Carve(Carve),
-    /// Recover a data dir or db from a damaged one, and report what is lost.
+    /// Save what a damaged db still has, and report what is lost. This is the last resort: if you have a backup or another member, use `recover`.
     #[command(after_help = SALVAGE_HELP)]
     Salvage(Box<Salvage>),
     /// Serve a file to etcd's clients over gRPC, without changing it.
@@ -305,7 +305,7 @@ pub enum Snapshot {
         after_help = SAVE_HELP
     )]
     Save(Save),
-    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`.
+    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`. To learn whether a backup is intact, use `verify`.
     #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
     Status(InputAt),
     /// Restore a new data dir for one member, or for every member of a new cluster.

@@ -31,10 +31,10 @@ pub struct Verify {
     /// Record in this file what was verified, and continue where the last run stopped.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
-    /// Exit with 1 if the newest sound backup of a job, or the newest moment of an archive, is older than this, such as 26h.
+    /// Exit with 1 if the newest intact backup of a job, or the newest point in time of an archive, is older than this, such as 26h.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub max_age: Option<Duration>,
-    /// Restore the newest sound backup of each job to a temporary directory, start this program of etcd on it, and write a key.
+    /// Restore the newest intact backup of each job to a temporary directory, start this program of etcd on it, and write a key.
     #[arg(long, value_name = "ETCD")]
     pub rehearse: Option<PathBuf>,
     /// Verify only share I of N of the jobs, counted from 0.

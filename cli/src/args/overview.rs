@@ -21,7 +21,7 @@ const GROUPS: [Group; 9] = [
             ("recover", "Make a new cluster from all dirs and backups that are left"),
             ("restore", "Make new data dirs from a snapshot or an old data dir"),
             ("node", "Stop or start this node, or let it rejoin its cluster"),
-            ("salvage", "Recover what a damaged db still has, and list the losses"),
+            ("salvage", "Save the rest of a damaged db, if `recover` cannot help"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),
             ("explain", "Explain a finding, or a line of etcd's log"),
         ],
@@ -30,7 +30,7 @@ const GROUPS: [Group; 9] = [
         "Undo a mistake",
         &[
             ("put-back", "Write lost keys back into a running etcd"),
-            ("archive", "Keep every moment of a running member"),
+            ("archive", "Archive every write, to restore any point in time"),
         ],
     ),
     (
@@ -38,7 +38,7 @@ const GROUPS: [Group; 9] = [
         &[
             ("save", "Save a snapshot of a running, stopped or crashed member"),
             ("verify", "Check a backup or a data dir completely"),
-            ("status", "Print hash, revision, number of keys and size"),
+            ("status", "Print hash, revision and size; `verify` checks a backup"),
             ("list", "List the backups in a directory"),
             ("prune", "Remove the backups that no rule keeps"),
             ("convert", "Compress, encrypt or unpack a snapshot"),
@@ -81,7 +81,7 @@ const GROUPS: [Group; 9] = [
     (
         "Look inside the files",
         &[
-            ("check", "Check only the page tree, like `bbolt check`"),
+            ("check", "Check only the page tree; `verify` checks everything"),
             ("buckets", "List the buckets and their pages"),
             ("pages", "List every page, like `bbolt pages`"),
             ("page", "Show one page"),

@@ -60,8 +60,15 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
             ErrorKind::MissingSubcommand if !lacks_inner_command(&error) => {
                 // All names on one line are no help.
                 error.remove(ContextKind::ValidSubcommand);
-                let tip = "if etcd is down, start with `etcdsnap doctor` on its node".into();
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+                let tips = [
+                    "if etcd is down, start on its node with `etcdsnap doctor`",
+                    "if doctor advises a recovery, run `etcdsnap recover BACKUP --apply`",
+                    "to go back to a backup, run `etcdsnap restore BACKUP --apply`",
+                    "to check a backup, run `etcdsnap verify BACKUP`",
+                    "to watch a recovery of sample data, run `etcdsnap demo`",
+                ];
+                let tips = tips.map(Into::into).into();
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
             }
             _ => {}
         }

@@ -13,7 +13,7 @@ use etcdsnap_engine::ids::ClusterId;
 use super::{At, Reading};
 
 pub(super) const ARCHIVE_HELP: &str = "Run the archiver beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
-snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows its moments. \
+snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows the times that it covers. \
 With --standby, run one beside each member: one writes, and another takes over when that member fails. \
 With --encrypt and without --identity, it cannot read the archive, and takes each base from the member.
 
@@ -46,13 +46,13 @@ pub struct Archive {
     /// How often to make a base snapshot. A million entries bring one sooner.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub base_every: Duration,
-    /// How long to keep every moment, such as 36h or 7d (m is minutes). [default: remove nothing]
+    /// How long to keep every point in time, such as 36h or 7d (m is minutes). [default: remove nothing]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub keep: Option<Duration>,
     /// Encrypt with age for this public key or file of public keys. Can be repeated.
     #[arg(long, value_name = "RECIPIENT")]
     pub encrypt: Vec<String>,
-    /// Write the lag and the oldest moment to this file for Prometheus' textfile collector, every second.
+    /// Write the lag and the oldest point in time to this file for Prometheus' textfile collector, every second.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Serve /metrics and /health over HTTP. A port alone means 127.0.0.1.

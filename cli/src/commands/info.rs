@@ -150,6 +150,15 @@ fn described(
     json: &impl serde::Serialize,
     rows: Vec<(&'static str, String)>,
 ) -> Result<String> {
+    // Scripts read the names of the fields.
+    let label = |name| match name {
+        _ if matches!(format, Format::Fields) => name,
+        "Started by" => "Can be started by",
+        "Pieces" => "Log files",
+        "Moments" => "Points in time",
+        _ => name,
+    };
+    let rows = Vec::from_iter(rows.into_iter().map(|(name, value)| (label(name), value)));
     Ok(match format {
         Format::Json => output::json(json)?,
         Format::Fields => output::fields(&rows),

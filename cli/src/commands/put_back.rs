@@ -64,7 +64,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     if taken.is_empty() {
         lost.after_nothing(&answered.state);
         bail!(
-            "{}: this state has no such key: check --prefix, or choose a moment before the deletion with --before, --rev or --to",
+            "{}: this state has no such key: check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
             args.path.display()
         );
     }

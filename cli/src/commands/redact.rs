@@ -88,7 +88,7 @@ fn simple(redacted: &Redacted) -> String {
         return output::planned(&redacted.planned) + DRY_RUN;
     }
     let findings = match (redacted.findings.len(), redacted.same_findings) {
-        (0, Some(true)) => "sound as the original".to_owned(),
+        (0, Some(true)) => "intact like the original".to_owned(),
         (count, Some(true)) => {
             let count = counted(count as u64, "finding", "findings");
             format!("with the same {count} as the original")

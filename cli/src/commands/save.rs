@@ -150,7 +150,7 @@ fn finish(
         return answer(context, saved, output::json(&json)?, source);
     }
     let pruned = prune::prune_beside(saved, &options, &context.ui).with_context(|| {
-        format!("{} was saved, but its shelf was not pruned", saved.output.path.display())
+        format!("{} was saved, but its backup folder was not pruned", saved.output.path.display())
     })?;
     (kept.falls, kept.uncounted) = (Some(pruned.falls.len()), Some(pruned.uncounted().count()));
     let text = source.to_owned() + &report(context, saved, &pruned);

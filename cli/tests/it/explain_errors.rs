@@ -94,7 +94,7 @@ fn members_that_cannot_join_lead_to_doctor() {
 fn no_finding_sends_a_damaged_member_straight_to_a_backup() {
     for one in json(&["explain", "-w", "json"]).as_array().unwrap() {
         let advice = one["advice"].as_str().unwrap();
-        assert!(!advice.contains("newest sound backup"), "{one}");
+        assert!(!advice.contains("Restore the newest"), "{one}");
         assert!(!advice.contains("your backups") || one["commands"][0] == "etcdsnap doctor PATH");
     }
 }

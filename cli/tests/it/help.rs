@@ -107,4 +107,19 @@ fn no_command_at_all_leads_to_doctor() {
     let (code, stdout, stderr) = run("", "80");
     assert_eq!((code, stdout.as_str()), (Some(2), ""));
     assert!(stderr.contains("etcdsnap doctor") && !stderr.contains("hashkv"), "{stderr}");
+    assert!(stderr.contains("recover BACKUP --apply"), "{stderr}");
+    assert!(stderr.lines().count() <= 24 && stderr.lines().all(|it| it.len() <= 80), "{stderr}");
+}
+
+#[test]
+fn a_narrow_command_names_the_better_one() {
+    let overview = overview("--help", "80");
+    for (command, better) in
+        [("check", "`verify`"), ("status", "`verify`"), ("salvage", "`recover`")]
+    {
+        let help = run(&format!("{command} -h"), "100").1;
+        assert!(help.split_once("Usage:").unwrap().0.contains(better), "{help}");
+        let line = overview.lines().find(|it| it.starts_with(&format!("  {command} "))).unwrap();
+        assert!(line.contains(better), "{line}");
+    }
 }

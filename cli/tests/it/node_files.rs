@@ -398,7 +398,7 @@ fn a_folder_has_pairs_and_the_tar_is_no_backup() {
     fs::write(&newest_tar, "damaged").unwrap();
     has(
         &shown(site.dir(), "restore shelf --data-dir new --identity key", 2),
-        &format!("the newest sound one is {}", path(1)),
+        &format!("the newest intact one is {}", path(1)),
     );
     fs::remove_file(newest_tar).unwrap();
     has(&site.verify("shelf", 0), "node files are missing");

@@ -96,7 +96,7 @@ fn a_packed_archive_is_read_whole() {
     sh(dir, "tar cf flat.tar -C backups/archive .; tar cf nested.tar archive.tgz");
     for input in ["archive.tgz", "flat.tar", "nested.tar"] {
         assert_eq!(restores(dir, input, (111, 110))["inputFindings"], Value::Null);
-        assert!(shown(dir, &format!("verify {input}"), 0).contains("5 pieces"));
+        assert!(shown(dir, &format!("verify {input}"), 0).contains("5 log files"));
         assert_eq!(said(dir, &format!("info {input}"), 0)["pieces"], 5);
         assert_eq!(said(dir, &format!("recover {input} --data-dir of-{input}"), 0)["keys"], 110);
     }

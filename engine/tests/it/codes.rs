@@ -70,7 +70,7 @@ fn document() -> String {
     let mut text = String::from(
         "# Findings\n\n\
          Every kind of finding, with the code that scripts read, what it means and what to do. `etcdsnap explain CODE` \
-         prints\nthe same in a terminal, with commands. Severities: `damage` is not sound, `warning` works but needs attention, \
+         prints\nthe same in a terminal, with commands. Severities: `damage` means that data is wrong or missing, `warning` works but needs attention, \
          `note` is worth knowing.\n\n\
          This page is generated from `src/base/finding/catalogue.rs`, and a test checks that it is up to date.\n",
     );

@@ -60,7 +60,7 @@ fn every_flipped_byte_is_detected_and_located_if_possible() {
             if !placed {
                 let digest = found.first().unwrap();
                 assert!(
-                    digest.message.contains("digest differs, structure sound"),
+                    digest.message.contains("digest differs, structure intact"),
                     "{}",
                     digest.message
                 );

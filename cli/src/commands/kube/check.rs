@@ -91,7 +91,7 @@ struct Repair {
 fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
     let mut ways = Vec::new();
     if one.needs_configuration {
-        let why = "correct the encryption configuration: the value may be sound";
+        let why = "correct the encryption configuration: the value may be intact";
         ways.push((why.to_owned(), None));
     }
     if let Some(version) = &one.missing_version {

@@ -20,7 +20,7 @@ const NAMES: usize = 10;
 /// Reports what is left out of a namespace, and what its objects need from the cluster.
 pub fn say(context: &Context, restoring: &Restoring) {
     if let Some(began) = restoring.terminating_since {
-        context.warn(&format!("warning: the namespace has been terminating since {began}, so this state may lack objects; `kube deleted -n` names the moment before"));
+        context.warn(&format!("warning: the namespace has been terminating since {began}, so this state may lack objects; `kube deleted -n` names the point in time before that"));
     }
     say_caveats(context, restoring.remade_left_out, &restoring.caveats);
     if restoring.events_left_out > 0 {
@@ -95,7 +95,7 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
         ));
     }
     if one.revision.is_none() && one.raft_index.is_none() {
-        context.warn(&format!("warning: the input does not show that moment, so objects of namespace {namespace} may be missing; an earlier backup has them"));
+        context.warn(&format!("warning: the input does not show that point in time, so objects of namespace {namespace} may be missing; an earlier backup has them"));
     }
     if one.partial {
         context.warn(&format!(

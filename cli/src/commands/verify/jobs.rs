@@ -116,7 +116,7 @@ impl Judged {
         let (name, newest) = (self.job.name.display(), self.job.newest.display());
         let by = if self.job.time_from == Some("file") { ", by the time of its file" } else { "" };
         match (self.job.time.map(|time| time.whole()), self.job.age_seconds) {
-            _ if !self.job.has_sound => format!("{name}: no backup was found sound"),
+            _ if !self.job.has_sound => format!("{name}: no intact backup was found"),
             (None, _) => match Suspect::of(&self.job.newest) {
                 Some(suspect) => {
                     format!("{newest} is {}, and its job has no better backup", suspect.as_str())

@@ -170,7 +170,7 @@ fn flipped_value(dir: &Path) -> Result<()> {
             // Only the digest shows this damage, so its place is unknown.
             ensure!(damage.len() == 1 && damage[0].code == "digest", "{damage:?}");
             let said = &damage[0].message;
-            ensure!(said.contains("digest differs, structure sound"), "{said}");
+            ensure!(said.contains("digest differs, structure intact"), "{said}");
             return Ok(());
         }
         bytes[place + 4] ^= 0x10;

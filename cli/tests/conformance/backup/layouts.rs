@@ -84,7 +84,7 @@ fn all(dir: &Path) -> Result<()> {
             desk.expect(
                 "etcdsnap restore DIR --identity key --data-dir other",
                 2,
-                &[&format!("the newest sound one is {newest}")],
+                &[&format!("the newest intact one is {newest}")],
             )?;
         }
         desk.expect(

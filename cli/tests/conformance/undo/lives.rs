@@ -273,9 +273,9 @@ fn stored(dir: &Path) -> Result<()> {
     desk.expect(
         &format!("rm -r a; cp -r plain a; rm {third} a/*/*replayed*; etcdsnap info a"),
         1,
-        &["lacks the piece"],
+        &["lacks the log file"],
     )?;
-    desk.expect("etcdsnap restore a --data-dir new", 1, &["lacks the piece", "add --to"])?;
+    desk.expect("etcdsnap restore a --data-dir new", 1, &["lacks the log file", "add --to"])?;
     desk.ok(&format!(
         "etcdsnap restore a --data-dir new --to {}",
         spans(&desk, "a")?[0]["lastIndex"]

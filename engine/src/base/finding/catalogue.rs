@@ -186,7 +186,7 @@ catalogue! {
         "Give doctor the data dirs and your backups: a recovery can keep later writes that a restore loses. If this file is all you have, salvage the file: salvage finds records without the damaged part.", [Diagnose, Salvage]),
     /// The digest of the snapshot does not match its data.
     Digest("digest", Snapshot, [Damage],
-        "The SHA-256 at the end of the snapshot does not match the bytes before it: the file was changed after it was saved. If the structure is sound, the change may be in a value, in free space or in the digest itself.",
+        "The SHA-256 at the end of the snapshot does not match the bytes before it: the file was changed after it was saved. If the structure is intact, the change may be in a value, in free space or in the digest itself.",
         "Do not trust this copy: get the snapshot from its source again, or use another one. If this is all you have, restore it without checking the digest, and compare its keys with what you know.", [RestoreUnchecked]),
     /// The snapshot ends in the middle of its digest.
     DigestCut("digest-cut", Snapshot, [Damage],
@@ -250,7 +250,7 @@ catalogue! {
         "Look at the keys that the finding lists. If they matter, copy them by hand from this input after the recovery.", [Diff]),
     /// The db looks like a copy that was made while a server wrote to it.
     HotCopy("hot-copy", Member, [Warning],
-        "The pages of the db come from different moments, which happens when a file is copied while a server writes to it. Such a copy cannot be repaired.",
+        "The pages of the db come from different points in time, which happens when a file is copied while a server writes to it. Such a copy cannot be repaired.",
         "Take a snapshot from the running server instead, or stop the server and copy the files again.", [SnapshotFromServer]),
     /// No key starts with one of the given prefixes.
     IdlePrefix("idle-prefix", Restore, [Warning],
@@ -286,7 +286,7 @@ catalogue! {
         "No action is needed, unless locks or registrations must end earlier: then revoke their leases.", [ShowLeases]),
     /// The db differs from the state that its log produces.
     LogDiffers("log-differs", Member, [Damage, Note],
-        "The log has every entry since the first, but applying them gives different keys than the db has. As damage: something other than etcd changed the db, or the log does not belong to it. As a note: a refused transaction explains it, and servers use the db.",
+        "The log has every entry since the first, but applying them gives different keys than the db has. As damage: something other than etcd changed the db, or the log does not belong to it. If servers apply some of the entries differently, that may be the cause too, but no replay has shown it. As a note: a replay shows that such an entry explains it, and servers use the db.",
         "Compare the two states key by key before you choose one.", [CompareWithLog, SaveLogAlone]),
     /// There is a log, but no db that belongs to it.
     LogOnly("log-only", Member, [Note],
@@ -462,7 +462,7 @@ catalogue! {
         "Do not start it. Recover from the most up-to-date member, and let this one join as a new member.", [DiagnoseAll]),
     /// A server is running on these files.
     Running("running", Member, [Warning],
-        "A server has the files open and writes to them, so the data that was read may come from different moments. The files themselves are fine.",
+        "A server has the files open and writes to them, so the data that was read may come from different points in time. The files themselves are fine.",
         "Take a snapshot from the server, or stop it first. If its cluster has no leader, stop it: a snapshot would lack acknowledged writes.", [SnapshotFromServer]),
     /// The new cluster has the same id as the old one.
     SameClusterId("same-cluster-id", Restore, [Warning],
@@ -470,7 +470,7 @@ catalogue! {
         "Make sure that no old member can start again, or restore with a new token.", [RestoreWithToken]),
     /// The member that sent the snapshot may lack acknowledged writes.
     SenderBehind("sender-behind", Snapshot, [Warning],
-        "The snapshot is sound, but it only has what this member had applied. The member is behind its leader, has no leader or is a learner, or its leader could not be asked.",
+        "The snapshot is intact, but it only has what this member had applied. The member is behind its leader, has no leader or is a learner, or its leader could not be asked.",
         "A few revisions are normal under load. Otherwise take the snapshot from the leader, and find out why this member is behind.", []),
     /// The data dirs belong to different clusters.
     SeveralClusters("several-clusters", Cluster, [Damage],
@@ -630,7 +630,7 @@ catalogue! {
         "Start the members with a larger quota, or leave out keys that you do not need.", [ShowSpace]),
     /// The log of a restored cluster does not name its backup or its bump.
     RestoreUnknown("restore-unknown", Cluster, [Damage, Warning],
-        "The log continues the backup that the cluster was restored from. The revisions in its compares and compactions are the only evidence of that backup and of the bump. As damage: they leave more than one choice, and a wrong one would turn transactions around. As a warning: the log was applied.",
+        "The log continues the backup that the cluster was restored from. The revisions in its compares and compactions are the only evidence of that backup and of the bump. As damage: they leave more than one choice, and with a wrong one, a transaction that succeeded may fail when it is replayed. As a warning: the log was applied.",
         "Pass the backup that the cluster was restored from, and no other. Give the bump of that restore, or 0 if it had none.", [RecoverWithBump]),
     /// The backup is an entry of a tar or zip archive.
     ArchiveEntry("archive-entry", Snapshot, [Note],
@@ -655,18 +655,18 @@ catalogue! {
     /// A continuous archive lacks some entries, or their exact times.
     ArchiveGap("archive-gap", Snapshot, [Warning],
         "The archiver did not run, its member was not current, or the cluster was restored. Entries that the WAL still had afterwards are stored with wide times. Others are missing.",
-        "Choose the moment by its revision, or by a time outside the gap. Alert on the lag of the archiver.", [Info, History]),
+        "Choose the state by its revision, or by a time outside the gap. Alert on the lag of the archiver.", [Info, History]),
     /// A file of a continuous archive is damaged or missing.
     ArchiveLost("archive-lost", Snapshot, [Damage, Warning],
-        "A lost piece costs the moments from there to the next base. A lost base costs none, as long as an earlier one and the pieces since are sound.",
-        "Copy the file from a replica of the store, or restore a moment before it.", [Verify]),
+        "If a log file is lost, you cannot restore the time from there to the next base snapshot. A lost base snapshot costs nothing, as long as an earlier one and the log files since then are intact.",
+        "Copy the file from a replica of the store, or restore a point in time before it.", [Verify]),
     /// A continuous archive gave another HashKV than its member had.
     ArchiveMismatch("archive-mismatch", Snapshot, [Damage, Warning],
-        "The member's db is corrupt, or it applied an entry differently. The archiver took a snapshot from the member, so later moments have the member's keys.",
-        "Compare the HashKV of all members. Compare the moments before and after that base to see which keys differ.", [Diff]),
-    /// One moment of a continuous archive was read.
+        "The member's db is corrupt, or it applied an entry differently. The archiver took a snapshot from the member, so later states have the member's keys.",
+        "Compare the HashKV of all members. Compare the states before and after that base to see which keys differ.", [Diff]),
+    /// One point in time of a continuous archive was read.
     ArchiveMoment("archive-moment", Snapshot, [Note],
-        "The state is a base snapshot with the committed entries up to that moment, including leases and users.",
+        "The state is a base snapshot with the committed entries up to that point in time, including leases and users.",
         "Check that the time of the last entry is before the mistake.", [Info]),
     /// A continuous archive has an earlier history than the one that was read.
     ArchiveHistory("archive-history", Snapshot, [Warning, Note],
@@ -676,10 +676,10 @@ catalogue! {
     PartLeftOut("part-left-out", Snapshot, [Warning],
         "The folder or the archive has more than the backup that was read. The state may lack the writes of that part.",
         "Read that part on its own and compare the two, or give both to a recovery.", [Diff, Recover]),
-    /// The input does not reach the moment that was asked for.
+    /// The input does not reach the point in time that was asked for.
     MomentNotReached("moment-not-reached", Snapshot, [Warning],
-        "The state is the nearest one that the input has. Nothing shows that the store was the same at that moment.",
-        "Give a later backup or the WAL of a member, or choose the moment by its revision.", [Info, History]),
+        "The state is the nearest one that the input has. Nothing shows that the store was the same at that point in time.",
+        "Give a later backup or the WAL of a member, or choose the state by its revision.", [Info, History]),
     /// Some revisions may lie on either side of the time that was asked for.
     MomentUncertain("moment-uncertain", Snapshot, [Warning],
         "etcd stores no times, so a file only shows an interval for each revision. The message names the revisions whose intervals include that time.",
@@ -707,7 +707,7 @@ catalogue! {
     /// The times of a continuous archive are doubtful.
     ArchiveClock("archive-clock", Snapshot, [Warning],
         "The clock of an archiver stepped, two archivers had different clocks, or one numbered its runs anew. No entry is lost, but a time in the named span may choose an earlier or a later state.",
-        "Choose the moment by its revision. Synchronise the clocks before the archivers start.", [History, Info]),
+        "Choose the state by its revision. Synchronise the clocks before the archivers start.", [History, Info]),
     /// A process that is no server has locked the db.
     DbLocked("db-locked", Member, [Warning],
         "etcd waits for this lock when it starts. Tools that open a db in place take it, such as bbolt and etcdutl. No data is lost.",
@@ -726,11 +726,11 @@ catalogue! {
         "Pass more members. Otherwise check the named keys after the recovery. Kubernetes uses neither the version nor the create revision.", [DiagnoseAll]),
     /// The Kubernetes cluster was founded within a day of its last write.
     NewlyFounded("newly-founded", Member, [Warning],
-        "etcd founds a new cluster if it starts without its data dir, and the API server fills that with its defaults. The files are sound, but have none of the earlier objects.",
+        "etcd founds a new cluster if it starts without its data dir, and the API server fills that with its defaults. The files are intact, but have none of the earlier objects.",
         "If the cluster is new, do nothing. Otherwise let this node join the other members again, or restore a backup if there are none.", [DiagnoseAll]),
     /// One backup of a folder was taken as the input.
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],
-        "It is the sound backup of this cluster that reaches furthest. Later backups were compared with the result, and earlier ones were not read.",
+        "It is the intact backup of this cluster that reaches furthest. Later backups were compared with the result, and earlier ones were not read.",
         "To use another backup, give its path. If the finding names damaged backups, check the job that writes them.", [Verify]),
     /// The backup has encrypted objects, but not their key.
     KeyNotKept("key-not-kept", Snapshot, [Note],

@@ -53,7 +53,7 @@ pub enum Error {
     #[error(transparent)]
     Source(#[from] source::Error),
     /// The original is sound but its copy is not, which is a bug.
-    #[error("the copy of a sound file is damaged, which is a bug; it was removed: {}", finding.message)]
+    #[error("the copy of an intact file is damaged, which is a bug; it was removed: {}", finding.message)]
     NotSound {
         /// The first finding in the copy.
         finding: Box<Finding>,

@@ -247,7 +247,7 @@ impl Search<'_> {
                 Some("a segment of a WAL under another name")
             }
             Some((_, "piece")) => {
-                Some("a piece without the folder of its run, whose name it needs")
+                Some("an archive's log file without the folder of its run, whose name it needs")
             }
             Some((_, "db")) if !head.is_empty() && (is_blank(head) || foreign(head).is_none()) => {
                 Some("an entry with the name of a backup, but without a meta page")

@@ -69,7 +69,7 @@ impl Piece {
 /// Names the entries between `reached` and the piece that follows `after`.
 pub fn missing(run: &Run, reached: u64, after: u64) -> String {
     format!(
-        "{} lacks the piece with the entries {} to {after}",
+        "{} lacks the log file with the entries {} to {after}",
         run.path.display(),
         reached.saturating_add(1)
     )

@@ -33,7 +33,7 @@ pub struct Counts {
     pub damaged: usize,
     /// Backups that could not be read.
     pub unverified: usize,
-    /// Jobs without a recent sound backup, if their age was checked.
+    /// Jobs without a recent intact backup, if their age was checked.
     pub stale_jobs: Option<usize>,
     /// Backups that a server did not serve, if that was tried.
     pub failed_rehearsals: Option<usize>,
@@ -149,12 +149,12 @@ impl Metrics {
         let counted = counts.into_iter().flat_map(|counts| {
             [
                 (("sound_backups", "Backups without damage."), Some(counts.sound)),
-                (("damaged_backups", "Backups that are damaged or ruined."), Some(counts.damaged)),
+                (("damaged_backups", "Backups that are damaged."), Some(counts.damaged)),
                 (
                     ("unverified_backups", "Backups that could not be read."),
                     Some(counts.unverified),
                 ),
-                (("stale_jobs", "Jobs without a recent sound backup."), counts.stale_jobs),
+                (("stale_jobs", "Jobs without a recent intact backup."), counts.stale_jobs),
                 (
                     ("failed_rehearsals", "Backups that etcd did not serve."),
                     counts.failed_rehearsals,

@@ -124,7 +124,7 @@ pub(super) fn verify(
     let files = format!(
         "{} and {}",
         counted(found.bases, "base", "bases"),
-        counted(found.pieces, "piece", "pieces")
+        counted(found.pieces, "log file", "log files")
     );
     verification.add("archive", format!("the checksums of {files}"), found.findings);
     found.spans.iter().for_each(|span| verification.add("moments", span.to_string(), Vec::new()));
@@ -235,7 +235,7 @@ impl Survey<'_> {
             let why = match () {
                 () if one.history != next.history => "the cluster was restored or replaced",
                 () if one.run != next.run => "the member's WAL did not have the entries any more",
-                () => "a piece is lost",
+                () => "a log file is lost",
             };
             let message = format!("a gap from {} to {}: {why}", one.to, next.from);
             found.findings.push(Finding::warning(Code::ArchiveGap, Place::File, message));
@@ -243,7 +243,7 @@ impl Survey<'_> {
         if found.spans.last().is_none_or(|span| runs.last().is_some_and(|run| run.path != span.run))
         {
             let newest = runs.last().map_or(path, |run| &run.path).display();
-            found.findings.push(lost(format!("{newest} has no sound base snapshot; an archiver that has just begun is still taking one")));
+            found.findings.push(lost(format!("{newest} has no intact base snapshot; an archiver that has just begun is still taking one")));
         }
         Ok(found)
     }
@@ -280,7 +280,7 @@ impl Survey<'_> {
                 (base.made, contents.bases.get(place.wrapping_sub(1)))
             {
                 let message = format!(
-                    "the moments from {} to {} are doubtful: they led to other keys than the member had",
+                    "the states from {} to {} are doubtful: they led to other keys than the member had",
                     before.time, base.time
                 );
                 found.findings.push(Finding::damage(Code::ArchiveMismatch, Place::File, message));

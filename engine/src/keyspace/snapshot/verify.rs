@@ -210,7 +210,7 @@ fn trailer(
                 computed.map(|digest| digest.to_string()).unwrap_or_default()
             );
             message.push_str(if structure_sound {
-                "; digest differs, structure sound: a value, a free page or the digest itself was changed"
+                "; digest differs, structure intact: a value, a free page or the digest itself was changed"
             } else {
                 "; the structure is damaged too, see the other findings"
             });

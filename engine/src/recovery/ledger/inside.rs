@@ -29,7 +29,7 @@ impl Ledger {
                 if archived.moment.is_some() {
                     let line = LedgerLine::new(
                         LedgerStatus::AsAsked,
-                        "the wanted moment is in another run",
+                        "the wanted point in time is in another run",
                     );
                     self.add(&run.path, Part::History, line);
                     continue;

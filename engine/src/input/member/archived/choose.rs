@@ -183,7 +183,7 @@ impl Chooser<'_> {
     fn too_early(&self, oldest: Option<&Start>) -> Error {
         self.refused(match oldest {
             Some(Start { base, .. }) => format!(
-                "the oldest moment is {}, with revision {} and entry {}{}",
+                "the oldest point in time is {}, with revision {} and entry {}{}",
                 base.time,
                 base.revision,
                 base.index,

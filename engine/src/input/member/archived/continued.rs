@@ -65,7 +65,7 @@ impl Wal<'_> {
         match self {
             Self::None => {}
             Self::Needless => {
-                let message = "the archive has this moment, so the WAL was not read";
+                let message = "the archive has this point in time, so the WAL was not read";
                 opened.remarks.push(Finding::note(Code::ArchiveMoment, Place::File, message));
             }
             Self::Untimed(dir) => {

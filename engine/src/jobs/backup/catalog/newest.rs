@@ -18,7 +18,7 @@ use crate::{
 /// Maximum number of paths of each kind in a message.
 const NAMED: usize = 10;
 
-/// Adds the newest sound backup to the error for a folder of backups. The error only names that backup: no job reads a
+/// Adds the newest intact backup to the error for a folder of backups. The error only names that backup: no job reads a
 /// backup that the caller did not choose.
 pub(in crate::jobs) fn name_newest(
     error: Error,
@@ -117,7 +117,7 @@ fn newest_sound(
         let shown = path.display();
         let found = match verify(&one.item.file.path, &options, progress) {
             Ok(verified) if verified.answer.has_sound_data() => {
-                format!("the newest sound one is {shown}")
+                format!("the newest intact one is {shown}")
             }
             Err(error) if error.kind() == ErrorKind::Cannot && one.item.role == Role::Backup => {
                 format!("the newest one is {shown}, which was not verified ({})", error.cause())
@@ -151,5 +151,5 @@ fn newest_sound(
             None => (Some(path), format!("{contains}; {found}{newer}")),
         };
     }
-    (None, format!("{contains}, and none is sound: {}", listed(&unusable, NAMED)))
+    (None, format!("{contains}, and none is intact: {}", listed(&unusable, NAMED)))
 }

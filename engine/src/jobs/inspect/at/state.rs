@@ -94,7 +94,7 @@ pub(crate) fn exactly(
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
             None => refused(format!(
-                "no log shows the entry that wrote revision {revision}: give a backup of that moment, or a continuous archive"
+                "no log shows the entry that wrote revision {revision}: give a backup of that point in time, or a continuous archive"
             )),
         }
     })?;
@@ -107,7 +107,7 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     if has_it || opened.archived.is_none() {
         return Ok(());
     }
-    let why = "beside other inputs, an archive counts only with its newest moment: to go back, give it alone, with the WAL dir of its member if it ends too early";
+    let why = "beside other inputs, an archive counts only with its newest state: to go back, give it alone, with the WAL dir of its member if it ends too early";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
         .while_doing("nothing was written"))

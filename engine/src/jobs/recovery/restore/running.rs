@@ -132,10 +132,10 @@ impl<'r> Restoring<'r> {
                 format!("sha256 {digest} and structure: every byte is as it was saved")
             }
             _ if self.input.archived.is_some() => "the sha256 of the base, the checksums of the entries, and the structure".to_owned(),
-            (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are sound; \
+            (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are intact; \
                           changed values would go unnoticed"
                 .to_owned(),
-            (_, false) => "structure only, there is no digest: pages, key space, records and members are sound; \
+            (_, false) => "structure only, there is no digest: pages, key space, records and members are intact; \
                            changed values, or a copy made while a server was writing, would go unnoticed"
                 .to_owned(),
         }

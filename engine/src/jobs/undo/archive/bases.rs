@@ -94,7 +94,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         match replayed {
             Ok(Some(packed)) => Ok(packed),
             Ok(None) => {
-                archiver.report(Incident::Mismatch, "the archive gives another HashKV than the member, so the moments since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
+                archiver.report(Incident::Mismatch, "the archive gives another HashKV than the member, so the states since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
                 self.sent(Made::Mismatch)
             }
             Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {

@@ -122,17 +122,17 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
     let of_archive = [
         (
             "lag_seconds",
-            "Age of the newest moment that can be restored.",
+            "Age of the newest point in time that can be restored.",
             Some(format!("{:.3}", lag.as_secs_f64())),
         ),
         (
             "newest_timestamp_seconds",
-            "The newest moment that can be restored.",
+            "The newest point in time that can be restored.",
             seconds(shared.newest.map(|(time, _)| time)),
         ),
         (
             "oldest_timestamp_seconds",
-            "The oldest moment that can be restored.",
+            "The oldest point in time that can be restored.",
             seconds(shared.oldest),
         ),
         (

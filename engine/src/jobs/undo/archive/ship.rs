@@ -320,7 +320,7 @@ fn alert(archiver: &Archiver<'_>, step: &Step) {
     let is_long = to.since(from).saturating_sub(archiver.options.interval) > PAUSE;
     let text = match (step.is_back(), step.is_measured) {
         (true, _) => format!(
-            "the clock went back from {from} to {to}: check the clocks of all archivers, and choose the moments near these times by revision"
+            "the clock went back from {from} to {to}: check the clocks of all archivers, and choose the states near these times by revision"
         ),
         (false, true) => format!(
             "the clock jumped from {from} to {to}: check it; files age by the archiver's running time, so the jump removes nothing"

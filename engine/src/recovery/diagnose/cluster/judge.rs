@@ -215,7 +215,7 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
                 "it has the same history as {dir}, and {} more",
                 counted(ahead.entries, "revision", "revisions")
             ),
-            None => "it is sound and has the newest revision".to_owned(),
+            None => "it is intact and has the newest revision".to_owned(),
         });
     }
     if gathered.facts.len() == 1 {

@@ -419,10 +419,10 @@ fn nothing_chosen(
             output,
         };
         steps.push(step(
-            "restore the newest backup that is sound; if there is none, see what can still be read from these files",
+            "restore the newest backup that is intact; if there is none, see what can still be read from these files",
             (gathered.command)(&survey), ));
     }
-    "find a sound backup, or save what is left"
+    "find an intact backup, or save what is left"
 }
 
 /// A step for each run of an archive that has writes of its own.

@@ -148,6 +148,6 @@ fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
         Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
             "nothing was ever stored here"
         }
-        Kinship::One => "no input gives a sound state",
+        Kinship::One => "no input gives an intact state",
     }
 }
