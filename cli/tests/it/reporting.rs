@@ -59,6 +59,10 @@ fn only_a_damaged_member_gets_steps_that_move_data() {
         }
     };
     check(0, false);
+    let backup = dir.path().join("night.db");
+    assert!(etcdsnap(&["save", text(&data), text(&backup)]).status.success());
+    let told = shown(&report(&backup, &out, &[]).1);
+    assert!(!moves(&told) && told.contains("need no repair"), "{told}");
     // A warning makes doctor list its steps.
     fs::write(data.join("member/snap/0000000000000001-0000000000000001.snap"), "torn").unwrap();
     check(0, false);

@@ -23,7 +23,11 @@ fn command(command: &str) -> Markup {
 /// Renders the next steps, or nothing if there are none. Intact inputs get no steps for emergencies, because those move data.
 pub fn next(answer: &Answer) -> Markup {
     let is_healthy = super::verdict::is_healthy(answer);
-    let steps = Vec::from_iter(answer.next.iter().filter(|it| !is_healthy || it.only_if.is_none()));
+    // With backups alone, every step assumes that the cluster is lost.
+    let has_member = answer.members.iter().any(|it| it.role != "snapshot");
+    let steps = Vec::from_iter(
+        answer.next.iter().filter(|it| !is_healthy || (has_member && it.only_if.is_none())),
+    );
     html! {
         @if !answer.next.is_empty() {
             section.next {
