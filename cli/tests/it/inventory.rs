@@ -133,7 +133,7 @@ fn what_cannot_be_read_is_named() {
         ("recover backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
         ("verify data", 1, "data/member/wal.bak: it cannot be read"),
-        ("verify intact", 2, "intact/old: Permission denied"),
+        ("verify intact", 2, "intact/old: read: Permission denied"),
         ("recover chain/Full-*51-* --output p.db", 1, "chain: the folder cannot be searched"),
         ("status chain/Full-*51-*", 0, "chain: the folder cannot be searched"),
     ] {
