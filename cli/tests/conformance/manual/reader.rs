@@ -33,7 +33,7 @@ const ACCIDENT: &str = "test -d crashed && exit; cp -r var/lib/etcd crashed; mkd
     head -c 1M /dev/zero | cat - var/lib/etcd/member/snap/db > partition.img";
 const PKI: &str = "etc/kubernetes/pki/etcd";
 /// Words that begin with a slash and stay as they are. All others become paths in the test's directory.
-const KEPT: [&str; 3] = ["/registry", "/app/", "/bin/sh"];
+const KEPT: [&str; 4] = ["/registry", "/app/", "/shop/", "/bin/sh"];
 
 pub struct Reader {
     desk: Desk,
