@@ -93,7 +93,7 @@ fn up_to(words: impl Iterator<Item = OsString>, to: u64) -> Option<String> {
 }
 
 /// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
-fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
+pub fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
     shell::line(words.into_iter().map(|word| {
         let hidden = secret::hidden(&word.to_string_lossy());
         // A path need not be UTF-8.

@@ -1,6 +1,6 @@
 //! Chooses a member, and receives its snapshot in at most three attempts.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{env, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
@@ -50,7 +50,7 @@ pub fn save(
     );
     // Like etcdctl, refuse unusable files even if no endpoint needs them.
     settings.prefers_tls.then(|| Trust::new(&settings)).transpose()?;
-    let cluster = Cluster { context, settings, endpoints, out: args.out() };
+    let cluster = Cluster { context, settings, endpoints };
     if options.dry_run {
         let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
         context.say_replaced(&expected.output);
@@ -86,7 +86,6 @@ struct Cluster<'c> {
     context: &'c Context,
     settings: Arc<Settings>,
     endpoints: Vec<Endpoint>,
-    out: &'c Path,
 }
 
 impl Cluster<'_> {
@@ -112,7 +111,8 @@ impl Cluster<'_> {
         runtime.shutdown_background();
         done.map_err(|error| match error.downcast_ref() {
             Some(Failure::Certificates(address, _)) => {
-                let (sentence, command) = suggest::command(Path::new("/"), address, self.out);
+                let (sentence, command) =
+                    suggest::command(Path::new("/"), address, env::args_os().skip(1));
                 Next { message: format!("{error:#}; {sentence}, try the next command"), command }
                     .into()
             }
