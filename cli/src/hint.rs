@@ -26,6 +26,7 @@ pub fn said(hint: Hint) -> String {
         Hint::OtherEnd => "choose another --to".to_owned(),
         Hint::Quota => "make room with a compaction (`etcdctl compact REVISION`) and a defragmentation (`etcdctl defrag --cluster`), or raise etcd's --quota-backend-bytes. If the input is that server's data dir, copy it first".to_owned(),
         Hint::ApiServer => "`etcdsnap kube get --clean` prints them for kubectl".to_owned(),
+        Hint::ManifestOrNodeFiles => "name the file that starts etcd with --manifest. If this machine replaces a lost node, run `etcdsnap restore BACKUP --node-files --apply --identity KEY`".to_owned(),
         Hint::Manifest => "name the file that starts etcd with --manifest".to_owned(),
         Hint::Unit => "name it with --unit".to_owned(),
         Hint::SnapshotForManager => "`etcdsnap recover PATH --output SNAPSHOT` writes a snapshot for it".to_owned(),

@@ -118,6 +118,8 @@ pub enum Hint {
     AllowPath,
     /// Write only the node files, and restore the data in a second step.
     FilesOnly,
+    /// Name the file that starts etcd, or restore the files of a lost node.
+    ManifestOrNodeFiles,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

@@ -19,7 +19,7 @@ const GROUPS: [Group; 9] = [
         &[
             ("doctor", "Start here: find the problem, and what to run next"),
             ("recover", "Make a new cluster from all dirs and backups that are left"),
-            ("restore", "Make new data dirs from a snapshot or an old data dir"),
+            ("restore", "Go back to a backup, on this node or in new data dirs"),
             ("node", "Stop or start this node, or let it rejoin its cluster"),
             ("salvage", "Save the rest of a damaged db, if `recover` cannot help"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),

@@ -39,6 +39,9 @@ pub struct Journal {
     pub source_wal: Option<PathBuf>,
     /// Where the old data goes.
     pub aside: PathBuf,
+    /// Whether the old db could not be read, so that no restore takes it.
+    #[serde(default)]
+    pub was_unreadable: bool,
     /// What etcd must serve afterwards; `None` if that is not decided yet, or the exchange was given up.
     pub cluster_id: Option<ClusterId>,
     pub revision: i64,
@@ -80,6 +83,7 @@ impl Journal {
         last.map_or(Ok(()), |last| last.require_whole_data(host))?;
         let planned = last.filter(|last| last.phase == Phase::Planned);
         let earlier = last.map_or(0, |last| last.highest_revision.max(last.revision));
+        let data = host.data()?;
         Ok(Self {
             version: VERSION,
             request,
@@ -91,9 +95,10 @@ impl Journal {
             source: host.node.staging_dir(),
             source_wal: None,
             aside: host.node.aside_dir(),
+            was_unreadable: data.has_db && !data.is_running && data.revision.is_none(),
             cluster_id: None,
             revision: 0,
-            highest_revision: earlier.max(host.data()?.revision.unwrap_or_default()),
+            highest_revision: earlier.max(data.revision.unwrap_or_default()),
             others: Vec::new(),
             losses: Vec::new(),
         })

@@ -260,7 +260,7 @@ impl<'h> Run<'h> {
                 kubelet.clients.iter().try_for_each(|pod| pods::release(kubelet, pod))?;
                 let others = kubelet.clients.iter().filter(|pod| !pod.is_api_server);
                 listed(
-                    "gave the kubelet",
+                    "the kubelet is starting",
                     others.map(|pod| pod.name.as_str()),
                     "this node has no controllers",
                 )
@@ -381,7 +381,7 @@ impl<'h> Run<'h> {
             journal.flags.iter().map(String::as_str).filter(|flag| *flag == "--others-stopped");
         match journal.goal {
             // Clients have seen the raised revision, so the old data needs a bump too.
-            Goal::NewCluster => {
+            Goal::NewCluster if !journal.was_unreadable => {
                 Some(self.host.command(["restore", aside, "--apply"].into_iter().chain(guard)))
             }
             _ => None,
@@ -421,10 +421,15 @@ impl<'h> Run<'h> {
             if back.is_some() && journal.request.iter().any(|word| word == "--node-files") {
                 text += "the old data may need the files that were set aside as .NAME.etcdsnap-old-TIME\n";
             }
-            text +=
-                &back.as_ref().map_or("there is no old data to go back to\n".to_owned(), |back| {
-                    format!("to go back:\n{back}\n")
-                });
+            text += "check that the cluster works, and take a new backup\n";
+            text += &match (&back, self.aside()) {
+                (Some(back), _) => format!("to go back:\n{back}\n"),
+                (None, Some(aside)) => format!(
+                    "the old data stays in {}\n",
+                    for_terminal(aside.as_os_str().as_encoded_bytes())
+                ),
+                (None, None) => "there is no old data to go back to\n".to_owned(),
+            };
         }
         let json = Json {
             dry_run: self.console.is_dry_run,

@@ -255,6 +255,11 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         .iter()
         .map(|it| format!("{} at revision {}", it.paths.join(" with "), it.revision));
     let (what, command) = match (Vec::from_iter(choices).as_slice(), given.as_slice()) {
+        ([], []) if answer.salvage.is_some() => (
+            "Name a backup too. If you have none, --salvage --dry-run shows what you would lose"
+                .to_owned(),
+            command("recover", &["BACKUP".to_owned()], &["--apply"]),
+        ),
         ([], _) if answer.salvage.is_some() => (
             "Without another backup, only a state with holes is left".to_owned(),
             command("recover", &given, &["--apply", "--salvage"]),

@@ -58,7 +58,11 @@ impl Seen<'_> {
             let keys = own
                 .and_then(|it| it.keys)
                 .map(|keys| format!(", {}", counted(keys, "key", "keys")));
-            own.map_or(files.verdict, |it| it.verdict).to_owned() + &keys.unwrap_or_default()
+            let verdict = match own.map_or(files.verdict, |it| it.verdict) {
+                "salvage-only" => "damaged, and incomplete without a backup or another member",
+                other => other,
+            };
+            verdict.to_owned() + &keys.unwrap_or_default()
         });
         let others = match self.asked.len() {
             0 => "none known".to_owned(),
@@ -72,7 +76,7 @@ impl Seen<'_> {
         ];
         if !self.own.as_ref().is_ok_and(|own| own.has_leader) && !self.host.is_held() {
             facts.push((
-                "log: ",
+                "etcd's output: ",
                 self.log
                     .as_ref()
                     .map_or_else(|error| format!("unknown: {error:#}"), |log| reason(log)),

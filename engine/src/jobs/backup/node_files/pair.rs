@@ -154,7 +154,7 @@ impl NodeFiles {
         if !is_beside(backup, unpacking)? {
             return Err(refused(
                 path,
-                "the node files are missing or may not be read: name one backup that was saved with them, and keep both files together",
+                "the node files are missing or may not be read: name one backup that was saved with them, not its folder, and keep both files together",
             ));
         }
         let stored = fetch(path, unpacking, progress)?;
@@ -163,7 +163,7 @@ impl NodeFiles {
             return Err(refused(
                 path,
                 format!(
-                    "its sha256 is {digest}, not the required one: it belongs to another backup, or somebody has replaced it"
+                    "its sha256 is {digest}, not the required one: either that is not the `node files sha256` of this backup, or somebody has replaced the tar"
                 ),
             ));
         }

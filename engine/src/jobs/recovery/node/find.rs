@@ -108,7 +108,7 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
                 "no static pod in {} and no systemd unit runs etcd on this node",
                 kubelet.manifests.display()
             ))
-            .hint(Hint::Manifest),
+            .hint(Hint::ManifestOrNodeFiles),
         }),
         several => Err(refused(format!(
             "this node has several etcds ({})",

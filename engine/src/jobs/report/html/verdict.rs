@@ -150,9 +150,9 @@ fn of_file(input: &Input, facts: &Facts<'_>) -> Judgement {
     let (class, word) = if facts.count(Severity::Damage) > 0 {
         ("bad", "Damaged")
     } else if facts.count(Severity::Warning) > 0 {
-        ("warn", "Sound, with warnings")
+        ("warn", "Intact, with warnings")
     } else {
-        ("good", "Sound")
+        ("good", "Intact")
     };
     let sentence = match input.image().trailer() {
         _ if class != "good" => first(facts),

@@ -181,7 +181,7 @@ fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) 
     }
     let Some(origin) = checked.origin else { return };
     let mut message = format!(
-        "a restore created the log of {chosen}, which does not name its backup: it is applied to {}",
+        "a restore created the log of {chosen}, which does not name its backup: this recovery assumes that it was {}",
         recovery.base
     );
     message += &match origin.bump {
