@@ -26,8 +26,9 @@ fn main() {
     println!("cargo::rustc-env=COMMIT={}", commit.as_deref().unwrap_or("unknown"));
     // `strip` in a profile would miss an install from the package, which has none of the workspace's profiles.
     let is = |name, value| env::var(name).is_ok_and(|set| set == value);
-    if is("PROFILE", "release") && is("DEBUG", "false") {
-        println!("cargo::rustc-link-arg-bins=-s");
+    if is("PROFILE", "release") && is("DEBUG", "false") && is("CARGO_CFG_TARGET_ENV", "gnu") {
+        // The compiler driver would put a bare `-s` first, where Cargo's `--strip-debug` overrides it.
+        println!("cargo::rustc-link-arg-bins=-Wl,-s");
     }
 }
 
