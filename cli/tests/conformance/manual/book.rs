@@ -156,7 +156,7 @@ fn drilled() -> Result<()> {
             (lines(page)?, page.trim_start_matches("cli/docs/").trim_end_matches(".md"));
         for (line, part) in Page::read(page)?.parts {
             let Part::Block { language, body } = part else { continue };
-            let start = body.split(':').next().unwrap_or_default();
+            let start = body.split([':', '…']).next().unwrap_or_default().trim_end();
             let is_compared = drills.contains(&format!("shown {name} '{start}'"));
             ensure!(
                 language == "sh" || is_compared,
