@@ -116,6 +116,8 @@ struct Search<'s> {
     others: (u64, Vec<String>),
     unapplied: Vec<Unapplied>,
     name_bytes: usize,
+    /// A member dir with a segment under another name.
+    renamed_log: Option<String>,
     /// The entries that would matter if they lay in a data dir. `None` if there are too many to remember.
     notable: Option<Vec<String>>,
 }
@@ -141,6 +143,7 @@ pub(super) fn unpack(
         others: (0, Vec::new()),
         unapplied: Vec::new(),
         name_bytes: 0,
+        renamed_log: None,
         notable: Some(Vec::new()),
     };
     walk.run(file, &mut |place, head, rest| search.visit(place, head, rest))?;
@@ -244,6 +247,8 @@ impl Search<'_> {
         let why = match file.rsplit_once('.') {
             _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
             _ if foreign(head).is_some_and(|it| it.is_segment()) => {
+                let member = name.rsplit_once("/wal/").map(|(member, _)| member.to_owned());
+                self.renamed_log = self.renamed_log.take().or(member);
                 Some("a segment of a WAL under another name")
             }
             Some((_, "piece")) => {
@@ -274,7 +279,13 @@ impl Search<'_> {
             std::mem::take(&mut self.candidates).into_iter().map(|((name, _), one)| (name, one)),
         );
         let found = all.iter().filter(|(_, one)| one.has_db() || one.has_log());
-        let found = Vec::from_iter(found.map(|(name, _)| name.clone()));
+        let mut found = Vec::from_iter(found.map(|(name, _)| name.clone()));
+        // A member whose only data is a renamed segment is still a member.
+        if let Some(member) = self.renamed_log.take().filter(|_| found.is_empty()) {
+            all.retain(|(name, _)| *name == member);
+            all.extend(all.is_empty().then(|| (member.clone(), Candidate::default())));
+            found.push(member);
+        }
         all.retain(|(name, _)| found.iter().any(|other| names::is_within(other, name)));
         if self.wanted.is_none() {
             drop_nested(&mut all, |member| member);

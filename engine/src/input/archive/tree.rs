@@ -158,7 +158,9 @@ impl Unpacking {
 
     /// Whether `dir` is a member dir, which may be in an archive.
     pub(crate) fn is_member(&self, dir: &Path) -> bool {
-        self.tree(dir).map_or_else(|| datadir::is_member(dir), |tree| tree.is_member(dir))
+        let Some(tree) = self.tree(dir) else { return datadir::is_member(dir) };
+        tree.is_member(dir)
+            && (datadir::is_named_member(dir) || !tree.children(&dir.join("snap")).is_empty())
     }
 
     /// Like [`MemberFiles::list`], also in an archive.

@@ -13,8 +13,8 @@ pub(crate) use foreign::is_tar;
 pub use foreign::{Advice, Foreign, foreign, is_blank};
 pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
-pub(crate) use nearby::is_member;
 pub use nearby::{Near, Nearby, data_dir_of};
+pub(crate) use nearby::{is_member, is_named_member};
 pub use running::is_running;
 pub(crate) use running::{foreign_lock, is_in_use};
 

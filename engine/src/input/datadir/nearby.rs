@@ -194,9 +194,14 @@ fn around(path: &Path) -> Option<(PathBuf, Kind)> {
 
 /// Whether `path` is a member dir.
 pub(crate) fn is_member(path: &Path) -> bool {
-    let is_named = path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"member"));
     path.join("snap/db").is_file()
-        || ((is_named || path.join("snap").is_dir()) && has_segments(&path.join("wal")))
+        || ((is_named_member(path) || path.join("snap").is_dir())
+            && has_segments(&path.join("wal")))
+}
+
+/// Whether `path` has the name of a member dir, or of a copy of one.
+pub(crate) fn is_named_member(path: &Path) -> bool {
+    path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"member"))
 }
 
 /// The type of `path`, if it is a data dir or a member dir.
