@@ -79,6 +79,13 @@ impl<'a> Db<'a> {
         })
     }
 
+    /// The database before its last commit, if both metas are valid. Its pages are free now, and may have been reused.
+    pub(crate) fn before_last_commit(self) -> Option<Self> {
+        let mut valid = self.metas.slots.into_iter().flatten();
+        let active = valid.find(|meta| meta.slot != self.metas.active.slot)?;
+        Some(Self { metas: Metas { active, ..self.metas }, deferred_check: None, ..self })
+    }
+
     /// The same database, marked as standing for a larger one with this size.
     pub(crate) fn abridged_from(self, original_bytes: Option<u64>) -> Self {
         Self { original_bytes, ..self }

@@ -44,6 +44,7 @@ pub use retry::with;
 pub(crate) use retry::{open_shared, still, until_still};
 pub(crate) use siblings::{Sibling, SiblingRole};
 pub(crate) use stated::Stated;
+pub(crate) use strays::lacks_writes;
 pub use strays::{Stray, StrayKind};
 pub(crate) use unapplied::may_be_continued;
 

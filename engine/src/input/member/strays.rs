@@ -8,14 +8,17 @@ use std::{
 
 use super::{Error, Opened, Options, Stated, open};
 use crate::{
+    base::finding::Severity,
     base::limits::Limits,
     base::progress::{Interrupted, Progress, Silent},
     base::source::Access,
+    formats::bolt::Db,
     formats::wal::{Log, LoggedEntry, Segment, SegmentName},
     input::archive::Holds,
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory},
-    keyspace::mvcc::KeySpace,
+    input::replay::matching::differences::against_rest,
+    keyspace::mvcc::{self, KeySpace},
     keyspace::schema::{MetaRecords, Store},
     keyspace::snapshot::Image,
 };
@@ -120,6 +123,15 @@ impl Opened {
             alone: self.report().is_some_and(|report| report.target.alone),
         }
     }
+}
+
+/// Whether `db`, whose last entry is `index`, would count as damaged if the stray `log` were its own.
+pub(crate) fn lacks_writes(db: Db<'_>, index: u64, log: &Log<'_>) -> Result<bool, mvcc::Error> {
+    if log.last_index() < Some(index) {
+        return Ok(false);
+    }
+    let findings = against_rest(&Store::new(db), log, (index, false))?;
+    Ok(findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
 
 /// The entries that a member has.

@@ -117,6 +117,9 @@ impl Ledger {
             match input.opened {
                 Ok(opened) => {
                     ledger.lost_commit(&proof, holder, opened, options)?;
+                    if holder.place == state.base && state.joined.is_none() {
+                        ledger.applied_twice(&proof, holder, opened, options)?;
+                    }
                     let (proof, owner, given) = (&proof, opened, inputs);
                     ledger.inside(&Strays { proof, owner, is_whole, given, options, depth: 0 })?;
                 }

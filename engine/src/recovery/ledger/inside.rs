@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::{
     account::{Known, Ledger},
+    align::{Fit, fit},
     line::{LedgerLine, LedgerStatus, Origin, Part},
     parts::{DbAndLog, Error, Input},
     proof::Proof,
@@ -12,7 +13,8 @@ use super::{
     strays::Strays,
 };
 use crate::{
-    base::finding::Code,
+    base::{finding::Code, limits::Limits},
+    formats::bolt::Db,
     input::member::{Opened, Options, RunLog},
 };
 
@@ -106,6 +108,44 @@ impl Ledger {
             let line = remains.line(proof, false)?;
             self.saw(remains.highest.unwrap_or_default());
             self.add(&holder.path, Part::Db, line);
+        }
+        Ok(())
+    }
+
+    /// A root page with its earlier content can lead to the newest keys, and name an old entry. The later entries are then applied
+    /// twice. The writes before that entry would show it, but the log of a restored member may have none.
+    pub(super) fn applied_twice(
+        &mut self,
+        proof: &Proof<'_, '_>,
+        holder: &DbAndLog<'_>,
+        opened: &Opened,
+        options: &Options,
+    ) -> Result<(), Error> {
+        /// How many of the last entries are tried as the true end of the db.
+        const TRIED: usize = 256;
+        let (Some(report), Some(log), Some(_)) = (opened.report(), &holder.log, opened.files())
+        else {
+            return Ok(());
+        };
+        let index = report.consistent_index;
+        if report.applied == 0 || !proof.is_before_writes(index) {
+            return Ok(());
+        }
+        let ends = log.after(index).iter().rev().take(TRIED);
+        let mut fits = ends.map(|end| fit(proof.state, report.revision_before, log.to(end.index)));
+        if fits.find(|fit| !matches!(fit, Ok(Fit::No | Fit::Open))).transpose()?.is_none() {
+            return Ok(());
+        }
+        // A job can repeat the last writes of the backup, so the files must also show that the db was further on.
+        let file = opened.db_file(options.access)?;
+        let db = Db::from_bytes(file.bytes(), Limits::default()).ok();
+        let previous = db.and_then(|db| Stored::read(db.before_last_commit()?).ok());
+        let was_further = previous.is_some_and(|db| {
+            db.index > index && db.index <= log.promised && db.members == proof.state.members
+        });
+        if was_further || report.refused_at.is_some() {
+            let why = "the db names an early entry as its last, but has the writes of later ones, so they may have been applied twice";
+            self.add(&holder.path, Part::Log, LedgerLine::unknown(why));
         }
         Ok(())
     }

@@ -130,7 +130,10 @@ impl<'a> Remains<'a> {
             tree.revision == proof.state.revision
                 && tree.subjects.differing(&proof.state.subjects).is_empty()
         });
+        // The root page may have its earlier content. Apart from that, only a restore leaves a free root with a later entry.
+        let is_stale = self.rooted > Some(proof.state.index) && proof.state.least_start() == 1;
         let is_level = self.has_metas
+            && !is_stale
             && has_subjects
             && self.shared > 0
             && self.foreign.is_empty()

@@ -12,6 +12,7 @@ use crate::{
 };
 
 pub struct Stored<'a> {
+    pub db: Db<'a>,
     pub space: KeySpace<'a>,
     pub revision: i64,
     pub compacted: i64,
@@ -42,6 +43,7 @@ impl<'a> Stored<'a> {
         Ok(Self {
             revision: space.current_revision(),
             compacted: space.compact_revision(),
+            db,
             space,
             index: meta.consistent_index.unwrap_or_default(),
             term: meta.term,

@@ -12,6 +12,7 @@ use super::{
     parts::{DbAndLog, Error, Input},
     proof::{Proof, Reach},
     remains::Remains,
+    stored::Stored,
 };
 use crate::{
     base::limits::Limits,
@@ -259,11 +260,21 @@ impl Strays<'_> {
     fn segment(&self, ledger: &mut Ledger, path: &Path, bytes: &[u8]) -> Result<(), Error> {
         let log = Log::read(&[Segment { name: SegmentName { sequence: 0, index: 0 }, bytes }]);
         let kept = self.kept_by_repair(path, &log);
-        let entries = LogEntries::of(&log.rejoined(), false);
+        let log = log.rejoined();
+        let entries = LogEntries::of(&log, false);
         let kept = kept.filter(|_| self.proof.rival(&entries, 0).is_none());
         let reach = self.proof.shared(&entries).or(kept);
         let holder = DbAndLog { path: path.to_owned(), log: Some(entries), ..DbAndLog::default() };
-        ledger.holder(self.proof, &holder, Known { db: None, log: None, reach }).map(drop)
+        let from = ledger.lines.len();
+        let is_whole = ledger.holder(self.proof, &holder, Known { db: None, log: None, reach })?;
+        // Its last writes say nothing about the earlier ones, and no check of a member has seen this segment.
+        let Stored { db, index, .. } = *self.proof.state;
+        if is_whole && reach.is_none() && member::lacks_writes(db, index, &log)? {
+            ledger.lines.truncate(from);
+            let why = "the state has its last writes, but differs from earlier ones; put it back in a copy of its member";
+            ledger.add(path, Part::Log, LedgerLine::unknown(why));
+        }
+        Ok(())
     }
 
     /// A server that finds a torn record copies the segment to `*.broken`, cuts the original there, and goes on. It purges the

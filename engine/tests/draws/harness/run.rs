@@ -33,6 +33,11 @@ const RARE: &[u64] = &[
     205_199, // A forced start lies in a hole of the log.
     203_993, // A tar has its db in another folder of the data dir.
     211_249, // The same with its log.
+    215_407, // A tar has a later log in a folder that is no member dir.
+    301_118, // A tar has no db, and its only segment is renamed.
+    303_477, // Only a renamed segment shows that the db lacks writes.
+    314_405, // The root page of a restored db has its earlier content.
+    315_429, // The same for a db of 3.4 whose last write was a lease.
 ];
 
 /// What is checked besides that no exit 0 is wrong. By default, nothing.
