@@ -112,8 +112,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// A root page with its earlier content can lead to the newest keys, and name an old entry. The later entries are then applied
-    /// twice. The writes before that entry would show it, but the log of a restored member may have none.
+    /// A stale root page can point to the newest keys, but hold an old consistent index. The replay then applies the later entries
+    /// twice. The writes before that index would reveal the mismatch, but the log of a restored member may have none.
     pub(super) fn applied_twice(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -144,7 +144,7 @@ impl Ledger {
             db.index > index && db.index <= log.promised && db.members == proof.state.members
         });
         if was_further || report.refused_at.is_some() {
-            let why = "the db names an early entry as its last, but has the writes of later ones, so they may have been applied twice";
+            let why = "the db has writes from after its consistent index, so the replay may have applied those entries twice";
             self.add(&holder.path, Part::Log, LedgerLine::unknown(why));
         }
         Ok(())

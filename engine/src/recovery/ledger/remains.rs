@@ -130,7 +130,7 @@ impl<'a> Remains<'a> {
             tree.revision == proof.state.revision
                 && tree.subjects.differing(&proof.state.subjects).is_empty()
         });
-        // The root page may have its earlier content. Apart from that, only a restore leaves a free root with a later entry.
+        // A free root page with a higher index shows that the active root is stale, unless a restore has reset the index.
         let is_stale = self.rooted > Some(proof.state.index) && proof.state.least_start() == 1;
         let is_level = self.has_metas
             && !is_stale

@@ -267,11 +267,11 @@ impl Strays<'_> {
         let holder = DbAndLog { path: path.to_owned(), log: Some(entries), ..DbAndLog::default() };
         let from = ledger.lines.len();
         let is_whole = ledger.holder(self.proof, &holder, Known { db: None, log: None, reach })?;
-        // Its last writes say nothing about the earlier ones, and no check of a member has seen this segment.
+        // So far, only the segment's last writes were compared. The diagnosis of a member skips stray segments.
         let Stored { db, index, .. } = *self.proof.state;
         if is_whole && reach.is_none() && member::lacks_writes(db, index, &log)? {
             ledger.lines.truncate(from);
-            let why = "the state has its last writes, but differs from earlier ones; put it back in a copy of its member";
+            let why = "the db contradicts this segment, and may have lost writes. Do not move the segment away: copy the data dir, and give the segment its original name and place there";
             ledger.add(path, Part::Log, LedgerLine::unknown(why));
         }
         Ok(())
