@@ -104,7 +104,15 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         job("status", ours("status"), &[status(), cat()]),
         job("hashkv", ours("hashkv"), &[all.hashkv()]),
         job("check", ours("check"), &[named("bbolt", &["check"], &[given])]),
-        job("verify", ours("verify"), &[status(), named("sha256sum", &[], &[given])]),
+        job(
+            "verify",
+            ours("verify"),
+            &[
+                status(),
+                named("openssl", &["dgst", "-sha256"], &[given]),
+                named("sha256sum", &[], &[given]),
+            ],
+        ),
         job("top", ours("top"), &[cat()]),
         job("carve", ours("carve"), &[cat()]),
         // Both files have the same keys, so every record is compared with another one.

@@ -8,32 +8,44 @@ use std::{
     time::Instant,
 };
 
-use etcdsnap_engine::source::{Access, FaultGuard, Source};
-use sha2::{Digest as _, Sha256};
+use etcdsnap_engine::{
+    progress::Progress,
+    source::{Access, FaultGuard, Source},
+};
 
-use super::{jobs::Input, measured::Measured};
+use super::{hashes::Hashes, jobs::Input, measured::Measured, peers::Peers};
 
 /// Number of bytes to process at a time.
 const STEP: usize = 4 << 20;
 
 /// Measurements of the machine, taken in the same rounds as the jobs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Limits {
-    sha256: Measured,
+    sha256: Hashes,
     write: Measured,
     read: Measured,
 }
 
 impl Limits {
+    pub fn new(peers: &Peers) -> Self {
+        Self { sha256: Hashes::new(peers), write: Measured::default(), read: Measured::default() }
+    }
+
     /// Measures the limit for the job `name`.
     ///
     /// # Errors
     /// If the input cannot be read or its copy cannot be written.
-    pub fn measure(&mut self, name: &str, input: Input<'_>, work: &Path) -> anyhow::Result<()> {
+    pub fn measure(
+        &mut self,
+        name: &str,
+        input: Input<'_>,
+        work: &Path,
+        progress: &dyn Progress,
+    ) -> anyhow::Result<()> {
         match name {
-            "verify" => self.sha256.seconds.push(sha256(input.given)?),
+            "verify" => self.sha256.measure(input.given, progress)?,
             "restore" => {
-                self.sha256.seconds.push(sha256(input.given)?);
+                self.sha256.measure(input.given, progress)?;
                 self.write.seconds.push(write(input.given, &work.join("limit.db"))?);
             }
             "top" | "carve" | "kube-get" => self.read.seconds.push(read(&[input.given])?),
@@ -46,12 +58,13 @@ impl Limits {
     /// Returns the limit for the job `name`, or a comparable value, with its median in seconds. Returns `None` if
     /// nothing was measured.
     pub fn of(&self, name: &str) -> Option<(&'static str, f64)> {
-        let sha256 = || Some(("SHA-256 alone", self.sha256.median()?));
         let write = || Some(("synced write alone", self.write.median()?));
         match name {
-            "verify" => sha256(),
+            "verify" => self.sha256.fastest(),
             // The slower of both is the limit.
-            "restore" => sha256().into_iter().chain(write()).max_by(|a, b| a.1.total_cmp(&b.1)),
+            "restore" => {
+                self.sha256.fastest().into_iter().chain(write()).max_by(|a, b| a.1.total_cmp(&b.1))
+            }
             "top" | "carve" | "diff" | "kube-get" => {
                 Some(("reading alone, as cat", self.read.median()?))
             }
@@ -73,19 +86,6 @@ fn read(files: &[&Path]) -> io::Result<f64> {
         let mut file = File::open(file)?;
         while file.read(&mut buffer)? > 0 {}
     }
-    Ok(start.elapsed().as_secs_f64())
-}
-
-/// Measures how long the SHA-256 of `input` takes, which must be in the page cache.
-///
-/// # Errors
-/// If the file cannot be read.
-fn sha256(input: &Path) -> anyhow::Result<f64> {
-    let source = Source::open(input, Access::Map(FaultGuard::install()?))?;
-    let start = Instant::now();
-    let mut hasher = Sha256::new();
-    source.bytes().chunks(STEP).for_each(|step| hasher.update(step));
-    std::hint::black_box(hasher.finalize());
     Ok(start.elapsed().as_secs_f64())
 }
 

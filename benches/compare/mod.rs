@@ -1,4 +1,4 @@
-//! Compares the speed of the program with etcd's tools and servers, bbolt, zstd, sha256sum, cat and curl.
+//! Compares the speed of the program with etcd's tools and servers, bbolt, zstd, openssl, sha256sum, cat and curl.
 //!
 //! Every job runs as a separate command, as users run it, because the other programs cannot be measured in any other
 //! way. [`compare`] runs the contenders of each job in turn for several rounds. If a job fails or the caller cancels,
@@ -14,12 +14,14 @@ mod changes;
 mod command;
 mod contender;
 mod form;
+mod hashes;
 mod jobs;
 mod limits;
 mod machine;
 mod measured;
 mod peers;
 mod recorded;
+mod report;
 mod rounds;
 mod server;
 mod serving;
@@ -35,6 +37,7 @@ pub use command::anonymous;
 pub use jobs::NAMES;
 pub use machine::Machine;
 pub use peers::on_path;
+pub use report::Report;
 pub use rounds::{Options, Subject, compare};
 pub use serving::names;
 pub use synthetic::Synthetic;

@@ -20,10 +20,11 @@ pub struct Peer {
 
 impl Peer {
     fn at(name: &'static str, path: PathBuf) -> Self {
-        let has_subcommand = ["etcdutl", "etcdctl", "bbolt"].contains(&name);
+        let has_subcommand = ["etcdutl", "etcdctl", "bbolt", "openssl"].contains(&name);
         let banner = first_line(&path, if has_subcommand { "version" } else { "--version" });
-        // curl goes on to list its libraries.
-        let banner = banner.split(" libcurl").next().unwrap_or_default().to_owned();
+        // curl and OpenSSL go on to list their libraries.
+        let end = banner.find(" libcurl").or_else(|| banner.find(" (Library"));
+        let banner = banner[..end.unwrap_or(banner.len())].to_owned();
         Self { name, path, banner }
     }
 
@@ -67,7 +68,7 @@ pub struct Peers {
 }
 
 /// The programs that do not come with etcd.
-const OTHERS: [&str; 5] = ["bbolt", "zstd", "sha256sum", "cat", "curl"];
+const OTHERS: [&str; 6] = ["bbolt", "zstd", "openssl", "sha256sum", "cat", "curl"];
 
 impl Peers {
     /// Takes each of `dirs` as an installation of etcd, or `PATH` if there are none. Looks for the other programs on

@@ -2,14 +2,15 @@
 
 use std::{
     fs::{self, File},
-    io::Read as _,
+    io::{self, Read},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, anyhow};
-use etcdsnap_engine::{jobs, member, mvcc::KeySpace, progress::Progress, schema::Store};
-use sha2::{Digest as _, Sha256};
+use etcdsnap_engine::{
+    jobs, member, mvcc::KeySpace, progress::Progress, schema::Store, snapshot::Digest,
+};
 
 use super::{
     answer::{Answer, Failure, FileAnswer, JobAnswer},
@@ -211,7 +212,7 @@ impl Bench<'_> {
         let ours = [job.ours.clone()].into_iter().chain(threads.map(|n| job.ours.with_threads(*n)));
         let contenders = ours.chain(job.peers.clone());
         let mut measured: Vec<_> = contenders.map(|one| (one, Measured::default())).collect();
-        let mut limits = Limits::default();
+        let mut limits = Limits::new(&self.peers);
         let ended = self.rounds(job, cache, input, &mut measured, &mut limits);
         file.failures.extend(measured.iter().filter_map(|(one, measured)| {
             let why = measured.failure.clone()?;
@@ -267,7 +268,7 @@ impl Bench<'_> {
             }
             self.progress.go_on()?;
             if cache == Cache::Warm && *input.form == Form::Plain {
-                limits.measure(job.name, input, self.work)?;
+                limits.measure(job.name, input, self.work, self.progress)?;
             }
         }
         Ok(())
@@ -295,13 +296,27 @@ impl Bench<'_> {
 
 /// Returns the SHA-256 of the files, one after the other, in hex.
 fn sha256(paths: &[&Path], progress: &dyn Progress) -> Result<String> {
-    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
-    for path in paths {
-        let mut file = File::open(path)?;
-        while let len @ 1.. = file.read(&mut buffer)? {
-            progress.go_on()?;
-            hasher.update(&buffer[..len]);
+    let digest = Digest::of_reader(Files { file: None, rest: paths, progress });
+    progress.go_on()?;
+    Ok(digest?.to_string())
+}
+
+/// Reads several files as one.
+struct Files<'f> {
+    file: Option<File>,
+    rest: &'f [&'f Path],
+    progress: &'f dyn Progress,
+}
+
+impl Read for Files<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            self.progress.go_on().map_err(io::Error::other)?;
+            if let Some(len @ 1..) = self.file.as_mut().map(|file| file.read(buffer)).transpose()? {
+                return Ok(len);
+            }
+            let Some(next) = self.rest.split_off_first() else { return Ok(0) };
+            self.file = Some(File::open(next)?);
         }
     }
-    Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
 }

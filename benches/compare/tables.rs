@@ -3,7 +3,7 @@
 use etcdsnap_engine::{finding::counted, jobs::compacted, text::size};
 
 use super::{
-    answer::{Answer, Failure, FileAnswer, JobAnswer, ScaledAnswer},
+    answer::{Answer, Failure, Figures, FileAnswer, JobAnswer, ScaledAnswer},
     cache::Cache,
     machine::Machine,
 };
@@ -72,7 +72,10 @@ fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
         compacted(file.compact_revision),
         counted(rounds as u64, "round", "rounds"),
     );
-    let headers = ["JOB", "SECONDS", "BYTES/S", "RSSANON", "PEER", "SECONDS", "RSSANON", "RATIO"];
+    let headers = [
+        "JOB", "SECONDS", "SPREAD", "BYTES/S", "RSSANON", "PEER", "SECONDS", "SPREAD", "RSSANON",
+        "RATIO",
+    ];
     let table = Block::table(&headers, file.jobs.iter().flat_map(rows));
     let mut blocks = vec![Block::GAP, Block::Line(title), table];
     for job in file.jobs.iter().filter(|job| job.ours.seconds.len() < rounds) {
@@ -104,6 +107,7 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
     let ours = [
         job.label(),
         format!("{:.3}", job.ours.median_seconds),
+        spread(&job.ours),
         format!("{}/s", size(job.bytes_per_second as u64)),
         size(job.ours.rss_anon_bytes),
     ];
@@ -111,20 +115,29 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
         [
             format!("{} {} {}", peer.who, peer.version, peer.command),
             format!("{:.3}", peer.figures.median_seconds),
+            spread(&peer.figures),
             size(peer.figures.rss_anon_bytes),
             format!("{:.*}", if peer.ratio < 1.0 { 2 } else { 1 }, peer.ratio),
         ]
     });
     let limit = job.limit.iter().map(|limit| {
         let (what, seconds) = (format!("limit: {}", limit.what), format!("{:.3}", limit.seconds));
-        [what, seconds, String::new(), format!("{:.2}", 1.0 / limit.ratio)]
+        [what, seconds, String::new(), String::new(), format!("{:.2}", 1.0 / limit.ratio)]
     });
-    let mut others: Vec<[String; 4]> = peers.chain(limit).collect();
+    let mut others: Vec<[String; 5]> = peers.chain(limit).collect();
     if others.is_empty() {
         others.push(Default::default());
     }
     let ours = std::iter::once(ours).chain(std::iter::repeat_with(Default::default));
     ours.zip(others).map(|(ours, other)| ours.into_iter().chain(other).collect()).collect()
+}
+
+/// The distance between the fastest and the slowest round, as a share of the median. One round shows none.
+fn spread(Figures { seconds, median_seconds, .. }: &Figures) -> String {
+    let [first, _, ..] = seconds[..] else { return "-".to_owned() };
+    let (least, most) =
+        seconds.iter().fold((first, first), |(least, most), one| (one.min(least), one.max(most)));
+    format!("{:.0}%", 100.0 * (most - least) / median_seconds)
 }
 
 /// Describes how the time of each job grows with the size of the file, if there are several.
@@ -140,4 +153,17 @@ fn growth(files: &[FileAnswer]) -> Vec<Block> {
         [Some(name.clone())].into_iter().chain(files.iter().map(seconds)).collect()
     });
     vec![Block::GAP, Block::Table { headers, rows: rows.collect() }]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_spread_needs_two_rounds() {
+        let of = |seconds: &[f64]| {
+            spread(&Figures { median_seconds: 2.0, seconds: seconds.into(), rss_anon_bytes: 0 })
+        };
+        assert_eq!([of(&[2.0, 2.4, 1.9]), of(&[2.0])], ["25%", "-"]);
+    }
 }

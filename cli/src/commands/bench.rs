@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_benches::compare::{Block, Changes, Options, Subject, Synthetic, compare};
+use etcdsnap_benches::compare::{Block, Changes, Options, Report, Subject, Synthetic};
 use etcdsnap_engine::jobs::Input;
 
 use super::{
@@ -67,10 +67,11 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
             "warning: this build is not optimised, so its times are far too long: measure the program that `cargo install --locked --path cli` builds",
         );
     }
-    let answer = compare(&subject, &options, &context.ui, &|note| context.warn(note))?;
-    answer.ended.iter().for_each(say_error);
-    let exit = answer.ended.as_ref().map_or(Exit::Sound, fail_code);
-    Ok(exit::Answer::new(render(context, &answer, answer.blocks())?, exit))
+    let report = Report::measure(&subject, &options, &context.ui, &|note| context.warn(note))?;
+    report.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
+    report.answer.ended.iter().for_each(say_error);
+    let exit = report.answer.ended.as_ref().map_or(Exit::Sound, fail_code);
+    Ok(exit::Answer::new(render(context, &report, report.blocks())?, exit))
 }
 
 /// Writes a synthetic snapshot to `target`. A dry run only checks the target and its space.

@@ -10,6 +10,7 @@ pub(crate) mod os;
 pub(crate) mod page_cache;
 pub mod progress;
 pub mod raw;
+pub(crate) mod sha256;
 pub mod shell;
 pub mod source;
 pub mod staging;

@@ -29,14 +29,14 @@ use etcdsnap_engine::{
 use crate::sweep::{amount, positions};
 
 /// A generated snapshot, and the same compressed.
-struct Pair {
+pub struct Pair {
     dir: tempfile::TempDir,
-    plain: PathBuf,
-    bytes: Vec<u8>,
+    pub plain: PathBuf,
+    pub bytes: Vec<u8>,
 }
 
 impl Pair {
-    fn new(keys: u64, value_bytes: (u64, u64)) -> Self {
+    pub fn new(keys: u64, value_bytes: (u64, u64)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let workload = Workload { revisions: 2 * keys, keys, value_bytes, seed: 7 };
         let mut snapshot = workload.write(Cursor::new(Vec::new()), &Silent).unwrap().0.into_inner();
@@ -47,7 +47,7 @@ impl Pair {
         Self { dir, plain, bytes: fs::read(packed).unwrap() }
     }
 
-    fn file(&self, bytes: &[u8]) -> PathBuf {
+    pub fn file(&self, bytes: &[u8]) -> PathBuf {
         let path = self.dir.path().join("copy");
         // Overwriting a file makes ext4 wait for the disk.
         let _ = fs::remove_file(&path);
@@ -55,7 +55,7 @@ impl Pair {
         path
     }
 
-    fn facts(&self) -> Facts {
+    pub fn facts(&self) -> Facts {
         Container::open(Arc::new(self.bytes.clone()))
             .unwrap()
             .unwrap()
@@ -72,7 +72,7 @@ impl Pair {
     }
 }
 
-fn verified(path: &Path) -> Verified {
+pub fn verified(path: &Path) -> Verified {
     verify::verify(path, &verify::Options::default(), &Silent).unwrap().answer
 }
 
@@ -168,19 +168,32 @@ fn the_index_answers_as_the_snapshot_does() {
     }
 }
 
+pub struct Counting(Vec<u8>, AtomicU64);
+
+impl Counting {
+    pub fn new(bytes: Vec<u8>) -> Self {
+        Self(bytes, AtomicU64::new(0))
+    }
+
+    pub fn bytes_read(&self) -> u64 {
+        self.1.load(Ordering::Relaxed)
+    }
+}
+
+impl ReadAt for Counting {
+    fn size(&self) -> u64 {
+        self.0.size()
+    }
+
+    fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.1.fetch_add(buffer.len() as u64, Ordering::Relaxed);
+        self.0.read_into(offset, buffer)
+    }
+}
+
 #[test]
 fn one_key_needs_one_chunk_and_one_block() {
-    struct Counting(Vec<u8>, AtomicU64);
-    impl ReadAt for Counting {
-        fn size(&self) -> u64 {
-            self.0.size()
-        }
-        fn read_into(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-            self.1.fetch_add(buffer.len() as u64, Ordering::Relaxed);
-            self.0.read_into(offset, buffer)
-        }
-    }
-    let file = Arc::new(Counting(Pair::new(12_000, (500, 900)).bytes, AtomicU64::new(0)));
+    let file = Arc::new(Counting::new(Pair::new(12_000, (500, 900)).bytes));
     let container = Container::open(file.clone()).unwrap().unwrap();
     let mut records = Vec::new();
     let first = |entry: &Entry<'_>| {
@@ -189,7 +202,7 @@ fn one_key_needs_one_chunk_and_one_block() {
     };
     assert!(container.keys(b"/registry/p", first).unwrap());
     assert_eq!(container.pieces(&records, |_| Some(())).unwrap(), Some(vec![()]));
-    assert!(file.size() > 5 << 20 && file.1.load(Ordering::Relaxed) < 1 << 20);
+    assert!(file.size() > 5 << 20 && file.bytes_read() < 1 << 20);
 }
 
 #[test]

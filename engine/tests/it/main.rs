@@ -16,6 +16,7 @@ mod damage;
 mod damaged_logs;
 #[cfg(feature = "kube")]
 mod defaults;
+mod digest_states;
 mod encryption;
 mod examples;
 mod foreign;

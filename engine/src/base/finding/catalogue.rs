@@ -752,4 +752,8 @@ catalogue! {
     NodeCertificate("node-certificate", Snapshot, [Warning],
         "The control plane does not work with these files until the certificate is renewed. The key of the CA can do that after a restore, too.",
         "Renew the certificates with kubeadm, and take a new backup.", []),
+    /// The states of SHA-256 in the manifest are wrong.
+    DigestStates("digest-states", Snapshot, [Note],
+        "They only let several threads check the digest. One thread has checked it instead, so nothing is lost.",
+        "Nothing needs doing. A new copy gets the right states.", [Save]),
 }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use rayon::prelude::*;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     keys::Keys,
@@ -19,6 +18,7 @@ use crate::{
     base::large_file::Bulk,
     base::limits::Limits,
     base::progress::{Interrupted, Progress, Step},
+    base::sha256::Hashed,
     base::source::{self, Access, Source},
     base::staging::{self, Filesystem, IoError, Space, SpaceError, Stage, Staged, TargetError},
     formats::bolt::{self, ReadError},
@@ -218,7 +218,7 @@ fn judged(image: &Image<'_>, progress: &dyn Progress) -> Result<Judged, Interrup
         Err(ReadError::Interrupted(interrupted)) => Err(interrupted),
         Err(ReadError::Bolt(error)) => {
             let digest_right = match image.trailer() {
-                Trailer::Present(digest) => Digest::of(image.database()) == digest,
+                Trailer::Present(digest) => image.digest() == digest,
                 Trailer::Absent | Trailer::Odd { .. } => false,
             };
             let finding = Finding::damage(error.code(), error.place(), error.to_string());
@@ -254,7 +254,7 @@ fn write(
     progress: &dyn Progress,
 ) -> Result<Option<Digest>, Stopped> {
     progress.begin("redact", image.database().len() as u64);
-    let mut hasher = Sha256::new();
+    let mut hasher = Hashed::default();
     let mut batch: Vec<Segment> = Vec::new();
     let mut bytes = 0;
     let mut segments = survey.segments().peekable();
@@ -271,7 +271,7 @@ fn write(
             .collect();
         for page in &pages {
             file.write_all(page)?;
-            hasher.update(page);
+            hasher.add(page);
         }
         progress.advance(bytes as u64);
         batch.clear();
@@ -283,8 +283,8 @@ fn write(
     let mut blanked = vec![0; rest.len()];
     blank(rest, &mut blanked);
     file.write_all(&blanked)?;
-    hasher.update(&blanked);
-    let digest = Digest(hasher.finalize().into());
+    hasher.add(&blanked);
+    let digest = hasher.digest();
     let digest = match image.trailer() {
         Trailer::Present(_) if digest_right => {
             file.write_all(&digest.0)?;

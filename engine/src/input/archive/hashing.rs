@@ -1,4 +1,4 @@
-//! Hashes a snapshot while several threads unpack it. SHA-256 cannot be divided, so afterwards all but one would wait.
+//! Hashes a snapshot while several threads unpack it. Afterwards, its bytes would have left the cache.
 
 use std::{
     collections::BTreeMap,
@@ -7,33 +7,40 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use crate::{base::os::FileExt as _, keyspace::snapshot::Hashed};
+use crate::base::{
+    os::FileExt as _,
+    sha256::{Chain, Hashed, States},
+};
 
 /// Hashes the beginning of a file whose pieces are written in any order.
 pub(super) struct Hashing<'f> {
     file: &'f File,
     /// How many bytes to hash.
     len_bytes: u64,
-    /// The hash so far, and the offsets and lengths of the pieces that came too early.
-    state: Mutex<(Hashed, BTreeMap<u64, usize>)>,
+    hints: &'f States,
+    state: Mutex<(Hashed, Early)>,
 }
 
+/// The length and the chain of each piece that came too early, by its offset.
+type Early = BTreeMap<u64, (usize, Chain)>;
+
 impl<'f> Hashing<'f> {
-    pub fn new(file: &'f File, len_bytes: u64) -> Self {
-        Self { file, len_bytes, state: Mutex::default() }
+    pub fn new(file: &'f File, len_bytes: u64, hints: &'f States) -> Self {
+        Self { file, len_bytes, hints, state: Mutex::default() }
     }
 
-    /// Takes `bytes` that were written at `offset`. If it is not their turn, they are read from the file later.
+    /// Takes `bytes` that were written at `offset`. If it is not their turn, those without hints are read from the file later.
     pub fn add(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let len = self.len_bytes.saturating_sub(offset).min(bytes.len() as u64) as usize;
+        let chain = self.hints.chain(offset, &bytes[..len]);
         let (hashed, early) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if offset != hashed.len_bytes() {
-            early.insert(offset, len);
+            early.insert(offset, (len, chain));
             return Ok(());
         }
-        hashed.add(&bytes[..len]);
-        while let Some(len) = early.remove(&hashed.len_bytes()) {
-            let mut bytes = vec![0; len];
+        hashed.add_chained(&bytes[..len], &chain);
+        while let Some((len, chain)) = early.remove(&hashed.len_bytes()) {
+            let mut bytes = vec![0; len - hashed.follow(&chain)];
             self.file.read_exact_at(&mut bytes, hashed.len_bytes())?;
             hashed.add(&bytes);
         }
@@ -48,16 +55,21 @@ impl<'f> Hashing<'f> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::snapshot::Digest;
 
     #[test]
     fn the_order_of_the_pieces_does_not_matter() {
-        let (file, bytes) = (tempfile::tempfile().unwrap(), (0..100).collect::<Vec<u8>>());
-        let hashing = Hashing::new(&file, 75);
-        for start in [80, 20, 0, 60, 40] {
-            file.write_all_at(&bytes[start..][..20], start as u64).unwrap();
-            hashing.add(start as u64, &bytes[start..][..20]).unwrap();
+        const PIECE: usize = 128 << 10;
+        let bytes = Vec::from_iter((0..5 * PIECE).map(|at| (at % 251) as u8));
+        let mut right = Hashed::default();
+        right.add(&bytes[..4 * PIECE - 5]);
+        for hints in [States::NONE, right.states(), &States::from_bytes(&bytes[..320])] {
+            let file = tempfile::tempfile().unwrap();
+            let hashing = Hashing::new(&file, right.len_bytes(), hints);
+            for start in [4, 1, 0, 3, 2].map(|piece| piece * PIECE) {
+                file.write_all_at(&bytes[start..][..PIECE], start as u64).unwrap();
+                hashing.add(start as u64, &bytes[start..][..PIECE]).unwrap();
+            }
+            assert_eq!(hashing.finish(), right);
         }
-        assert_eq!(hashing.finish().digest(), Digest::of(&bytes[..75]));
     }
 }

@@ -21,10 +21,11 @@ use super::{
 use crate::{
     base::finding::Finding,
     base::progress::Progress,
+    base::sha256::{Hashed, States},
     base::source::{Access, Pieces, Source},
     input::container::{Checked, Container, Manifest, ReadAt},
     input::datadir::Kind,
-    keyspace::snapshot::{Hashed, TRAILER},
+    keyspace::snapshot::TRAILER,
 };
 
 /// Whether a file that begins with `head` is compressed, encrypted or archived in a way that this module reads.
@@ -79,6 +80,8 @@ pub struct Unpacked {
     pub(crate) linkable: Option<File>,
     /// The part of the temporary file that was hashed on the way.
     pub(crate) hashed: Hashed,
+    /// The states of SHA-256 in its manifest. An outline has no use for them.
+    pub(crate) hints: States,
     /// Which entry was read, and what was undone.
     pub(crate) remarks: Vec<Finding>,
     /// All files, if the archive holds a member.
@@ -91,7 +94,7 @@ pub struct Unpacked {
 
 impl Unpacked {
     pub(super) fn of(archive: Archive, kind: Option<Kind>) -> Self {
-        let (checked, hashed, remarks) = Default::default();
+        let (checked, hashed, hints, remarks) = Default::default();
         Self {
             archive,
             kind,
@@ -99,6 +102,7 @@ impl Unpacked {
             checked,
             linkable: None,
             hashed,
+            hints,
             remarks,
             member: None,
             series: None,
@@ -220,12 +224,15 @@ impl Archive {
             _ => head_unless_whole(content)?,
         };
         container.take_if(|_| Transit::of(&head).is_some());
+        let hints =
+            container.as_ref().map(Container::states).transpose()?.flatten().unwrap_or_default();
         let plain = Contents::plain;
         let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
         let Contents { kept, checked, remarks, mut unapplied } = if let Some(container) = &container
         {
             let (spool, checked);
-            (spool, checked, hashed) = decompress(container, &self.plaintext, directory, progress)?;
+            (spool, checked, hashed) =
+                decompress(container, &hints, &self.plaintext, directory, progress)?;
             plain(spool, checked)
         } else if let Some(contents) =
             self.contents(&head, unpacking, (directory, access), progress)?
@@ -265,6 +272,7 @@ impl Archive {
                         checked,
                         linkable,
                         hashed,
+                        hints,
                         remarks,
                         unapplied,
                         ..Unpacked::of(self, kind)
@@ -324,6 +332,7 @@ fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
 /// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
 pub(crate) fn decompress(
     container: &Container,
+    hints: &States,
     plaintext: &Plaintext,
     directory: Option<&Path>,
     progress: &dyn Progress,
@@ -334,7 +343,7 @@ pub(crate) fn decompress(
     // Only a caller that keeps the file is sure to verify it.
     let hashed_bytes =
         directory.map_or(0, |_| container.plain_bytes().saturating_sub(TRAILER as u64));
-    let hashing = Hashing::new(&spool.file, hashed_bytes);
+    let hashing = Hashing::new(&spool.file, hashed_bytes, hints);
     let write = |offset, bytes: &[u8]| {
         spool.write_at(offset, bytes).and_then(|()| hashing.add(offset, bytes))
     };

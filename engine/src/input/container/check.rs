@@ -4,7 +4,7 @@ use std::{io, ops::Range};
 
 use rayon::prelude::*;
 
-use super::{Container, frames::Chunk, layout::Section, read::overlaps};
+use super::{Container, Manifest, frames::Chunk, layout::Section, read::overlaps};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -141,9 +141,13 @@ impl Container {
         let blocks = self.frames.blocks().iter().map(|place| (Section::Keys, place.clone()));
         let last = Section::LAST.map(|one| (one, self.frames.place(one).unwrap_or(end..end)));
         for (section, place) in blocks.chain(last) {
-            let is_sound = match section {
-                Section::Manifest => self.manifest().is_some(),
-                _ => section.payload(&self.file.read(place.clone())?).is_some(),
+            let frame = self.file.read(place.clone())?;
+            let is_sound = match (section, section.payload(&frame)) {
+                // Opening may have read only its head.
+                (Section::Manifest, Some(json)) => {
+                    Manifest::parse(json)?.is_some_and(|whole| Some(&whole) == self.manifest())
+                }
+                (_, payload) => payload.is_some(),
             };
             findings.extend((!is_sound).then(|| damaged(place.start, section.name())));
         }

@@ -80,8 +80,12 @@ impl Section {
     /// Returns the payload of `frame`, or `None` if the frame is damaged or holds another section.
     pub fn payload(self, frame: &[u8]) -> Option<&[u8]> {
         let (covered, sum) = frame.split_last_chunk()?;
-        let payload = Raw::new(covered).tail(SKIPPABLE_HEAD as usize)?.strip_prefix(self.tag())?;
-        (crc32fast::hash(covered) == u32::from_le_bytes(*sum)).then_some(payload)
+        self.unchecked(covered).filter(|_| crc32fast::hash(covered) == u32::from_le_bytes(*sum))
+    }
+
+    /// What follows the tag in the `beginning` of a frame, or `None` if that holds another section.
+    pub fn unchecked(self, beginning: &[u8]) -> Option<&[u8]> {
+        Raw::new(beginning).tail(SKIPPABLE_HEAD as usize)?.strip_prefix(self.tag())
     }
 }
 

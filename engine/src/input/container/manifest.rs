@@ -1,9 +1,14 @@
 //! What a compressed snapshot says about itself.
 
+use std::io;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
+use super::layout::{CHUNK_BYTES, FORMAT};
 use crate::{
     base::ids::{ClusterId, MemberId},
+    base::sha256::States,
     base::time::Time,
 };
 
@@ -22,6 +27,58 @@ pub struct Manifest {
     /// The origin and the content of the snapshot.
     #[serde(flatten)]
     pub facts: Facts,
+}
+
+/// How many bytes of a long manifest a reader tries first.
+pub(super) const HEAD_BYTES: u64 = 4 << 10;
+/// Ends the *head*, which has all fields but the states. With this checksum of its own, a quick answer need not read those.
+const HEAD_SUM: &str = r#","headCrc32":"#;
+
+impl Manifest {
+    /// The JSON with the `states` of SHA-256. A snapshot of one chunk gets none, because it would gain nothing.
+    pub(super) fn encode(&self, states: &States) -> io::Result<String> {
+        let json = serde_json::to_string(self)?;
+        let Some(head) = json.strip_suffix('}').filter(|_| self.size > CHUNK_BYTES as u64) else {
+            return Ok(json);
+        };
+        let (sum, states) = (crc32fast::hash(head.as_bytes()), STANDARD.encode(states.to_bytes()));
+        Ok(format!(r#"{head}{HEAD_SUM}{sum},"sha256States":"{states}"}}"#))
+    }
+
+    /// Returns `None` if `json` is no manifest, and an error for another version of the format.
+    pub(super) fn parse(json: &[u8]) -> io::Result<Option<Self>> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        match serde_json::from_slice(json) {
+            Ok(Version { format }) if format != FORMAT => Err(io::Error::other(format!(
+                "the compressed snapshot has format {format}, and this version reads format {FORMAT}; `zstd -d` decompresses every format"
+            ))),
+            _ => Ok(serde_json::from_slice(json).ok()),
+        }
+    }
+}
+
+/// The head as JSON of its own, if the `beginning` of a manifest has an intact one.
+pub(super) fn head(beginning: &[u8]) -> Option<Vec<u8>> {
+    let (head, rest) = beginning.split_at(memchr::memmem::find(beginning, HEAD_SUM.as_bytes())?);
+    let sum = format!("{HEAD_SUM}{},", crc32fast::hash(head));
+    rest.starts_with(sum.as_bytes()).then(|| [head, b"}"].concat())
+}
+
+/// The states in the `json` of a manifest. They are empty if the field is there but unusable.
+pub(super) fn states(json: &[u8]) -> Option<States> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Field {
+        sha256_states: Option<String>,
+    }
+    let text = match serde_json::from_slice::<Field>(json) {
+        Ok(field) => field.sha256_states?,
+        Err(_) => String::new(),
+    };
+    Some(States::from_bytes(&STANDARD.decode(text).unwrap_or_default()))
 }
 
 /// The origin and the content of a snapshot.

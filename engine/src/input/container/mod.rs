@@ -24,3 +24,4 @@ pub use manifest::{Facts, Manifest};
 pub(crate) use read::is_container;
 pub use read::{Container, ReadAt};
 pub use write::{Contents, DEFAULT_LEVEL, Written, write};
+pub(crate) use write::{Known, write_hashed};

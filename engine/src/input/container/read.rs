@@ -12,11 +12,12 @@ use super::{
     Entry, Manifest,
     frames::{Chunk, Frames},
     index,
-    layout::{FORMAT, HEADER, HEADER_BYTES, Section},
+    layout::{HEADER, HEADER_BYTES, Section},
+    manifest::{self, HEAD_BYTES},
     window::Recent,
     zstd,
 };
-use crate::base::raw::Raw;
+use crate::base::{raw::Raw, sha256::States};
 
 /// Bytes that several threads can read at any offset.
 pub trait ReadAt: Send + Sync {
@@ -108,8 +109,8 @@ impl Container {
         let head = file.read(0..HEADER_BYTES)?;
         let has_header = !head.is_empty() && HEADER.concat().starts_with(&head);
         let with = |frames: Frames, has_table| {
-            let manifest = section(file, &frames, Section::Manifest)?;
-            let manifest = manifest.map(|json| parse_manifest(&json)).transpose()?.flatten();
+            let manifest = manifest_json(file, &frames)?;
+            let manifest = manifest.map(|json| Manifest::parse(&json)).transpose()?.flatten();
             let chunk_sums = section(file, &frames, Section::ChunkSums)?;
             let page_sums = OnceLock::new();
             io::Result::Ok(Self {
@@ -136,6 +137,12 @@ impl Container {
     /// The manifest, or `None` if it is damaged or missing.
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
+    }
+
+    /// The states of SHA-256 that the manifest lists, or `None` if it lists none or is damaged. They are only hints.
+    pub(crate) fn states(&self) -> io::Result<Option<States>> {
+        Ok(section(&*self.file, &self.frames, Section::Manifest)?
+            .and_then(|json| manifest::states(&json)))
     }
 
     /// Whether the parts that opening has read are sound: header, seek table, manifest and chunk checksums.
@@ -266,15 +273,14 @@ fn section(file: &dyn ReadAt, frames: &Frames, section: Section) -> io::Result<O
     Ok(section.payload(&file.read(place)?).map(<[u8]>::to_vec))
 }
 
-fn parse_manifest(json: &[u8]) -> io::Result<Option<Manifest>> {
-    #[derive(serde::Deserialize)]
-    struct Version {
-        format: u32,
+/// Reads the manifest, but of a long one only the head.
+fn manifest_json(file: &dyn ReadAt, frames: &Frames) -> io::Result<Option<Vec<u8>>> {
+    if let Some(place) = frames.place(Section::Manifest).filter(|it| it.end - it.start > HEAD_BYTES)
+    {
+        let beginning = file.read(place.start..place.start + HEAD_BYTES)?;
+        if let Some(head) = Section::Manifest.unchecked(&beginning).and_then(manifest::head) {
+            return Ok(Some(head));
+        }
     }
-    match serde_json::from_slice(json) {
-        Ok(Version { format }) if format != FORMAT => Err(io::Error::other(format!(
-            "the compressed snapshot has format {format}, and this version reads format {FORMAT}; `zstd -d` decompresses every format"
-        ))),
-        _ => Ok(serde_json::from_slice(json).ok()),
-    }
+    section(file, frames, Section::Manifest)
 }

@@ -6,14 +6,17 @@ use std::{
 };
 
 use rayon::prelude::*;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     Entry, Facts, Manifest, frames, index,
     layout::{CHUNK_BYTES, FORMAT, HEADER, Section},
     order, zstd,
 };
-use crate::{base::progress::Progress, keyspace::snapshot::Digest};
+use crate::{
+    base::progress::Progress,
+    base::sha256::Hashed,
+    keyspace::snapshot::{Digest, TRAILER},
+};
 
 /// The zstd level unless the caller chooses one. `benches/README.md` compares the levels.
 pub const DEFAULT_LEVEL: i32 = 1;
@@ -41,6 +44,22 @@ pub enum Contents<'a> {
     },
 }
 
+/// What the caller knows about the SHA-256 of a [`Contents::File`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Known<'a> {
+    Nothing,
+    /// It has hashed all bytes.
+    Hashed(&'a Hashed),
+    /// The file ends with this digest, which nobody has checked. The writer fails if it is wrong.
+    Trailer(Digest),
+}
+
+impl<'a> From<Option<&'a Hashed>> for Known<'a> {
+    fn from(hashed: Option<&'a Hashed>) -> Self {
+        hashed.map_or(Self::Nothing, Self::Hashed)
+    }
+}
+
 /// Describes what was compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
@@ -59,6 +78,18 @@ pub struct Written {
 /// If writing fails. If the work was interrupted, the error contains [`Interrupted`](crate::progress::Interrupted).
 pub fn write(
     contents: Contents<'_>,
+    facts: &Facts,
+    keys: &[Entry<'_>],
+    level: i32,
+    out: &mut (dyn Write + Send),
+    progress: &dyn Progress,
+) -> io::Result<Written> {
+    write_hashed((contents, Known::Nothing), facts, keys, level, out, progress)
+}
+
+/// Like [`write()`], for a caller that knows more about the digest.
+pub(crate) fn write_hashed(
+    (contents, known): (Contents<'_>, Known<'_>),
     facts: &Facts,
     keys: &[Entry<'_>],
     level: i32,
@@ -87,7 +118,7 @@ pub fn write(
                 Ok(())
             })
         });
-        let written = writer.all(contents, facts, keys, progress);
+        let written = writer.all(contents, known, facts, keys, progress);
         drop(writer);
         // If the output failed, its error is the reason why the writer stopped.
         output.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(written)
@@ -112,12 +143,13 @@ impl Writer {
     fn all(
         &mut self,
         contents: Contents<'_>,
+        known: Known<'_>,
         facts: &Facts,
         keys: &[Entry<'_>],
         progress: &dyn Progress,
     ) -> io::Result<Written> {
         HEADER.iter().try_for_each(|frame| self.frame(frame.to_vec(), 0))?;
-        let written = self.snapshot(contents, progress)?;
+        let (written, hashed) = self.snapshot(contents, known, progress)?;
         self.index(keys, contents)?;
         let manifest = Manifest {
             format: FORMAT,
@@ -128,38 +160,55 @@ impl Writer {
         };
         self.frame(Section::PageSums.frame(&self.page_sums)?, 0)?;
         self.frame(Section::ChunkSums.frame(&self.chunk_sums)?, 0)?;
-        self.frame(Section::Manifest.frame(&serde_json::to_vec(&manifest)?)?, 0)?;
+        self.frame(Section::Manifest.frame(manifest.encode(hashed.states())?.as_bytes())?, 0)?;
         self.frame(frames::table(&self.sizes)?, 0)?;
         Ok(written)
     }
 
-    fn snapshot(&mut self, contents: Contents<'_>, progress: &dyn Progress) -> io::Result<Written> {
-        let (parts, known) = match contents {
-            Contents::File { bytes, sha256 } => ([&[][..], bytes], sha256),
-            Contents::Database { metas, pages } => ([metas, pages], None),
-        };
-        progress.begin("write", parts.iter().map(|part| part.len() as u64).sum());
+    fn snapshot(
+        &mut self,
+        contents: Contents<'_>,
+        known: Known<'_>,
+        progress: &dyn Progress,
+    ) -> io::Result<(Written, Hashed)> {
         let chunk_bytes = CHUNK_BYTES.next_multiple_of(self.page_size);
-        let wave_bytes = chunk_bytes * self.wave;
-        let mut hasher = Sha256::new();
-        for wave in parts.iter().flat_map(|part| part.chunks(wave_bytes)) {
+        let (first, rest, sha256, known) = match contents {
+            Contents::File { bytes, sha256 } => (Vec::new(), bytes, sha256, known),
+            Contents::Database { metas, pages } => {
+                // The first chunk is filled up, so that each chunk begins with a span of the digest.
+                let (first, rest) =
+                    pages.split_at(chunk_bytes.saturating_sub(metas.len()).min(pages.len()));
+                ([metas, first].concat(), rest, None, Known::Nothing)
+            }
+        };
+        let len_bytes = first.len() + rest.len();
+        progress.begin("write", len_bytes as u64);
+        let (mut hashed, mut unhashed_bytes) = match known {
+            Known::Nothing => (Hashed::default(), len_bytes),
+            Known::Hashed(hashed) => (hashed.clone(), 0),
+            Known::Trailer(_) => (Hashed::default(), len_bytes.saturating_sub(TRAILER)),
+        };
+        for wave in [&first[..]].into_iter().chain(rest.chunks(chunk_bytes * self.wave)) {
             progress.go_on().map_err(io::Error::other)?;
-            let hash = || known.is_none().then(|| hasher.update(wave));
-            rayon::join(hash, || self.chunks(wave, chunk_bytes)).1?;
+            let unhashed = &wave[..wave.len().min(unhashed_bytes)];
+            unhashed_bytes -= unhashed.len();
+            rayon::join(|| hashed.add(unhashed), || self.chunks(wave, chunk_bytes)).1?;
             progress.advance(wave.len() as u64);
         }
-        let is_database = matches!(contents, Contents::Database { .. });
-        let trailer = is_database.then(|| Digest(hasher.clone().finalize().into()));
+        if let Known::Trailer(stored) = known
+            && hashed.seal().0 != stored
+        {
+            return Err(io::Error::other("the snapshot does not match its SHA-256"));
+        }
+        let trailer = matches!(contents, Contents::Database { .. }).then(|| hashed.seal().0);
         if let Some(Digest(trailer)) = &trailer {
-            hasher.update(trailer);
             self.chunks(trailer, chunk_bytes)?;
         }
         let plain_bytes = self.sizes.iter().map(|(_, plain)| *plain as u64).sum();
-        Ok(Written {
-            plain_bytes,
-            trailer,
-            sha256: known.unwrap_or_else(|| Digest(hasher.finalize().into())),
-        })
+        Ok((
+            Written { plain_bytes, trailer, sha256: sha256.unwrap_or_else(|| hashed.digest()) },
+            hashed,
+        ))
     }
 
     fn chunks(&mut self, wave: &[u8], chunk_bytes: usize) -> io::Result<()> {

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     base::limits::Limits,
     base::progress::Progress,
+    base::sha256::Hashed,
     base::source::{Access, Source},
     formats::bolt::{
         Db, TxId,
@@ -43,7 +44,7 @@ pub(crate) struct Outline {
     /// The digest that follows the snapshot's database.
     digest: Option<Digest>,
     /// The SHA-256 of the whole snapshot, if it was computed. Then `digest` is right.
-    file_digest: Option<Digest>,
+    pub hashed: Option<Hashed>,
     /// How to read the snapshot if it must be unpacked after all.
     pub access: Access,
     /// Where the pages go if they are unpacked later.
@@ -87,7 +88,7 @@ impl Outline {
         let (scanned, ahead) = Ahead::during(&container, facts.page_size, directory, |filling| {
             scan.run(&mut summaries, filling)
         })?;
-        let (meta, (digest, file_digest)) = (meta(&scanned.metas, facts)?, digests(scanned)?);
+        let (meta, (digest, hashed)) = (meta(&scanned.metas, facts)?, digests(scanned)?);
         let summaries = summaries.finish(label, access)?;
         let (written, shape) = write(summaries, meta, wanted, buffer(), progress)?;
         Stop::unless((shape.sum.crc.value(), shape.sum.entries) == (facts.hash, facts.entries))?;
@@ -102,7 +103,7 @@ impl Outline {
                 shape,
                 len_bytes,
                 digest,
-                file_digest,
+                hashed,
                 access,
                 plaintext,
                 ahead,
@@ -134,7 +135,8 @@ impl Outline {
     pub fn original(&self, database: &[u8]) -> Original<'_> {
         let (mut meta, added) = (self.meta, self.added_bytes(database));
         meta.high_water_mark.0 += added / u64::from(meta.page_size);
-        let file_digest = self.file_digest.filter(|_| !self.is_continued(database));
+        let file_digest =
+            self.hashed.as_ref().map(Hashed::digest).filter(|_| !self.is_continued(database));
         Original {
             meta,
             digest: file_digest.and(self.digest),
@@ -161,12 +163,12 @@ fn meta(pages: &[u8], facts: &Facts) -> Result<Meta, Stop> {
 }
 
 /// The digest after the database, and the SHA-256 of both.
-fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Digest>), Stop> {
+fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Hashed>), Stop> {
     let digest = scanned.trailer.first_chunk().copied().map(Digest);
     let Some(mut hashed) = scanned.hashed else { return Ok((digest, None)) };
     Stop::unless(digest.is_none_or(|digest| digest == hashed.digest()))?;
     hashed.add(&scanned.trailer);
-    Ok((digest, Some(hashed.digest())))
+    Ok((digest, Some(hashed)))
 }
 
 fn write(

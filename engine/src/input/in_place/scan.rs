@@ -11,9 +11,10 @@ use super::{
 };
 use crate::{
     base::progress::Progress,
+    base::sha256::{Chain, Hashed, States},
     formats::bolt::{PageId, page::Page},
     input::container::Container,
-    keyspace::{rewrite::Filling, snapshot::Hashed},
+    keyspace::rewrite::Filling,
 };
 
 /// No longer page is read into memory. With etcd's default limit for requests, a leaf has less than 8 MiB.
@@ -63,10 +64,12 @@ impl Scan<'_> {
     ) -> Result<Scanned, Stop> {
         self.progress.begin("read", self.container.plain_bytes());
         let hashed = (self.wanted.confirm >= Confirm::Digest).then(Hashed::default);
+        let hints = if hashed.is_some() { self.container.states()? } else { None };
+        let hints = hints.as_ref().unwrap_or(States::NONE);
         let (mut scanned, mut cut) = (Scanned { hashed, ..Scanned::default() }, None);
-        let in_order = |start, bytes: &[u8], mut pages: Pages| {
+        let in_order = |start, bytes: &[u8], (mut pages, chain): (Pages, Chain)| {
             let (database, trailer) = self.split(start, bytes);
-            scanned.hashed.iter_mut().for_each(|hashed| hashed.add(database));
+            scanned.hashed.iter_mut().for_each(|hashed| hashed.add_chained(database, &chain));
             scanned.metas.extend(database.iter().take(2 * self.page_size - scanned.metas.len()));
             scanned.trailer.extend_from_slice(trailer);
             let longer = cut.take().and_then(|cut| self.resume(cut, database, &mut pages));
@@ -76,9 +79,9 @@ impl Scan<'_> {
             self.progress.advance(bytes.len() as u64);
             Ok(self.progress.go_on()?)
         };
-        let at_once = |start, bytes: &[u8]| {
+        let at_once = |start, bytes: &[u8]| -> Result<_, Stop> {
             filling.inspect(|it| it.copy(start, bytes));
-            self.pages(start, bytes)
+            Ok((self.pages(start, bytes)?, hints.chain(start, self.split(start, bytes).0)))
         };
         Stop::unless(self.container.pass(|_| true, at_once, in_order)?).map(|()| scanned)
     }

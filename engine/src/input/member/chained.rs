@@ -235,7 +235,7 @@ fn apply(
     {
         return Ok(full);
     }
-    let source = without_digest(&chain.full.path, full.source)?;
+    let source = without_digest(&chain.full.path, full.source, full.unpacked.as_ref())?;
     let failed = |source| Error::Deltas { path: chain.full.path.clone(), source: Box::new(source) };
     let mut deltas = Deltas::new(Image::without_trailer(source.bytes()).db(Limits::default())?)
         .map_err(failed)?;

@@ -18,6 +18,7 @@ use crate::{
     base::finding::{self, Finding, Purpose},
     base::limits::Limits,
     base::progress::Progress,
+    base::sha256::States,
     base::source::{self, Access, Source},
     formats::{bolt, wal::Log},
     input::archive::{self, Archive, PackedMember, Unpacked, Unpacking},
@@ -28,7 +29,7 @@ use crate::{
     },
     input::shelf::Chain,
     keyspace::schema::{MetaRecords, NotEtcd, Program, Store, program},
-    keyspace::snapshot::{Depth, Digest, Image, Trailer, verify_records},
+    keyspace::snapshot::{Depth, Image, Trailer, verify_records},
 };
 
 /// Options for opening a path.
@@ -260,7 +261,7 @@ pub(super) fn open_file(
         require_etcd(&located.db, opened.image(), false, options)?;
     }
     let Some(wal_dir) = wal_dir else { return Ok(opened) };
-    let source = without_digest(&located.db, opened.source)?;
+    let source = without_digest(&located.db, opened.source, opened.unpacked.as_ref())?;
     let continued =
         if_restored(on_file(located, source, wal_dir, options, progress)?, options, progress)?;
     Ok(Opened {
@@ -318,11 +319,16 @@ fn on_file(
 }
 
 /// Removes the digest from a file. If there is one, it must match, because a log is only applied to an intact database.
-pub(super) fn without_digest(path: &Path, source: Source) -> Result<Source, Error> {
-    let image = Image::split(source.bytes());
+pub(super) fn without_digest(
+    path: &Path,
+    source: Source,
+    unpacked: Option<&Unpacked>,
+) -> Result<Source, Error> {
+    let image =
+        Image::split(source.bytes()).with_hints(unpacked.map_or(States::NONE, |it| &it.hints));
     let database = image.database();
     if let Trailer::Present(digest) = image.trailer()
-        && Digest::of(database) != digest
+        && image.digest() != digest
     {
         return Err(Error::Digest { path: path.to_path_buf() });
     }

@@ -10,6 +10,7 @@ use crate::{
     base::finding::Finding,
     base::limits::Limits,
     base::progress::Progress,
+    base::sha256::States,
     base::source::{self, Access, Change, Source},
     base::time::Time,
     formats::bolt::{self, Db, patch::Patched},
@@ -294,8 +295,13 @@ impl Opened {
             if outline.is_continued(self.bytes()) {
                 return Err(archive::Error::Undecodable("unpacking would drop its log".into()));
             }
-            let (spool, checked, _) =
-                archive::decompress(&outline.container, &outline.plaintext, None, progress)?;
+            let (spool, checked, _) = archive::decompress(
+                &outline.container,
+                States::NONE,
+                &outline.plaintext,
+                None,
+                progress,
+            )?;
             match checked.findings.into_iter().next() {
                 Some(finding) => Err(archive::Error::Undecodable(finding.message)),
                 None => Ok(Self::alone(self.located.clone(), spool.source(path, outline.access)?)),
@@ -307,6 +313,13 @@ impl Opened {
     /// Replaces an outline with the pages of its snapshot.
     pub(crate) fn require_pages(&mut self, progress: &dyn Progress) -> Result<(), Error> {
         let Some(unpacked) = self.unpack(progress).transpose() else { return Ok(()) };
+        if let Some((outline, archive)) = self.outline.as_ref().zip(self.unpacked.as_mut()) {
+            let states = outline
+                .container
+                .states()
+                .map_err(|error| Error::of_archive(&self.located.db, error.into()));
+            archive.hints = states?.unwrap_or_default();
+        }
         // What was verified must be what was unpacked.
         self.check_state()?;
         (self.source, self.outline) = (unpacked?.source, None);
@@ -320,7 +333,8 @@ impl Opened {
             (None, Some(outline)) => {
                 Image::abridged(self.source.bytes(), outline.original(self.bytes()))
             }
-            (None, None) => Image::split(self.source.bytes()),
+            (None, None) => Image::split(self.source.bytes())
+                .with_hints(self.unpacked().map_or(States::NONE, |it| &it.hints)),
         }
     }
 

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     Error,
@@ -16,6 +15,7 @@ use super::{
     kv::Written,
 };
 use crate::{
+    base::sha256::Digest,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{leasepb::Lease, mvccpb::KeyValue},
     keyspace::mvcc::KeySpace,
@@ -78,7 +78,7 @@ impl<'a> Deltas<'a> {
     pub fn apply(&mut self, delta: &[u8], (last, to): (i64, i64)) -> Result<(), String> {
         let json = delta
             .split_last_chunk::<32>()
-            .filter(|(json, digest)| Sha256::digest(json)[..] == digest[..]);
+            .filter(|(json, digest)| Digest::of(json).0[..] == digest[..]);
         let (json, _) = json.ok_or("does not match its SHA-256")?;
         let events: Vec<Timed> = serde_json::from_slice(json)
             .map_err(|error| format!("is no list of events ({error})"))?;

@@ -6,12 +6,15 @@ use super::save::{self, FindOrigin, Order, Saved, Written};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
-    input::{container::Contents, member},
+    input::{
+        container::{Contents, Known},
+        member,
+    },
     jobs::{
         Input,
         writing::{Packing, manifest_facts::Origin, scratch, sources, verified},
     },
-    keyspace::snapshot::{self, Digest, Trailer},
+    keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
 };
 
 /// How many bytes are written at a time.
@@ -57,19 +60,45 @@ pub fn convert(
         if input.located().db != path {
             return no_file();
         }
-        input.db()?;
-        let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
         let origin = || Origin::of(input, &options.reading, created, progress);
-        let written = copy(&order, input, verification.file_digest, &origin)?;
+        if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
+            return order.answer(input, &written, verification);
+        }
+        let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
+        let written = copy(&order, input, verification.hashed.as_ref().into(), &origin)?;
         order.answer(input, &written, verification)
     })
 }
 
-/// Writes all bytes of a verified input. `sha256` is their digest, if it is known.
+/// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came first, all cores but one would wait.
+/// Returns `None` for other work, such as a stream, whose bytes cannot be taken back.
+pub(super) fn compress_unhashed(
+    order: &Order<'_>,
+    input: &Input,
+    origin: FindOrigin<'_>,
+) -> Result<Option<(Written, Verification)>, Error> {
+    let (Order { outlet, options, level, .. }, image) = (order, input.image());
+    let packs_a_file =
+        level.is_some() && outlet.output.file.is_some() && !options.dry_run && !options.compact;
+    let is_plain = input.manifest().is_none() && image.behind() == 0;
+    let Some(trailer) =
+        snapshot::carried_digest(&image, &input.db()?).filter(|_| packs_a_file && is_plain)
+    else {
+        return Ok(None);
+    };
+    let verify = |image| verified(input, &image, scratch(None).as_ref(), order.progress);
+    let done = verify(Image::without_trailer(image.database())).and_then(|verification| {
+        Ok(Some((copy(order, input, Known::Trailer(trailer), origin)?, verification)))
+    });
+    // Only the whole verification describes all damage.
+    done.map_err(|error| verify(image).err().unwrap_or(error))
+}
+
+/// Writes all bytes of a verified input.
 pub(crate) fn copy(
     order: &Order<'_>,
     input: &Input,
-    sha256: Option<Digest>,
+    known: Known<'_>,
     origin: FindOrigin<'_>,
 ) -> Result<Written, Error> {
     let (Order { outlet, options, .. }, progress) = (order, order.progress);
@@ -77,7 +106,7 @@ pub(crate) fn copy(
     let (bytes, file_digest) = match order.level {
         _ if options.dry_run => (snapshot_bytes, None),
         Some(level) => {
-            let contents = Contents::File { bytes: input.bytes(), sha256 };
+            let contents = (Contents::File { bytes: input.bytes(), sha256: None }, known);
             let stored =
                 options.packing.write(level, (input, origin()?), contents, outlet, progress)?;
             (stored.bytes, stored.file_digest)
@@ -92,7 +121,11 @@ pub(crate) fn copy(
                     out.write_all(step).map_err(snapshot::Error::Stream)
                 })
             });
-            (written?.1, sha256.or_else(|| Some(Digest::of(input.bytes()))))
+            let bytes = written?.1;
+            match known {
+                Known::Hashed(hashed) => (bytes, Some(hashed.digest())),
+                Known::Nothing | Known::Trailer(_) => (bytes, Some(Digest::of(input.bytes()))),
+            }
         }
     };
     let digest = match input.image().trailer() {

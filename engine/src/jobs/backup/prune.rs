@@ -21,6 +21,7 @@ use super::{
 use crate::{
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
+    base::sha256::Hashed,
     base::staging::{IoError, sync_directory},
     base::time::Time,
     error::{Cause, Error},
@@ -32,7 +33,6 @@ use crate::{
         ask_container,
         reading::{input::of_archive, json},
     },
-    keyspace::snapshot::Hashed,
 };
 
 /// What to keep.

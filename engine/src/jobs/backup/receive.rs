@@ -5,7 +5,6 @@
 use std::{fs::File, io::Write as _, path::Path};
 
 use serde::Serialize;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     convert::copy,
@@ -16,11 +15,13 @@ use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
+    base::sha256::Hashed,
     base::source::{Source, begin_writeback},
     base::staging::{IoError, Stage},
     base::time::Time,
     error::{Cause, Error, ErrorKind},
     input::archive::Spool,
+    input::container::Known,
     input::shelf::Suspect,
     jobs::{
         Input,
@@ -32,7 +33,7 @@ use crate::{
     },
     keyspace::mvcc::KeySpace,
     keyspace::schema::{Store, members},
-    keyspace::snapshot::{self, Digest, Image, TRAILER},
+    keyspace::snapshot::{self, Image, TRAILER},
 };
 
 /// The file is written in pieces of this size, and the disk gets each at once. One long sync at the end would delay the log of a
@@ -202,7 +203,7 @@ impl<'r> Receiver<'r> {
             time,
             sender,
             file,
-            hasher: Sha256::new(),
+            hasher: Hashed::default(),
             last: Vec::new(),
             bytes: 0,
         })
@@ -232,7 +233,7 @@ pub struct Transfer<'t> {
     time: Time,
     file: Landing,
     /// Has all bytes but `last`.
-    hasher: Sha256,
+    hasher: Hashed,
     /// The last 32 bytes, which are the digest if nothing follows.
     last: Vec<u8>,
     bytes: u64,
@@ -259,15 +260,15 @@ impl Transfer<'_> {
         }
         let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
         self.last.extend_from_slice(end);
-        self.hasher.update(self.last.drain(..self.last.len().saturating_sub(TRAILER)));
-        self.hasher.update(body);
+        self.hasher.add(self.last.drain(..self.last.len().saturating_sub(TRAILER)).as_slice());
+        self.hasher.add(body);
         self.order.progress.advance(bytes.len() as u64);
         Ok(())
     }
 
     /// Whether the bytes so far end with their digest. If not, the stream was cut or changed, and another attempt may succeed.
     pub fn is_complete(&self) -> bool {
-        self.hasher.clone().finalize().as_slice() == self.last
+        self.hasher.digest().0.as_slice() == self.last
     }
 
     /// Verifies the snapshot and writes the output.
@@ -276,7 +277,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, time, sender, mut file, hasher, bytes, .. } = self;
+        let Self { order, time, sender, mut file, mut hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -295,7 +296,7 @@ impl Transfer<'_> {
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
         let input = Input::of_source(label, source);
-        let (trailer, sha256) = Digest::with_file(hasher);
+        let (trailer, sha256) = hasher.seal();
         refuse_worse(order, &sender, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
@@ -313,7 +314,11 @@ impl Transfer<'_> {
                 return order.save(&input, &origin);
             }
             let verification = verify()?;
-            order.answer(&input, &copy(order, &input, Some(sha256), &origin)?, verification)
+            order.answer(
+                &input,
+                &copy(order, &input, Known::Hashed(&hasher), &origin)?,
+                verification,
+            )
         };
         let mut saved = match file {
             Landing::Output(stage, _) => {

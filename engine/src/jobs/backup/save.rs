@@ -12,7 +12,7 @@ use crate::{
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
     error::{Cause, Error},
     formats::bolt::Db,
-    input::container::Contents,
+    input::container::{Contents, Known},
     input::member::{self, Committed},
     input::v2store::Summary,
     input::{
@@ -231,7 +231,10 @@ impl<'o> Order<'o> {
         input.v2();
         let (written, verification) = match self.level {
             _ if options.dry_run => saving.plan()?,
-            Some(level) => saving.write_packed(level, origin)?,
+            Some(level) => match super::convert::compress_unhashed(self, input, origin)? {
+                Some(done) => done,
+                None => saving.write_packed(level, origin)?,
+            },
             None if outlet.output.file.is_some() => saving.write_file()?,
             None => saving.write_stream()?,
         };
@@ -354,18 +357,18 @@ impl Saving<'_> {
         let verification = self.verify(scratch(None).as_ref())?;
         let origin = origin()?;
         let compacted = options.compact.then(|| self.compacted()).transpose()?;
-        let (input, carried, sha256) = match &compacted {
+        let (input, carried, hashed) = match &compacted {
             Some((compacted, digest)) => (compacted, *digest, None),
             None => {
-                let sha256 = verification.file_digest;
-                (input, sha256.and(snapshot::carried_digest(&input.image(), &self.db)), sha256)
+                let hashed = verification.hashed.as_ref();
+                (input, hashed.and(snapshot::carried_digest(&input.image(), &self.db)), hashed)
             }
         };
         let db = input.db()?;
         let (metas, pages) = snapshot::parts(&db)?;
         let contents = match carried {
-            Some(_) => Contents::File { bytes: input.bytes(), sha256 },
-            None => Contents::Database { metas: &metas, pages },
+            Some(_) => (Contents::File { bytes: input.bytes(), sha256: None }, hashed.into()),
+            None => (Contents::Database { metas: &metas, pages }, Known::Nothing),
         };
         let stored = options.packing.write(level, (input, origin), contents, outlet, progress)?;
         let snapshot_bytes = snapshot::length(&db);

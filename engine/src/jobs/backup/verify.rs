@@ -261,9 +261,9 @@ fn of_input(
         of_content(input, Passes::Several, progress)?
     };
     if findings.is_empty() && verification.is_usable() {
-        findings = manifest_facts::compare(input, verification.file_digest, progress)?;
+        findings = manifest_facts::compare(input, verification.hashed.as_ref(), progress)?;
     }
-    let is_sound = findings.is_empty();
+    let is_sound = findings.iter().all(|it| it.code == Code::DigestStates);
     findings.extend(input.remarks().iter().filter(|it| it.code == Code::ArchiveEntry).cloned());
     let detail = match (has_loss, is_sound) {
         (true, _) => "a part of the snapshot is lost",

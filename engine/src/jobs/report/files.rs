@@ -6,9 +6,9 @@ use std::{
 };
 
 use rayon::prelude::*;
-use sha2::{Digest as _, Sha256};
 
 use crate::{
+    base::sha256::Hashed,
     base::{progress::Progress, source::Pieces},
     error::Error,
     input::{archive::is_local, container::ReadAt, datadir::is_there, member::Opened},
@@ -54,13 +54,13 @@ fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<Fil
     const STEP: u64 = 4 << 20;
     let metadata = is_local(path).then(|| path.metadata()).transpose().map_err(of_archive(path))?;
     let modified = metadata.and_then(|file| file.modified().ok());
-    let mut hasher = Sha256::new();
+    let mut hasher = Hashed::default();
     for offset in (0..file.size()).step_by(STEP as usize) {
         progress.go_on()?;
         let step = file.read(offset..offset + STEP).map_err(of_archive(path))?;
-        hasher.update(&step);
+        hasher.add(&step);
         progress.advance(step.len() as u64);
     }
-    let sha256 = Digest(hasher.finalize().into());
+    let sha256 = hasher.digest();
     Ok(FileFact { path: path.to_path_buf(), bytes: file.size(), modified, sha256 })
 }

@@ -9,6 +9,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
+    base::sha256::Hashed,
     base::time::Time,
     error::Error,
     formats::bolt::Db,
@@ -18,7 +19,7 @@ use crate::{
     jobs::{Input, reading::input::of_archive, writing::scratch_for},
     keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
-    keyspace::snapshot::{self, Digest},
+    keyspace::snapshot,
 };
 
 /// The facts of a manifest that do not follow from the database alone.
@@ -108,11 +109,11 @@ fn facts(
     })
 }
 
-/// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. `sha256`
-/// is that of the decompressed file, if it is known.
+/// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. The caller
+/// may have `hashed` the decompressed file.
 pub(crate) fn compare(
     input: &Input,
-    sha256: Option<Digest>,
+    hashed: Option<&Hashed>,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
     let (Some(unpacked), Some(manifest), None) = (input.unpacked(), input.manifest(), input.wal())
@@ -139,15 +140,19 @@ pub(crate) fn compare(
         None => snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?,
     };
     let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
-    let (has_sums, sha256) = match input.outline() {
-        Some(it) => {
-            (it.wanted.confirm >= Confirm::PageSums, it.original(input.bytes()).file_digest)
-        }
-        None => (container.has_sums_of(input.bytes()).map_err(of_archive(path))?, sha256),
+    let (has_sums, hashed) = match input.outline() {
+        Some(it) => (it.wanted.confirm >= Confirm::PageSums, it.hashed.as_ref()),
+        None => (container.has_sums_of(input.bytes()).map_err(of_archive(path))?, hashed),
     };
+    let states = container.states().map_err(of_archive(path))?;
     unpacked.archive.check().map_err(of_archive(path))?;
     let has_index = listed.map_err(of_archive(path))? == Some(live);
-    let sha256 = sha256.unwrap_or_else(|| Digest::of(input.bytes())).to_string();
+    let hashed = hashed.cloned().unwrap_or_else(|| {
+        let mut hashed = Hashed::default();
+        hashed.add_hinted(input.bytes(), &unpacked.hints);
+        hashed
+    });
+    let sha256 = hashed.digest().to_string();
     let checks = [
         (has_index, "the key index does not list the live keys of the snapshot"),
         (has_sums, "the page checksums are not those of the snapshot"),
@@ -155,7 +160,12 @@ pub(crate) fn compare(
         (sha256 == manifest.sha256, "the SHA-256 in the manifest is not that of the snapshot"),
     ];
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
-    Ok(failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text)).collect())
+    let damage = failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text));
+    let note = states.filter(|states| states != hashed.states()).map(|_| {
+        let message = "the states of SHA-256 in the manifest are wrong, which only makes the check of the digest slower";
+        Finding::note(Code::DigestStates, Place::File, message)
+    });
+    Ok(damage.chain(note).collect())
 }
 
 /// Adds up the `hash` of each entry of the key index. Returns `None` if that is damaged or out of order.

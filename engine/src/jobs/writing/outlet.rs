@@ -10,6 +10,7 @@ use super::{Output, Planned, new_object, refuse_dry_stream, target};
 use crate::{
     base::large_file::ReadBack,
     base::progress::Progress,
+    base::sha256::Hashed,
     base::staging::{Filesystem, Space, Target},
     error::Error,
     input::archive::{Stores, Unpacking},
@@ -113,7 +114,7 @@ pub struct Counted<'c> {
     out: &'c mut (dyn Write + Send),
     bytes: u64,
     /// Hashes them too, if it is set.
-    pub(super) hashed: Option<snapshot::Hashed>,
+    pub(super) hashed: Option<Hashed>,
 }
 
 impl Write for Counted<'_> {

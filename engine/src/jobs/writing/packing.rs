@@ -6,16 +6,16 @@ use serde::Serialize;
 
 use super::Outlet;
 use crate::{
-    base::{progress::Progress, time::Time},
+    base::{progress::Progress, sha256::Hashed, time::Time},
     error::{Cause, Error},
     input::archive::Recipients,
-    input::container::{self, Contents, DEFAULT_LEVEL},
+    input::container::{self, Contents, DEFAULT_LEVEL, Known},
     input::datadir::Kind,
     jobs::{
         Input,
         writing::manifest_facts::{Origin, describe},
     },
-    keyspace::snapshot::{self, Digest, Hashed},
+    keyspace::snapshot::{self, Digest},
 };
 
 /// Whether a snapshot is compressed and encrypted.
@@ -87,7 +87,7 @@ impl Packing {
         &self,
         level: i32,
         (input, origin): (&Input, Origin),
-        contents: Contents<'_>,
+        contents: (Contents<'_>, Known<'_>),
         outlet: &Outlet<'_>,
         progress: &dyn Progress,
     ) -> Result<Stored, Error> {
@@ -95,7 +95,7 @@ impl Packing {
         const FRAMING: u64 = 1 << 20;
         let (facts, keys) = describe(&input.db()?, origin, progress)?;
         let compress = |out: &mut (dyn Write + Send)| {
-            container::write(contents, &facts, &keys, level, out, progress)
+            container::write_hashed(contents, &facts, &keys, level, out, progress)
         };
         let written = outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
             out.hashed = Some(Hashed::default());

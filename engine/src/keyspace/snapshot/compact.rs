@@ -7,13 +7,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use sha2::{Digest as _, Sha256};
-
 use super::{Digest, Error, save::replacing, trailer::TRAILER};
 use crate::{
     base::large_file::ReadBack,
     base::os::FileExt as _,
     base::progress::{Interrupted, Progress, Step},
+    base::sha256::Hashed,
     base::staging::{Filesystem, IoError, Space, Stage, Staged, Target},
     keyspace::rewrite::{Rewrite, Rewritten, Seen},
 };
@@ -81,11 +80,11 @@ pub(crate) fn rewrite_to_file(
     let stage = Stage::of(&target)?;
     progress.step(Step::Write, stage.path());
     let at = |source| Error::Io(IoError::at("write", stage.path())(source));
-    let hasher = (form == Form::Snapshot).then(|| Arc::new(Mutex::new(Sha256::new())));
+    let hasher = (form == Form::Snapshot).then(|| Arc::new(Mutex::new(Hashed::default())));
     let seen = hasher.clone().map(|hasher| -> Seen {
         Box::new(move |bytes| {
             if let Ok(mut hasher) = hasher.lock() {
-                hasher.update(bytes);
+                hasher.add(bytes);
             }
         })
     });
@@ -96,7 +95,7 @@ pub(crate) fn rewrite_to_file(
             Err(error) => error.into(),
         })?;
     let hasher = hasher.and_then(Arc::into_inner).and_then(|hasher| hasher.into_inner().ok());
-    let (digest, file) = hasher.map(Digest::with_file).unzip();
+    let (digest, file) = hasher.map(|mut it| it.seal()).unzip();
     if let Some(digest) = digest {
         stage.handle().write_all_at(&digest.0, size_bytes).map_err(at)?;
         progress.step(Step::Sync, stage.path());
@@ -126,12 +125,12 @@ pub(crate) fn rewrite_to_stream(
     progress: &dyn Progress,
 ) -> Result<(Compacted, Option<Digest>), Error> {
     let metas = rewrite.metas(progress)?;
-    let mut stream = Hashing { out, hasher: Sha256::new() };
+    let mut stream = Hashing { out, hasher: Hashed::default() };
     stream.write_all(&metas).map_err(Error::Stream)?;
     let (mut unsealed, written) = rewrite.write(&mut stream, progress)?;
     unsealed.get_mut().flush().map_err(Error::Stream)?;
     let bytes = unsealed.summary().size_bytes;
-    let (digest, file) = Digest::with_file(stream.hasher.clone());
+    let (digest, file) = stream.hasher.seal();
     stream.out.write_all(&digest.0).and_then(|()| stream.out.flush()).map_err(Error::Stream)?;
     let bytes = Form::Snapshot.len(bytes);
     Ok((Compacted { bytes, digest: Some(digest), records_removed: written.removed }, Some(file)))
@@ -171,7 +170,7 @@ fn hash(file: &mut File, bytes: u64, progress: &dyn Progress) -> io::Result<Opti
     const STEP: usize = 4 << 20;
     let mut left = bytes;
     let mut buffer = vec![0; STEP];
-    let mut hasher = Sha256::new();
+    let mut hasher = Hashed::default();
     while left > 0 {
         if progress.interrupted() {
             return Ok(None);
@@ -179,24 +178,24 @@ fn hash(file: &mut File, bytes: u64, progress: &dyn Progress) -> io::Result<Opti
         let want = usize::try_from(left).unwrap_or(STEP).min(STEP);
         let step = buffer.get_mut(..want).unwrap_or_default();
         file.read_exact(step)?;
-        hasher.update(&*step);
+        hasher.add(step);
         left -= want as u64;
         progress.advance(want as u64);
     }
-    Ok(Some(Digest(hasher.finalize().into())))
+    Ok(Some(hasher.digest()))
 }
 
 /// Hashes everything that is written. Seeking does nothing: the writer first seeks past the metas, which are already
 /// written here.
 struct Hashing<'o, W> {
     out: &'o mut W,
-    hasher: Sha256,
+    hasher: Hashed,
 }
 
 impl<W: Write> Write for Hashing<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
-        self.hasher.update(bytes.get(..written).unwrap_or_default());
+        self.hasher.add(bytes.get(..written).unwrap_or_default());
         Ok(written)
     }
     fn flush(&mut self) -> io::Result<()> {

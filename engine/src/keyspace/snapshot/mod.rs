@@ -15,6 +15,7 @@ mod status;
 mod trailer;
 mod verify;
 
+pub use crate::base::sha256::{Digest, Instructions};
 pub use crate::keyspace::status_hash::status_hash;
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
 pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
@@ -27,7 +28,7 @@ pub use save::{carried_digest, length, save_file};
 pub(crate) use save::{copy, copy_to_file, parts, write_file};
 pub(crate) use status::status_and_index;
 pub use status::{Status, status};
-pub use trailer::{Digest, Image, Trailer};
-pub(crate) use trailer::{Hashed, TRAILER};
+pub(crate) use trailer::TRAILER;
+pub use trailer::{Image, Trailer};
 pub use verify::{Check, Depth, Verification, verify};
 pub(crate) use verify::{has_right_digest, verify_in, verify_records, verify_spilling};

@@ -6,8 +6,6 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use sha2::{Digest as _, Sha256};
-
 use super::{
     Digest, Error,
     trailer::{Image, TRAILER, Trailer},
@@ -15,6 +13,7 @@ use super::{
 use crate::{
     base::large_file::{Bulk, ReadBack},
     base::progress::{Interrupted, Progress, Step},
+    base::sha256::Hashed,
     base::staging::{Filesystem, IoError, Space, Stage, Staged, Target},
     formats::bolt::{Db, TxId, meta::Meta, write::meta_page},
 };
@@ -65,9 +64,9 @@ pub(crate) fn copy(
     let interrupted = || progress.interrupted() || stop.load(Ordering::Relaxed);
     let digest = std::thread::scope(|scope| -> Result<(Digest, Option<Digest>), Error> {
         let hash = || {
-            let mut hasher = Sha256::new();
-            steps().take_while(|_| !interrupted()).for_each(|step| hasher.update(step));
-            Digest::with_file(hasher)
+            let mut hashed = Hashed::default();
+            steps().take_while(|_| !interrupted()).for_each(|step| hashed.add(step));
+            hashed.seal()
         };
         let hashing = known.is_none().then(|| scope.spawn(hash));
         let written = steps().try_for_each(|step| -> Result<(), Error> {

@@ -1,13 +1,12 @@
 //! The trailer of a snapshot: 32 bytes of SHA-256 after the database.
 
-use std::fmt;
-
-use serde::{Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
-
 use super::Original;
 use crate::{
-    base::{limits::Limits, raw::Raw},
+    base::{
+        limits::Limits,
+        raw::Raw,
+        sha256::{Digest, Hashed, States},
+    },
     formats::bolt::{
         self, Db,
         meta::{self, Meta, Metas},
@@ -20,58 +19,6 @@ pub(crate) const TRAILER: usize = 32;
 /// etcd assumes a trailer if the length of the file modulo this number is [`TRAILER`]. All page sizes are multiples of
 /// it.
 const MODULUS: usize = 512;
-
-/// A SHA-256 digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest(pub [u8; TRAILER]);
-
-impl Digest {
-    /// SHA-256 of `bytes`.
-    pub fn of(bytes: &[u8]) -> Digest {
-        Digest(Sha256::digest(bytes).into())
-    }
-
-    /// The digest of the database that `hasher` has seen, and that of the file that ends with this digest.
-    pub(crate) fn with_file(hasher: Sha256) -> (Digest, Digest) {
-        let trailer = Digest(hasher.clone().finalize().into());
-        (trailer, Digest(hasher.chain_update(trailer.0).finalize().into()))
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-/// As text: hex digits.
-impl Serialize for Digest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-/// The SHA-256 of the beginning of a file, which can be continued.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Hashed {
-    hasher: Sha256,
-    len_bytes: u64,
-}
-
-impl Hashed {
-    pub fn add(&mut self, bytes: &[u8]) {
-        self.hasher.update(bytes);
-        self.len_bytes += bytes.len() as u64;
-    }
-
-    pub fn len_bytes(&self) -> u64 {
-        self.len_bytes
-    }
-
-    pub fn digest(&self) -> Digest {
-        Digest(self.hasher.clone().finalize().into())
-    }
-}
 
 /// What follows the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +43,8 @@ pub struct Image<'a> {
     digest_part: Option<usize>,
     /// The part of the database that is already hashed.
     pub(super) hashed: Option<&'a Hashed>,
+    /// What a compressed snapshot says about its SHA-256.
+    pub(super) hints: &'a States,
     /// Set if the database is abridged.
     pub(super) original: Option<Original<'a>>,
 }
@@ -130,6 +79,7 @@ impl<'a> Image<'a> {
             behind: 0,
             digest_part: None,
             hashed: None,
+            hints: States::NONE,
             original: None,
         }
     }
@@ -141,8 +91,13 @@ impl<'a> Image<'a> {
 
     /// Spares a verification the part of the file that is already `hashed`.
     pub(crate) fn with_hashed(self, hashed: Option<&'a Hashed>) -> Self {
-        let hashed = hashed.filter(|hashed| hashed.len_bytes <= self.database.len() as u64);
+        let hashed = hashed.filter(|hashed| hashed.len_bytes() <= self.database.len() as u64);
         Self { hashed, ..self }
+    }
+
+    /// Lets all threads compute the digest.
+    pub(crate) fn with_hints(self, hints: &'a States) -> Self {
+        Self { hints, ..self }
     }
 
     fn by_length(bytes: &'a [u8]) -> Self {
@@ -175,6 +130,7 @@ impl<'a> Image<'a> {
             behind: behind.len() as u64,
             digest_part: None,
             hashed: None,
+            hints: States::NONE,
             original: None,
         })
     }
@@ -202,6 +158,13 @@ impl<'a> Image<'a> {
     /// Whether the file is a snapshot: it has at least part of a digest.
     pub fn is_snapshot(&self) -> bool {
         matches!(self.trailer, Trailer::Present(_)) || self.digest_part.is_some()
+    }
+
+    /// The SHA-256 of the database, whatever the trailer says.
+    pub(crate) fn digest(&self) -> Digest {
+        let mut hashed = Hashed::default();
+        hashed.add_hinted(self.database, self.hints);
+        hashed.digest()
     }
 
     /// Opens the database.

@@ -9,13 +9,14 @@ use serde::Serialize;
 
 use super::{
     causes, marks,
-    trailer::{self, Digest, Image, Trailer},
+    trailer::{self, Image, Trailer},
 };
 use crate::{
     base::finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
     base::limits::Limits,
     base::page_cache::{Others, Passes, Sequential},
     base::progress::{Interrupted, Progress},
+    base::sha256::{Digest, Hashed},
     formats::bolt::{
         self, Db, ReadError,
         check::{self, Regular},
@@ -49,6 +50,8 @@ pub struct Verification {
     pub live_keys: Option<u64>,
     /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
     pub file_digest: Option<Digest>,
+    /// How `file_digest` came about, unless the database is abridged.
+    pub(crate) hashed: Option<Hashed>,
     /// All pages that are not free, if the scan has found them on its way.
     pub(crate) used: Option<PageSet>,
 }
@@ -116,15 +119,19 @@ pub(crate) fn verify_in(
     let db = image.db(limits)?;
     let meta = image.original.map_or(*db.meta(), |original| original.meta);
     let (others, sequential) = Others::with_sequential(passes);
-    // The scan may wait for the digest. That is safe because `join` begins its first task at once.
-    let (digests, structure) = rayon::join(
-        move || match image.trailer() {
-            Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
-            Trailer::Absent | Trailer::Odd { .. } => Ok(None),
-        },
-        || structure(&db, &meta, &others, scratch, progress),
-    );
-    let ((mut digest, mut file_digest), mut structure) = (digests?.unzip(), structure?);
+    let digests = move || match image.trailer() {
+        Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
+        Trailer::Absent | Trailer::Odd { .. } => Ok(None),
+    };
+    let structure = || structure(&db, &meta, &others, scratch, progress);
+    // The scan may wait for the digest. That is safe because `join` begins its first task at once. A digest on all threads comes
+    // first instead, because its thread could pick up the scan, and then wait for itself.
+    let (digests, structure) = match image.hints.is_empty() {
+        true => rayon::join(digests, structure),
+        false => (digests(), structure()),
+    };
+    let ((mut digest, hashed), mut structure) = (digests?.unzip(), structure?);
+    let mut file_digest = hashed.as_ref().map(Hashed::digest);
     if let Some(original) = image.original {
         original.relocate(&db, &mut structure.findings)?;
         (digest, file_digest) = original.digest.zip(original.file_digest).unzip();
@@ -137,6 +144,7 @@ pub(crate) fn verify_in(
     verification.checks.extend(structure.checks);
     verification.live_keys = structure.live_keys;
     verification.used = structure.used;
+    verification.hashed = hashed.filter(|_| image.behind() == 0);
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
 }
@@ -158,20 +166,24 @@ fn digests(
     trailer: Digest,
     sequential: &Sequential,
     progress: &dyn Progress,
-) -> Result<(Digest, Digest), Interrupted> {
-    const STEP: usize = 4 << 20;
+) -> Result<(Digest, Hashed), Interrupted> {
+    let step_bytes = if image.hints.is_empty() {
+        4 << 20
+    } else {
+        (16 << 20) * rayon::current_num_threads().min(64)
+    };
     let mut hashed = image.hashed.cloned().unwrap_or_default();
     progress.advance(hashed.len_bytes());
     let rest = image.database().get(hashed.len_bytes() as usize..).unwrap_or_default();
-    for step in rest.chunks(STEP) {
+    for step in rest.chunks(step_bytes) {
         progress.go_on()?;
-        hashed.add(step);
+        hashed.add_hinted(step, image.hints);
         sequential.reached(hashed.len_bytes());
         progress.advance(step.len() as u64);
     }
     let of_database = hashed.digest();
     hashed.add(&trailer.0);
-    Ok((of_database, hashed.digest()))
+    Ok((of_database, hashed))
 }
 
 fn trailer(

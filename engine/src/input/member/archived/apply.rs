@@ -298,7 +298,10 @@ impl Start {
         {
             return Err(damaged());
         }
-        Ok((without_digest(&path, opened.source).map_err(explained)?, identity))
+        Ok((
+            without_digest(&path, opened.source, opened.unpacked.as_ref()).map_err(explained)?,
+            identity,
+        ))
     }
 
     pub fn failed(&self, error: impl Into<replay::Error>) -> Error {

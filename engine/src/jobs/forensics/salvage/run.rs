@@ -28,7 +28,7 @@ use crate::{
         writing::{file_or_object, restore_error},
     },
     keyspace::schema::Store,
-    keyspace::snapshot::{Digest, Trailer},
+    keyspace::snapshot::Trailer,
     recovery::restore::{self, Prepared},
 };
 
@@ -102,7 +102,7 @@ fn zeros(input: &Input) -> Zeros {
     let image = input.image();
     match image.trailer() {
         _ if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) => Zeros::Holes,
-        Trailer::Present(digest) if digest == Digest::of(image.database()) => Zeros::Data,
+        Trailer::Present(digest) if digest == image.digest() => Zeros::Data,
         Trailer::Present(_) => Zeros::Holes,
         _ => Zeros::Unknown,
     }

@@ -225,17 +225,17 @@ impl<'m, 'a> Maker<'m, 'a> {
         origin: Origin,
     ) -> Result<Packed, Error> {
         let Self { archiver, run, .. } = *self;
-        let sha256 =
-            verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?
-                .file_digest;
+        let hashed =
+            verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?.hashed;
         let (facts, keys) = describe(
             &snapshot.db()?,
             Origin { cluster_id: Some(run.cluster), ..origin },
             archiver,
         )?;
-        let contents = Contents::File { bytes: snapshot.bytes(), sha256 };
+        let contents =
+            (Contents::File { bytes: snapshot.bytes(), sha256: None }, hashed.as_ref().into());
         let compress = |out: &mut (dyn Write + Send)| {
-            container::write(contents, &facts, &keys, DEFAULT_LEVEL, out, archiver)
+            container::write_hashed(contents, &facts, &keys, DEFAULT_LEVEL, out, archiver)
         };
         let (recipients, failed) = (archiver.options.recipients.as_ref(), of_archive(&run.path));
         let mut file = Spool::new().map_err(&failed)?;

@@ -1,0 +1,31 @@
+//! SHA-256 of bulk data, with the fastest instructions that the processor has.
+//!
+//! Each block needs the state after the block before it, so one stream cannot use a second core. [`Hashed`] therefore keeps the state
+//! after each *span* of 64 KiB. A reader with these [`States`] hashes all spans at once, on all threads and vector lanes.
+//!
+//! The crate `sha2` serves processors with SHA instructions. For the others we have our own code, because the libraries with fast
+//! code for them neither expose the state nor hash several spans at once.
+
+mod constants;
+mod digest;
+mod hashed;
+mod states;
+#[cfg(test)]
+mod tests;
+mod way;
+#[cfg(target_arch = "x86_64")]
+mod x86;
+
+pub use digest::Digest;
+pub(crate) use hashed::Hashed;
+pub(crate) use states::{Chain, States};
+pub use way::Instructions;
+
+const BLOCK_BYTES: usize = 64;
+/// The compressed snapshot stores states at this distance, so it cannot change.
+const SPAN_BYTES: usize = 64 << 10;
+const SPAN_BLOCKS: usize = SPAN_BYTES / BLOCK_BYTES;
+
+type State = [u32; 8];
+type Block = [u8; BLOCK_BYTES];
+type Span = [Block; SPAN_BLOCKS];

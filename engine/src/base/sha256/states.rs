@@ -1,0 +1,64 @@
+//! Hashes spans before their turn, from the states that a writer has kept.
+
+use std::{array::from_fn, fmt};
+
+use super::{SPAN_BYTES, Span, State, constants::INITIAL, way::Ways};
+
+/// The state after each whole span of a file. Those from a file are only hints.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct States(pub(super) Vec<State>);
+
+/// Adjacent spans that were hashed: if the state at `offset` is `start`, they end in `ends`.
+#[derive(Debug, Default)]
+pub(crate) struct Chain {
+    pub(super) offset: u64,
+    pub(super) start: State,
+    pub(super) ends: Vec<State>,
+}
+
+impl States {
+    /// No hints, so one thread hashes everything.
+    pub const NONE: &Self = &Self(Vec::new());
+
+    /// Reads states that are stored like digests.
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        let state =
+            |stored: &[u8; 32]| from_fn(|word| u32::from_be_bytes(stored.as_chunks().0[word]));
+        Self(bytes.as_chunks().0.iter().map(state).collect())
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.0.iter().flat_map(to_bytes).collect()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Hashes the whole spans of `bytes`, which lie at `offset` in the file. The chain breaks off after the first span that does not
+    /// end where the next one begins. It is empty without hints, and if no span begins at `offset`.
+    pub fn chain(&self, offset: u64, bytes: &[u8]) -> Chain {
+        let first = usize::try_from(offset / SPAN_BYTES as u64).unwrap_or(usize::MAX);
+        let spans: &[Span] = bytes.as_chunks().0.as_chunks().0;
+        if first >= self.0.len() || spans.is_empty() || !offset.is_multiple_of(SPAN_BYTES as u64) {
+            return Chain::default();
+        }
+        let starts: Vec<State> =
+            [&INITIAL].into_iter().chain(&self.0).skip(first).take(spans.len()).copied().collect();
+        let mut ends = starts.clone();
+        (Ways::fastest().spans.run)(&mut ends, &spans[..starts.len()]);
+        let links = ends.iter().zip(&starts[1..]).take_while(|(end, next)| end == next).count();
+        ends.truncate(links + 1);
+        Chain { offset, start: starts[0], ends }
+    }
+}
+
+impl fmt::Debug for States {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} states", self.0.len())
+    }
+}
+
+pub(super) fn to_bytes(state: &State) -> [u8; 32] {
+    from_fn(|at| state[at / 4].to_be_bytes()[at % 4])
+}

@@ -1,0 +1,80 @@
+//! The vector code for x86-64. It is safe Rust: the crate `multiversion` checks the processor before it calls a function.
+
+mod avx2;
+mod lanes;
+mod ssse3;
+
+/// Declares a module. The attribute of a macro does not work on such a declaration itself.
+#[rustversion::since(1.89)]
+macro_rules! declare {
+    ($module:ident) => {
+        #[clippy::msrv = "1.89"]
+        mod $module;
+    };
+}
+#[rustversion::since(1.89)]
+declare!(avx512);
+
+use multiversion::target::match_target;
+use multiversion_macros::multiversion;
+use sha2::block_api::compress256;
+
+use super::{
+    Block, Span, State,
+    way::{Spans, Stream, Way, Ways, has_sha, one_by_one},
+};
+
+/// Four words of a block.
+type Quarter = [u8; 16];
+
+/// The shuffle that reads four big-endian words.
+const BYTE_SWAP: Quarter = [3, 2, 1, 0, 7, 6, 5, 4, 11, 10, 9, 8, 15, 14, 13, 12];
+
+/// In a debug build, `u32::rotate_right` calls an unoptimised copy in some dependency, which makes the hash five times as slow.
+#[inline(always)]
+fn rotated(word: u32, bits: u32) -> u32 {
+    let (low, high) = (word >> bits, word << (32 - bits));
+    low | high
+}
+
+/// The code of a module, if the processor has its instructions.
+macro_rules! ways {
+    ($module:ident, $target:tt) => {{
+        #[multiversion(targets($target))]
+        fn is_available() -> bool {
+            match_target! { $target => true, _ => false, }
+        }
+        #[multiversion(targets($target))]
+        fn stream(state: &mut State, blocks: &[Block]) {
+            match_target! { $target => $module::stream(state, blocks), _ => compress256(state, blocks), }
+        }
+        #[multiversion(targets($target))]
+        fn spans(states: &mut [State], spans: &[Span]) {
+            match_target! { $target => $module::spans(states, spans), _ => one_by_one(states, spans), }
+        }
+        let name = stringify!($module);
+        is_available().then_some(Ways { stream: Way { name, run: stream }, spans: Way { name, run: spans } })
+    }};
+}
+
+#[rustversion::since(1.89)]
+fn widest() -> Option<Ways> {
+    ways!(avx512, "x86_64+avx512f+avx512bw+avx512vl")
+}
+
+/// An older compiler has no AVX-512.
+#[rustversion::before(1.89)]
+fn widest() -> Option<Ways> {
+    None
+}
+
+/// The ways of this processor, the fastest first.
+pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
+    let (sha, avx512) = (has_sha().then(Ways::library), widest());
+    let (avx2, ssse3) = (ways!(avx2, "x86_64+avx2+bmi1+bmi2"), ways!(ssse3, "x86_64+ssse3"));
+    // SHA instructions wait for each other, and so need two cycles for a byte. Sixteen lanes need about one, and eight more than two.
+    (
+        [sha, avx512, avx2, ssse3].iter().flatten().map(|it| it.stream).collect(),
+        [avx512, sha, avx2, ssse3].iter().flatten().map(|it| it.spans).collect(),
+    )
+}
