@@ -23,7 +23,7 @@ mod trust;
 pub use certificate::outdated_file;
 pub use monitor::listen;
 pub use rehearse::Server;
-pub use remote::{Dialer, Remote, Silence};
+pub use remote::{Dialer, Remote, Silence, Whose};
 pub use save::save;
 pub use session::Session;
 pub use tether::take_role;

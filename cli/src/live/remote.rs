@@ -35,6 +35,17 @@ pub struct Remote<'d> {
     refusal: Option<String>,
 }
 
+/// What we know about the server at an address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Whose {
+    /// It is this node's etcd, and must show the certificate of the node's settings.
+    Own,
+    /// The user, the node's files or a member has named its machine.
+    Named,
+    /// Its machine has only called this node, as anybody can. It gets no password and no token.
+    Guessed,
+}
+
 /// Why a server gave no answer.
 pub enum Silence {
     /// Nothing listens.
@@ -89,8 +100,10 @@ impl Dialer {
         own.contains(&address) || self.within(self.given.dial_timeout, is_local).unwrap_or(false)
     }
 
-    /// Connects to a member at the first of its `urls` that works. The node's own must show the certificate of its settings.
-    pub fn member(&self, urls: &[String], is_own: bool) -> Result<Remote<'_>, Silence> {
+    /// Connects to a member at the first of its `urls` that works.
+    pub fn member(&self, urls: &[String], whose: Whose) -> Result<Remote<'_>, Silence> {
+        let is_own = whose == Whose::Own;
+        let base = if whose == Whose::Guessed { self.anonymous(None) } else { self.given.clone() };
         let Certificates { authority, server, clients, .. } = &self.certificates;
         let ca = self.given.ca.as_ref().or(if is_own { server } else { authority }.as_ref());
         let clients = match (&self.given.client, clients.is_empty()) {
@@ -103,7 +116,7 @@ impl Dialer {
         for url in urls.iter().filter(|url| self.is_listening(url)) {
             for client in clients.iter().cloned() {
                 let settings =
-                    Settings { ca: ca.cloned(), client, skips_verification, ..self.given.clone() };
+                    Settings { ca: ca.cloned(), client, skips_verification, ..base.clone() };
                 match self.endpoint(url).and_then(|endpoint| self.connect(&endpoint, &settings)) {
                     Ok(remote) => return Ok(remote),
                     Err(error) if is_about_certificates(url, &settings, &error) => {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown, lchown},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -13,6 +13,8 @@ use etcdsnap_engine::{
     staging::{Owner, Stage, is_mount_point, parent, remains, sync_directory},
 };
 use rustix::fs::{FlockOperation, flock};
+
+use super::owning;
 
 /// The directory for the next data. It is removed again unless a journal takes it over.
 pub struct Staging<'n>(Option<&'n Node>);
@@ -55,7 +57,7 @@ impl<'n> Staging<'n> {
         {
             private_directory(&staged.join(part), None)?;
             let mut files = files.iter().filter(|file| file.is_file());
-            files.try_for_each(|file| copy(file, &inside(&staged.join(part), file)))?;
+            files.try_for_each(|file| copy(file, &inside(&staged.join(part), file), node.owner))?;
         }
         Ok(())
     }
@@ -128,7 +130,7 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
         if let Some(wal_dir) = source_wal.filter(|it| *it != member.join("wal")) {
             move_all(&segments(wal_dir)?, &member.join("wal"), node.owner)?;
         }
-        hand_over(&member, node.owner)
+        owning::hand_over(&member, node.owner)
             .with_context(doing("sync, and set the owner of", &member))?;
         private_directory(&node.data_dir, node.owner)?;
         rename(&member, &node.member_dir())?;
@@ -139,13 +141,9 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
         move_all(&segments(&usual)?, wal_dir, node.owner)?;
     }
     // etcd does not start unless it may write to these.
-    for (Owner { uid, gid }, directory) in
-        node.owner.into_iter().cycle().zip([&node.data_dir, &node.log_dir()])
-    {
-        let open = File::open(directory)?;
-        if open.metadata()?.uid() != uid {
-            fchown(&open, Some(uid), Some(gid))
-                .and_then(|()| open.sync_all())
+    if let Some(owner) = node.owner {
+        for directory in [&node.data_dir, &node.log_dir()] {
+            owning::hand_over_directory(directory, owner)
                 .with_context(doing("set the owner of", directory))?;
         }
     }
@@ -155,28 +153,15 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
     Ok(())
 }
 
-/// Gives all below `path` to `owner`, and syncs it: the user's `rsync` has not.
-fn hand_over(path: &Path, owner: Option<Owner>) -> Result<()> {
-    let kind = path.symlink_metadata()?.file_type();
-    if kind.is_dir() {
-        entries(path)?.iter().try_for_each(|entry| hand_over(entry, owner))?;
-    }
-    owner.map_or(Ok(()), |Owner { uid, gid }| lchown(path, Some(uid), Some(gid)))?;
-    if kind.is_dir() || kind.is_file() {
-        File::open(path)?.sync_all()?;
-    }
-    Ok(())
-}
-
 fn move_all(files: &[PathBuf], directory: &Path, owner: Option<Owner>) -> Result<()> {
     files.iter().try_for_each(|file| {
         private_directory(directory, owner)?;
-        move_into(file, directory)
+        move_into(file, directory, owner)
     })
 }
 
 /// Moves `file` into `directory`, also to another disk. A different file of its name there gets a hidden one.
-pub(super) fn move_into(file: &Path, directory: &Path) -> Result<()> {
+pub(super) fn move_into(file: &Path, directory: &Path, owner: Option<Owner>) -> Result<()> {
     let target = inside(directory, file);
     if exists(&target)? && fs::read(&target)? != fs::read(file)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -184,7 +169,7 @@ pub(super) fn move_into(file: &Path, directory: &Path) -> Result<()> {
     }
     match fs::rename(file, &target) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-            copy(file, &target)?;
+            copy(file, &target, owner)?;
             fs::remove_file(file).with_context(doing("move", file))?;
         }
         moved => moved.with_context(doing("move", file))?,
@@ -192,16 +177,17 @@ pub(super) fn move_into(file: &Path, directory: &Path) -> Result<()> {
     Ok([directory, parent(file)].into_iter().try_for_each(sync_directory)?)
 }
 
-fn copy(file: &Path, target: &Path) -> Result<()> {
+/// The copy has the owner of `file`, but may go to `owner` later.
+fn copy(file: &Path, target: &Path, owner: Option<Owner>) -> Result<()> {
     remains(target).iter().try_for_each(fs::remove_file)?;
     let stage = Stage::file(target)?;
-    let write = |mut new: &File| -> io::Result<()> {
-        let mut old = File::open(file)?;
+    let write = |mut new: &File| -> Result<()> {
+        let mut old = owning::open(file, owner)?;
         io::copy(&mut old, &mut new)?;
         let old = old.metadata()?;
         fchown(new, Some(old.uid()), Some(old.gid()))?;
         new.set_permissions(old.permissions())?;
-        new.sync_all()
+        Ok(new.sync_all()?)
     };
     write(stage.handle()).with_context(doing("copy", file))?;
     Ok(stage.commit()?)
@@ -214,7 +200,7 @@ fn rename(from: &Path, to: &Path) -> Result<()> {
 
 /// Replaces a small file.
 pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    directory(parent(path), 0o755)?;
+    directory(parent(path), 0o755, None)?;
     remains(path).iter().try_for_each(fs::remove_file)?;
     let stage = Stage::file(path)?;
     let mut file = stage.handle();
@@ -234,22 +220,14 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 }
 
 pub(super) fn private_directory(path: &Path, owner: Option<Owner>) -> Result<()> {
-    if !exists(path)? {
-        directory(path, 0o700)?;
-        owner
-            .map_or(Ok(()), |it| lchown(path, Some(it.uid), Some(it.gid)))
-            .with_context(doing("set the owner of", path))?;
-    }
-    Ok(())
+    directory(path, 0o700, owner)
 }
 
-fn directory(path: &Path, mode: u32) -> Result<()> {
+fn directory(path: &Path, mode: u32, owner: Option<Owner>) -> Result<()> {
     if !exists(path)? {
-        directory(parent(path), 0o755)?;
-        fs::DirBuilder::new().mode(mode).create(path).with_context(doing("create", path))?;
-        // Whatever root's umask is, etcd's user must get through the parents.
-        fs::set_permissions(path, Permissions::from_mode(mode))?;
-        sync_directory(parent(path))?;
+        // etcd's user must get through the parents.
+        directory(parent(path), 0o755, None)?;
+        owning::create_directory(path, mode, owner).with_context(doing("create", path))?;
     }
     Ok(())
 }

@@ -17,12 +17,12 @@ use etcdsnap_engine::{
 };
 use rustix::fs::{FlockOperation, flock};
 
-use super::{pods::Pods, systemd};
+use super::{owning, pods::Pods, systemd};
 use crate::{
     args::{self, Connection, Reading},
     context::Context,
     input,
-    live::{Dialer, Silence, outdated_file},
+    live::{Dialer, Silence, Whose, outdated_file},
 };
 
 /// One lock for the machine, because two etcds share a kubelet. It is in memory, so a full disk does not matter.
@@ -112,6 +112,17 @@ impl<'c> Host<'c> {
         self.node.units().any(systemd::is_held)
     }
 
+    /// Checks that the data can move, and that etcd's user may get the directories.
+    pub fn require_exchangeable(&self) -> Result<()> {
+        self.node.require_exchangeable()?;
+        for directory in [&self.node.data_dir].into_iter().chain(&self.node.wal_dir) {
+            let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
+            owning::open(existing, self.node.owner)
+                .with_context(|| existing.display().to_string())?;
+        }
+        Ok(())
+    }
+
     /// Checks that a stop and a start can work.
     pub fn require_control(&self) -> Result<()> {
         self.node.units().try_for_each(systemd::require)?;
@@ -136,7 +147,9 @@ impl<'c> Host<'c> {
         if let Some(problem) = self.bad_certificate() {
             bail!("{problem}: renew it first, on a kubeadm node with `kubeadm certs renew all`");
         }
-        if let Err(Silence::Certificates(why)) = self.dialer.member(&self.node.client_urls, true) {
+        if let Err(Silence::Certificates(why)) =
+            self.dialer.member(&self.node.client_urls, Whose::Own)
+        {
             bail!(
                 "{why}; give --cacert, --cert and --key that work, or --insecure-skip-tls-verify"
             );

@@ -19,7 +19,7 @@ use etcdsnap_engine::{
 };
 
 use super::Host;
-use crate::live::{Remote, Silence};
+use crate::live::{Remote, Silence, Whose};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
@@ -151,12 +151,17 @@ fn refused_watch(remote: &Remote<'_>) -> Option<ResponseHeader> {
 impl Host<'_> {
     /// Asks this node's etcd.
     pub fn own(&self) -> Result<Serving<'_>, Silence> {
-        Serving::of(self.dialer.member(&self.node.client_urls, true)?)
+        Serving::of(self.dialer.member(&self.node.client_urls, Whose::Own)?)
     }
 
     /// Asks another member.
     pub fn other(&self, url: &str) -> Result<Serving<'_>, Silence> {
-        Serving::of(self.dialer.member(&[url.to_owned()], false)?)
+        Serving::of(self.dialer.member(&[url.to_owned()], Whose::Named)?)
+    }
+
+    /// Asks a server that may be a stranger's, without signing in.
+    pub fn guessed(&self, url: &str) -> Result<Serving<'_>, Silence> {
+        Serving::of(self.dialer.member(&[url.to_owned()], Whose::Guessed)?)
     }
 
     /// Whether etcd answers, and nothing keeps it or the kubelet from starting.

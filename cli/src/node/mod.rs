@@ -1,6 +1,6 @@
 //! Executes the engine's actions on this machine. No other module changes a data dir, or talks to systemd and the kubelet.
 //!
-//! Start at [`Host`] and [`Run`]. `journal` lets a run go on after a crash, and `files` moves the data. `systemd` and `pods` stop and
+//! Start at [`Host`] and [`Run`]. `journal` lets a run go on after a crash, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
 //! start things, without a shell. `members` asks etcd, `membership` changes its members, and `waiting` tells a slow start from a failed one.
 
 mod console;
@@ -9,6 +9,7 @@ mod host;
 mod journal;
 mod members;
 mod membership;
+mod owning;
 mod placing;
 mod pods;
 mod run;

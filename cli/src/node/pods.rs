@@ -185,7 +185,7 @@ pub fn withhold_clients(kubelet: &Kubelet) -> Result<()> {
     {
         if parent(&pod.file) != directory && pod.file.exists() {
             files::private_directory(directory, None)?;
-            files::move_into(&pod.file, directory)?;
+            files::move_into(&pod.file, directory, None)?;
         }
     }
     Ok(())
@@ -195,7 +195,11 @@ pub fn withhold_clients(kubelet: &Kubelet) -> Result<()> {
 pub fn release(kubelet: &Kubelet, pod: &StaticPod) -> Result<()> {
     let waiting = inside(&kubelet.waiting, &pod.file);
     if !inside(&kubelet.manifests, &pod.file).exists() {
-        files::move_into(if waiting.exists() { &waiting } else { &pod.file }, &kubelet.manifests)?;
+        files::move_into(
+            if waiting.exists() { &waiting } else { &pod.file },
+            &kubelet.manifests,
+            None,
+        )?;
     }
     let _is_not_empty = fs::remove_dir(&kubelet.waiting);
     Ok(())

@@ -1,7 +1,7 @@
 # Stops every node and compares their data. Starts an intact majority, and otherwise recovers on the first node.
 - name: Stop every node
   ansible.builtin.command:
-    argv: "{{ [program, 'node', 'stop', '--yes'] + node_flags }}"
+    argv: "{{ etcdsnap_command + ['node', 'stop', '--yes'] + node_flags }}"
 
 - name: Find the data
   ansible.builtin.stat: {path: "{{ item.value }}", follow: true, get_checksum: false}
@@ -70,7 +70,7 @@
 
 - name: Compare the members
   ansible.builtin.command:
-    argv: "{{ [program, 'doctor', '-w', 'json'] + inputs | reject('==', '--salvage') | list }}"
+    argv: "{{ etcdsnap_command + ['doctor', '-w', 'json'] + inputs | reject('==', '--salvage') | list }}"
   when: inventory_hostname == first
   register: compared
   failed_when: compared.rc > 1 or 'members' not in compared.stdout | from_json
@@ -98,12 +98,12 @@
 
     - name: Start the intact majority
       ansible.builtin.command:
-        argv: "{{ [program, 'node', 'start', '--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + ['node', 'start', '--yes'] + node_flags }}"
       when: has_majority and evidence | intersect(intact) | length > 0
 
     - name: Recover on the first node; a loss needs etcd_accept_loss=true
       ansible.builtin.command:
-        argv: "{{ [program, 'recover', '--apply', '--yes', '--others-stopped', '-w', 'json'] + inputs + loss_flags + node_flags }}"
+        argv: "{{ etcdsnap_command + ['recover', '--apply', '--yes', '--others-stopped', '-w', 'json'] + inputs + loss_flags + node_flags }}"
       when: not has_majority and inventory_hostname == first
       register: recovered
       # With an accepted loss, the exit code is 1. Only a success has an answer.

@@ -1,7 +1,7 @@
 # Sets `node` to what doctor says about each node.
 - name: Ask doctor
   ansible.builtin.command:
-    argv: "{{ [program, 'doctor', '-w', 'json'] + (['--endpoints', endpoint] if endpoint is defined else []) + node_flags }}"
+    argv: "{{ etcdsnap_command + ['doctor', '-w', 'json'] + (['--endpoints', endpoint] if endpoint is defined else []) + node_flags }}"
   register: examined
   failed_when: examined.rc > 1
   changed_when: false

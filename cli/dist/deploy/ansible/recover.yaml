@@ -33,9 +33,16 @@
   hosts: etcdsnap_up
   gather_facts: false
   any_errors_fatal: true
-  environment: "{{ etcd_environment | default({}) }}"
+  # The variables hold secrets, so they go through standard input. Ansible would put an `environment` on the command lines of ssh, sudo and sh.
+  module_defaults:
+    ansible.builtin.command:
+      stdin: >-
+        {% for name, value in (etcd_environment | default({})).items() %}export {{ (name ~ '=' ~ value) | quote }}; {% endfor %}:
   vars:
+    # Otherwise each node logs that input.
+    ansible_no_target_syslog: true
     program: /usr/local/bin/etcdsnap
+    etcdsnap_command: [/bin/sh, -c, 'eval "$(cat)" && exec "$0" "$@"', "{{ program }}"]
     work: "{{ etcd_work_dir | default('/var/lib/etcdsnap') }}/etcdsnap-playbook"
     nodes: "{{ groups.etcdsnap_up }}"
     absent: "{{ groups.etcdsnap_off | default([]) }}"
@@ -70,7 +77,7 @@
 
     - name: Finish an interrupted exchange
       ansible.builtin.command:
-        argv: "{{ [program] + node.lastExchange.request + node.lastExchange.flags + ['--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + node.lastExchange.request + node.lastExchange.flags + ['--yes'] + node_flags }}"
       when:
         - node.state == 'unfinished'
         - node.lastExchange.phase != 'planned' and node.lastExchange.goal == 'new-cluster'
@@ -101,12 +108,12 @@
 
     - name: Start the members that were only stopped
       ansible.builtin.command:
-        argv: "{{ [program, 'node', 'start', '--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + ['node', 'start', '--yes'] + node_flags }}"
       when: node.state in ['stopped', 'down', 'starting']
 
     - name: Let the other nodes rejoin, one at a time
       ansible.builtin.command: &rejoin
-        argv: "{{ [program, 'node', 'rejoin', '--yes', '--endpoints', running | map(attribute='clientUrl') | join(',')] + loss_flags + node_flags }}"
+        argv: "{{ etcdsnap_command + ['node', 'rejoin', '--yes', '--endpoints', running | map(attribute='clientUrl') | join(',')] + loss_flags + node_flags }}"
       when: node.state not in ['stopped', 'down', 'starting', 'api-server', 'alarm', 'healthy']
       throttle: 1
       register: rejoined
@@ -120,7 +127,7 @@
 
     - name: Wait until every node is healthy, in one cluster
       ansible.builtin.command:
-        argv: "{{ [program, 'doctor', '-w', 'json'] + node_flags }}"
+        argv: "{{ etcdsnap_command + ['doctor', '-w', 'json'] + node_flags }}"
       register: checked
       until: checked.rc == 0 and (checked.stdout | from_json).clusterId == running[0].clusterId
       retries: 30

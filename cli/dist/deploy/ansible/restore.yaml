@@ -23,7 +23,7 @@
   block:
     - name: Verify the backup while everything still runs
       ansible.builtin.command:
-        argv: "{{ [program, 'restore', etcd_restore, '--dry-run', '--data-dir', node.dataDir + '/etcdsnap-check'] + input_flags }}"
+        argv: "{{ etcdsnap_command + ['restore', etcd_restore, '--dry-run', '--data-dir', node.dataDir + '/etcdsnap-check'] + input_flags }}"
       when: inventory_hostname == first
       register: verified
       failed_when: verified.rc != 0 and not (loss_flags and verified.stdout)
@@ -31,11 +31,11 @@
 
     - name: Stop every node
       ansible.builtin.command:
-        argv: "{{ [program, 'node', 'stop', '--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + ['node', 'stop', '--yes'] + node_flags }}"
 
     - name: Restore on the first node
       ansible.builtin.command:
-        argv: "{{ [program, 'restore', etcd_restore, '--apply', '--yes', '--others-stopped', '-w', 'json'] + input_flags + loss_flags + node_flags }}"
+        argv: "{{ etcdsnap_command + ['restore', etcd_restore, '--apply', '--yes', '--others-stopped', '-w', 'json'] + input_flags + loss_flags + node_flags }}"
       when: inventory_hostname == first
       register: restored
       # With an accepted loss, the exit code is 1. Only a success has an answer.

@@ -61,7 +61,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     host.node.owner = owner.or(host.node.owner);
     let (host, console) = (&host, console()?);
     host.require_control()?;
-    host.node.require_exchangeable()?;
+    host.require_exchangeable()?;
     console.say("node: ", &host.describe());
 
     let applying = Applying { host, console, source, flags, placement: placement.as_ref() };

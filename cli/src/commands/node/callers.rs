@@ -6,7 +6,22 @@ use std::{
     net::{IpAddr, Ipv6Addr},
 };
 
-use crate::node::{Host, host_of};
+use etcdsnap_engine::ids::ClusterId;
+
+use crate::node::{Host, Serving, host_of};
+
+/// Whether the cluster of a `caller` has to do with this node, whose data is of the cluster `own`. A machine that monitors the peer
+/// port may run an etcd too. Returns `None` if only a user who signs in could tell.
+pub(super) fn is_related(
+    host: &Host<'_>,
+    caller: &Serving<'_>,
+    own: Option<ClusterId>,
+) -> Option<bool> {
+    if own == Some(caller.cluster) {
+        return Some(true);
+    }
+    Some(caller.members.as_ref()?.iter().any(|member| host.has_address_of(member)))
+}
 
 /// A client URL for each host that has called the peer port lately, or that etcd's `log` names as an unknown peer.
 pub(super) fn callers(host: &Host<'_>, log: &str) -> Vec<String> {

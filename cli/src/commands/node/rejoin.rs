@@ -39,7 +39,7 @@ pub(super) fn rejoin<'h>(
         }
     }
     let mut journal = Journal::new(host, last.as_ref(), Goal::Rejoin, request)?;
-    host.node.require_exchangeable()?;
+    host.require_exchangeable()?;
     host.require_certificates()?;
 
     // This comes first, so that a member of a busy cluster is not ahead of the answer of the others.

@@ -98,7 +98,7 @@ fn exchange<'h>(
                 .to_owned();
         return Err(Next { message, command: host.command(["node", "stop"]) }.into());
     }
-    node.require_exchangeable()?;
+    host.require_exchangeable()?;
     journal.aside = aside.unwrap_or(journal.aside);
     ensure!(
         !journal.aside.exists()

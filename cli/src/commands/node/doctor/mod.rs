@@ -14,7 +14,7 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use self::shown::short;
-use super::callers::callers;
+use super::callers::{callers, is_related};
 use crate::{
     args::{self, Connection, Format},
     commands::doctor::{Told, render},
@@ -34,6 +34,8 @@ struct Seen<'h> {
     /// The client URLs of the other members, and those of them that have a leader.
     asked: Vec<String>,
     led: Vec<Serving<'h>>,
+    /// The client URLs of callers that name their members only to a user who signs in.
+    unidentified: Vec<String>,
     /// Whether `node rejoin` would find no other member by itself.
     needs_endpoint: bool,
     /// The diagnosis of the files, or why there is none.
@@ -84,12 +86,27 @@ impl<'h> Seen<'h> {
         let needs_endpoint = led.is_empty();
         if needs_endpoint {
             let mut more = host.named_others();
-            if data.others.as_ref().is_none_or(Vec::is_empty) {
-                more.extend(callers(host, log.as_deref().unwrap_or_default()));
-            }
             more.retain(|url| !asked.contains(url));
             led = host.led(&more);
             asked.extend(more);
+        }
+        let mut unidentified = Vec::new();
+        if needs_endpoint && data.others.as_ref().is_none_or(Vec::is_empty) {
+            let cluster = own.as_ref().ok().map(|own| own.cluster).or(data.cluster);
+            let mut guessed = callers(host, log.as_deref().unwrap_or_default());
+            guessed.retain(|url| !asked.contains(url));
+            for url in guessed {
+                let caller = host.guessed(&url).ok();
+                match caller.as_ref().map(|caller| is_related(host, caller, cluster)) {
+                    Some(Some(false)) => {}
+                    Some(None) => unidentified.push(url),
+                    // A member without a leader answers nothing.
+                    Some(Some(true)) | None => {
+                        led.extend(caller.filter(|it| it.has_leader));
+                        asked.push(url);
+                    }
+                }
+            }
         }
         let mut options = files::Options::default();
         (options.reading, options.release) = (host.reading.clone(), args.for_etcd.or(node.release));
@@ -113,6 +130,7 @@ impl<'h> Seen<'h> {
             own,
             asked,
             led,
+            unidentified,
             needs_endpoint,
             files,
             log,

@@ -30,6 +30,7 @@ struct Json<'j> {
     cluster_id: Option<ClusterId>,
     revision: Option<i64>,
     voters: Option<usize>,
+    unidentified_callers: &'j [String],
     last_exchange: Option<&'j Journal>,
     files: Option<&'j files::Answer>,
 }
@@ -82,13 +83,16 @@ impl Seen<'_> {
                     .map_or_else(|error| format!("unknown: {error:#}"), |log| reason(log)),
             ));
         }
+        if let Some(url) = self.unidentified.first() {
+            facts.push(("warning: ", format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --user root --endpoints {url}")));
+        }
         let warnings = self
             .findings()
             .filter(|it| it.severity == Severity::Warning && it.code != Code::Running);
         facts.extend(
             warnings
                 .filter(|it| advice.command.is_none() || it.code == Code::StrayData)
-                .take(MOST_WARNINGS)
+                .take(MOST_WARNINGS - usize::from(!self.unidentified.is_empty()))
                 .map(|it| ("warning: ", it.message.clone())),
         );
         text + &String::from_iter(facts.iter().map(|(lead, fact)| wrapped(lead, &short(fact))))
@@ -111,6 +115,7 @@ impl Seen<'_> {
                 .others
                 .as_ref()
                 .map(|it| it.len() + 1)),
+            unidentified_callers: &self.unidentified,
             last_exchange: self.journal.as_ref(),
             files: self.files.as_ref().ok(),
         })
