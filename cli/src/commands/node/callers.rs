@@ -16,11 +16,16 @@ pub(super) fn is_related(
     host: &Host<'_>,
     caller: &Serving<'_>,
     own: Option<ClusterId>,
+    log: &str,
 ) -> Option<bool> {
     if own == Some(caller.cluster) {
         return Some(true);
     }
-    Some(caller.members.as_ref()?.iter().any(|member| host.has_address_of(member)))
+    match &caller.members {
+        Some(members) => Some(members.iter().any(|member| host.has_address_of(member))),
+        // etcd logs the id of each other cluster that sends it messages of raft.
+        None => log.contains(&caller.cluster.to_string()).then_some(true),
+    }
 }
 
 /// A client URL for each host that has called the peer port lately, or that etcd's `log` names as an unknown peer.

@@ -367,6 +367,13 @@ impl Seen<'_> {
 
     /// For a node that has lost its data, and knows no other member.
     fn restore(&self, cause: &str) -> Advice {
+        // A restore beside this node's running cluster would give two.
+        if let Some(url) = self.unidentified.first() {
+            let cause = format!(
+                "{cause}; go on only if {url} is a member of its cluster, and otherwise restore your newest backup"
+            );
+            return advise("no-data", cause, self.host.command(["doctor", "--endpoints", url]));
+        }
         if let Some(dir) = self.host.node.renamed_member() {
             let dir = dir.to_string_lossy();
             let cause = format!(

@@ -93,11 +93,12 @@ impl<'h> Seen<'h> {
         let mut unidentified = Vec::new();
         if needs_endpoint && data.others.as_ref().is_none_or(Vec::is_empty) {
             let cluster = own.as_ref().ok().map(|own| own.cluster).or(data.cluster);
-            let mut guessed = callers(host, log.as_deref().unwrap_or_default());
+            let log = log.as_deref().unwrap_or_default();
+            let mut guessed = callers(host, log);
             guessed.retain(|url| !asked.contains(url));
             for url in guessed {
                 let caller = host.guessed(&url).ok();
-                match caller.as_ref().map(|caller| is_related(host, caller, cluster)) {
+                match caller.as_ref().map(|caller| is_related(host, caller, cluster, log)) {
                     Some(Some(false)) => {}
                     Some(None) => unidentified.push(url),
                     // A member without a leader answers nothing.

@@ -84,7 +84,7 @@ impl Seen<'_> {
             ));
         }
         if let Some(url) = self.unidentified.first() {
-            facts.push(("warning: ", format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --user root --endpoints {url}")));
+            facts.push(("warning: ", format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --endpoints {url}")));
         }
         let warnings = self
             .findings()
