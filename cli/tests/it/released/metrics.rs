@@ -33,10 +33,16 @@ fn series(group: &str, text: &str) -> Vec<String> {
 
 fn of_backups(program: &Program, found: &mut BTreeSet<String>) {
     let desk = Desk::new();
+    fs::create_dir(desk.path().join("nightly")).unwrap();
     for (group, code, words) in [
         ("save", 0, "save released/35720b8/files/plain.db s.db.zst"),
         ("save that fails later", 2, "save missing.db s.db.zst"),
         ("save with a label", 0, "save s.db.zst s.db --metrics-label a=b"),
+        (
+            "save to a folder",
+            0,
+            "save released/35720b8/files/member.db.zst nightly/ --keep-daily 7",
+        ),
         ("verify", 0, "verify s.db.zst"),
         ("verify of jobs", 1, "verify s.db.zst --max-age 1h --rehearse true --metrics-label a=b"),
     ] {

@@ -8,6 +8,7 @@ mod files;
 mod listing;
 #[cfg(all(feature = "live", feature = "serve"))]
 mod metrics;
+mod node_files;
 mod record;
 mod runs;
 #[cfg(all(feature = "live", feature = "serve"))]

@@ -21,8 +21,13 @@ pub fn testdata() -> PathBuf {
 pub struct Release(pub &'static str);
 
 /// Every release, the oldest first.
-pub const RELEASES: [Release; 4] =
-    [Release("865084c"), Release("7475492"), Release("68d30ab"), Release("35720b8")];
+pub const RELEASES: [Release; 5] = [
+    Release("865084c"),
+    Release("7475492"),
+    Release("68d30ab"),
+    Release("35720b8"),
+    Release("207240a"),
+];
 
 /// The releases whose programs were run for their records. The JSON fields of the first are among those of the second.
 pub fn recorded_by_running() -> &'static [Release] {
@@ -37,6 +42,11 @@ pub fn with_archives() -> &'static [Release] {
 /// The releases that have `save DIR/`, revisions in the index of a compressed snapshot, notes in an archive, and a record of metrics.
 pub fn with_nightly_jobs() -> &'static [Release] {
     &RELEASES[3..]
+}
+
+/// The releases that have node files and the commands for a node.
+pub fn with_nodes() -> &'static [Release] {
+    &RELEASES[4..]
 }
 
 impl Release {

@@ -50,7 +50,7 @@ fn every_released_exit_code_and_json_field_stays() {
 
 #[test]
 fn every_released_command_has_a_run() {
-    // `served.rs` runs `serve` and `put-back`. The others print no JSON, or only lead to their subcommands.
+    // `served.rs` runs `serve` and `put-back`, and the drills run `node`. The others print no JSON, or only lead to their subcommands.
     let others = [
         "",
         "archive",
@@ -60,6 +60,11 @@ fn every_released_command_has_a_run() {
         "kube",
         "kube help",
         "kube up",
+        "node",
+        "node help",
+        "node rejoin",
+        "node start",
+        "node stop",
         "put-back",
         "serve",
         "snapshot",
