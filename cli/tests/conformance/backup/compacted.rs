@@ -28,12 +28,12 @@ pub fn trials(suite: &mut Suite) {
         let tag = line.tag();
         suite.add(
             format!("compacted::history_goes_as_a_server_of_{tag}_lets_it_go"),
-            Needs::lines(&[line, Line::V36]).and_bbolt(),
+            Needs::lines(&[line, Line::V36, Line::V37]).and_bbolt(),
             move |dir| history_goes(&*loaded(line)?, dir),
         );
         suite.add(
             format!("compacted::nothing_logical_changes_in_{tag}_data"),
-            Needs::lines(&[line, Line::V36]).and_bbolt(),
+            Needs::lines(&[line, Line::V36, Line::V37]).and_bbolt(),
             move |dir| nothing_changes(&*loaded(line)?, dir),
         );
     }
@@ -67,9 +67,7 @@ pub fn trials(suite: &mut Suite) {
 fn accepted(path: &Path, revision: i64, dir: &Path) -> Result<()> {
     peers::bbolt_check(path)?;
     for line in [Line::V36, Line::V37] {
-        if peers::programs(line).is_ok() {
-            ensure!(peers::status(line, path)?.revision == revision, "{line}");
-        }
+        ensure!(peers::status(line, path)?.revision == revision, "{line}");
     }
     let flags = RestoreFlags::single(dir.join("by-etcdutl"), &free_url()?);
     let ran = peers::restore(Line::V36, path, &flags)?;

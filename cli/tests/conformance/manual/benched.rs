@@ -12,6 +12,7 @@ use etcdsnap_engine::source::{Access, FaultGuard, Source};
 use serde_json::Value;
 
 use crate::support::{
+    declared,
     gateway::{list, text},
     machine::Ability,
     peers::{Line, Needs, bbolt, programs},
@@ -20,7 +21,7 @@ use crate::support::{
 };
 
 pub fn trials(suite: &mut Suite) {
-    let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd", "curl"]);
+    let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd", "curl", "openssl"]);
     suite.add("benched::every_release_and_tool_is_in_one_table", all, releases);
     let unpackers = Needs::lines(&[Line::V36]).and_tools(&["zstd", "age", "age-keygen"]);
     suite.add("benched::the_tools_get_a_plain_file_of_every_input", unpackers, forms);
@@ -46,7 +47,7 @@ fn peers_of(answer: &Value, name: &str) -> String {
 
 fn releases(dir: &Path) -> Result<()> {
     let mut desk = Desk::new(dir);
-    desk.variables.push(("PATH", format!("{}:{}", dir.display(), std::env::var("PATH")?)));
+    desk.variables.push(("PATH", format!("{}:{}", dir.display(), declared::path())));
     desk.variables.push(("ETCD_WAL_DIR", "real-wal".to_owned()));
     symlink(bbolt()?, dir.join("bbolt"))?;
     for line in Line::ALL {
@@ -68,7 +69,7 @@ fn releases(dir: &Path) -> Result<()> {
         ("status", format!("{tools} cat").as_str()),
         ("hashkv", "etcdutl-3.6 etcdutl-3.7"),
         ("check", "bbolt"),
-        ("verify", &format!("{tools} sha256sum")),
+        ("verify", &format!("{tools} openssl sha256sum")),
         ("save-live", "etcdctl-3.4 curl etcdctl-3.5 curl etcdctl-3.6 curl etcdctl-3.7 curl"),
         ("first-write", bumping),
         ("compacted", bumping),

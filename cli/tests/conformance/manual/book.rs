@@ -42,7 +42,7 @@ pub fn trials(suite: &mut Suite) {
         let needs = needs.and_tools(match page.as_str() {
             "cli/docs/inside.md" => &["openssl", "zstd", "duckdb"],
             "cli/docs/kubernetes.md" => &["openssl", "zstd", "helm"],
-            _ => &["openssl", "age", "zstd"],
+            _ => &["openssl", "age", "age-keygen", "zstd"],
         });
         let name = format!("book::commands_of_{}_work", page.replace(['/', '.', '-'], "_"));
         if plain.len() < all.len() {

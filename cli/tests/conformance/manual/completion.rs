@@ -15,6 +15,7 @@ use nix::pty::{Winsize, openpty};
 use serde_json::json;
 
 use crate::support::{
+    declared,
     gateway::key,
     ours,
     peers::{Line, Needs},
@@ -188,7 +189,7 @@ impl<'d> Shell<'d> {
             .env_clear()
             .envs([PATIENT, ("TERM", "dumb"), ("LANG", "C.UTF-8")])
             .env("HOME", dir)
-            .env("PATH", format!("{}/bin:{}", dir.display(), std::env::var("PATH")?))
+            .env("PATH", format!("{}/bin:{}", dir.display(), declared::path()))
             .stdin(pty.slave.try_clone()?)
             .stdout(pty.slave.try_clone()?)
             .stderr(pty.slave)

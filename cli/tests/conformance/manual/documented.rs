@@ -99,15 +99,18 @@ fn compare(dir: &Path) -> Result<()> {
     let lines = lines.chain(SAVING_34.map(|line| (line, Line::V34)));
     // etcdctl 3.6 no longer restores.
     let lines = Vec::from_iter(lines.chain(READING.map(|line| (line, Line::V35))));
-    lines.par_iter().enumerate().try_for_each(|(number, (line, release))| {
-        let etcdctl = format!("timeout 60 {}", programs(*release)?.etcdctl.display());
-        let with = |etcdctl, etcdutl| line.replace("etcdctl", etcdctl).replace("etcdutl", etcdutl);
-        let theirs = outcome(format!("theirs-{number}"), &with(&etcdctl, &etcdutl))?;
-        let ours = outcome(format!("ours-{number}"), &with("etcdsnap", "etcdsnap"))?;
-        ensure!(
-            ours == theirs && ours.len() > ".\n".len(),
-            "{line}\nours: {ours}\ntheirs: {theirs}"
-        );
-        Ok(())
+    rayon::ThreadPoolBuilder::new().build()?.install(|| {
+        lines.par_iter().enumerate().try_for_each(|(number, (line, release))| {
+            let etcdctl = format!("timeout 60 {}", programs(*release)?.etcdctl.display());
+            let with =
+                |etcdctl, etcdutl| line.replace("etcdctl", etcdctl).replace("etcdutl", etcdutl);
+            let theirs = outcome(format!("theirs-{number}"), &with(&etcdctl, &etcdutl))?;
+            let ours = outcome(format!("ours-{number}"), &with("etcdsnap", "etcdsnap"))?;
+            ensure!(
+                ours == theirs && ours.len() > ".\n".len(),
+                "{line}\nours: {ours}\ntheirs: {theirs}"
+            );
+            Ok(())
+        })
     })
 }

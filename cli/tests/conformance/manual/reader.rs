@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use crate::support::{
     authority::Authority,
+    declared,
     fixtures::Fixture,
     markdown::repository,
     ours,
@@ -62,7 +63,7 @@ impl Reader {
         let mut desk = Desk::new(dir);
         desk.variables = vec![
             ("TESTDATA", repository().join("testdata").display().to_string()),
-            ("PATH", format!("{}/bin:{}", dir.display(), std::env::var("PATH")?)),
+            ("PATH", format!("{}/bin:{}", dir.display(), declared::path())),
             ("HOME", dir.display().to_string()),
         ];
         desk.ok(FILES)?;
@@ -72,12 +73,12 @@ impl Reader {
         symlink(&programs(Line::V37)?.etcdutl, dir.join("bin/etcdutl"))?;
         symlink(programs(Line::V37)?.etcd.with_file_name(""), dir.join("opt/etcd-3.7"))?;
         symlink(bbolt()?, dir.join("bin/bbolt"))?;
-        if let Ok(kube) = kube() {
+        if let Some(kube) = declared::optional(kube) {
             symlink(&kube.kubectl, dir.join("bin/kubectl"))?;
             symlink(&kube.apiserver, dir.join("kube-apiserver"))?;
         }
         for name in ["duckdb", "helm"] {
-            tool(name)
+            declared::optional(|| tool(name))
                 .iter()
                 .try_for_each(|program| symlink(program, dir.join("bin").join(name)))?;
         }

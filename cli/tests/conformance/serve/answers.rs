@@ -58,9 +58,11 @@ pub fn trials(suite: &mut Suite) {
         Needs::lines(&Line::ALL),
         |dir| earlier(&*loaded(Line::V36)?, dir),
     );
-    suite.add("serve::tls_lets_only_known_clients_in", Needs::lines(&Line::ALL), |dir| {
-        encrypted(&*loaded(Line::V36)?, dir)
-    });
+    suite.add(
+        "serve::tls_lets_only_known_clients_in",
+        Needs::lines(&Line::ALL).and_tools(&["openssl"]),
+        |dir| encrypted(&*loaded(Line::V36)?, dir),
+    );
     suite.add(
         "serve::kube_up_prints_a_kubeconfig_that_works",
         Needs::lines(&[Line::V36]).and_fixtures().and_kube(),

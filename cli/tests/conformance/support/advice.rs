@@ -181,7 +181,7 @@ impl Desk {
             std::os::unix::fs::symlink(program, bin.join(name))?;
         }
         let mut path = bin.into_os_string();
-        path.push(":/usr/bin:/bin");
+        path.push(format!(":{}", crate::support::declared::path()));
         Ok(Desk { line, dir, path })
     }
 

@@ -61,23 +61,25 @@ pub type Slot<T> = OnceLock<Result<Arc<T>, String>>;
 /// Returns a fully loaded member of `line`.
 pub fn loaded(line: Line) -> Result<Arc<Dataset>> {
     static SLOTS: [Slot<Dataset>; 4] = [const { OnceLock::new() }; 4];
-    shared(&SLOTS[line as usize], || make(line, Kind::Loaded))
+    shared(&SLOTS[line as usize], line, || make(line, Kind::Loaded))
 }
 
 /// Returns a fully loaded member of 3.6 with authentication enabled.
 pub fn with_auth() -> Result<Arc<Dataset>> {
     static SLOT: Slot<Dataset> = OnceLock::new();
-    shared(&SLOT, || make(Line::V36, Kind::Auth))
+    shared(&SLOT, Line::V36, || make(Line::V36, Kind::Auth))
 }
 
 /// Returns a member with a few keys, whose snapshot is small enough to damage every byte.
 pub fn small() -> Result<Arc<Dataset>> {
     static SLOT: Slot<Dataset> = OnceLock::new();
-    shared(&SLOT, || make(Line::V36, Kind::Small))
+    shared(&SLOT, Line::V36, || make(Line::V36, Kind::Small))
 }
 
 /// Returns the data in `slot`, and creates it with `make` if it is missing.
-pub fn shared<T>(slot: &Slot<T>, make: impl FnOnce() -> Result<T>) -> Result<Arc<T>> {
+pub fn shared<T>(slot: &Slot<T>, line: Line, make: impl FnOnce() -> Result<T>) -> Result<Arc<T>> {
+    // Any test may be the first, so each must declare the server.
+    crate::support::peers::programs(line)?;
     slot.get_or_init(|| make().map(Arc::new).map_err(|error| format!("{error:#}")))
         .clone()
         .map_err(|error| anyhow!("making the data: {error}"))

@@ -35,6 +35,11 @@ impl Ability {
         PROBED[self as usize].get_or_init(probe).clone()
     }
 
+    /// The programs that the probe has found to work, besides those that every test gets.
+    pub fn programs(self) -> &'static [&'static str] {
+        if matches!(self, Ability::LoopDevices) { &["mkfs.ext4"] } else { &[] }
+    }
+
     fn probe(self) -> Result<()> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         // The kernel removes the mounts when their namespace ends.

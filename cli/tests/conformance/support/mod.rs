@@ -11,6 +11,7 @@ pub mod broken;
 pub mod clients;
 pub mod cluster_death;
 pub mod dataset;
+pub mod declared;
 #[path = "../../../../engine/tests/it/defaults.rs"]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 pub mod defaults;
@@ -54,6 +55,7 @@ pub mod writer;
 use self::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
+    declared::trials(suite);
     oracles::trials(suite);
     fixtures::trials(suite);
 }

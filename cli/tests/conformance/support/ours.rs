@@ -67,7 +67,7 @@ pub struct Finding {
 pub fn command() -> Command {
     let built = || OsString::from(env!("CARGO_BIN_EXE_etcdsnap"));
     let mut command = Command::new(std::env::var_os("ETCDSNAP_PROGRAM").unwrap_or_else(built));
-    command.stdin(Stdio::null());
+    crate::support::declared::confine(&mut command).stdin(Stdio::null());
     command
 }
 

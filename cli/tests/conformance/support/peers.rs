@@ -14,6 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::support::{
+    declared::require,
     fixtures,
     machine::Ability,
     restore_flags::RestoreFlags,
@@ -167,6 +168,7 @@ fn find_tool(name: &str) -> Result<PathBuf, String> {
 
 /// Returns a program from the peers or from `PATH`.
 pub fn tool(name: &str) -> Result<PathBuf> {
+    require(name, |needs| needs.tools.contains(&name));
     find_tool(name).or_else(|missing| on_path(name).ok_or_else(|| anyhow::anyhow!("{missing}")))
 }
 
@@ -177,6 +179,7 @@ fn find_kube() -> Result<Kube, String> {
 
 /// Returns the programs of Kubernetes 1.`minor`.
 pub fn kube_release(minor: u32) -> Result<Kube> {
+    require("that release of Kubernetes", |needs| needs.kube_release == Some(minor));
     let dir = peers_dir().join(format!("kube-1.{minor}"));
     let all = ["kube-apiserver", "kube-controller-manager", "kubectl"].map(|name| dir.join(name));
     let is_there = all.iter().all(|path| path.is_file());
@@ -188,10 +191,14 @@ pub fn kube_release(minor: u32) -> Result<Kube> {
 /// Returns the program that prints objects with the code of kubectl 1.36, without a server. It is the last one that
 /// `testdata/peers/build --kube` builds, so [`kube`] is of that release too.
 pub fn exact_kube() -> Result<PathBuf> {
+    require("Kubernetes 1.36", |needs| needs.exact_kube);
     let path = peers_dir().join("kube-1.36/ask");
     ensure!(path.is_file(), "no {} (testdata/peers/build --kube makes it)", path.display());
     Ok(path)
 }
+
+/// These make the key and unpack the data for an API server.
+const KUBE_TOOLS: &[&str] = &["openssl", "zstd"];
 
 /// What a test needs.
 #[derive(Clone, Debug, Default)]
@@ -206,7 +213,7 @@ pub struct Needs {
     /// The minor version of a release of Kubernetes that only long runs install.
     pub kube_release: Option<u32>,
     /// Other programs, which [`tool`] finds.
-    pub tools: &'static [&'static str],
+    pub tools: Vec<&'static str>,
     /// Whether the test needs the feature `stores`.
     pub stores: bool,
     pub fixtures: bool,
@@ -218,6 +225,10 @@ impl Needs {
         Needs { lines: lines.to_vec(), ..Needs::default() }
     }
 
+    pub fn and_lines(self, lines: &[Line]) -> Self {
+        Needs { lines: [&self.lines, lines].concat(), ..self }
+    }
+
     pub fn and_bbolt(self) -> Self {
         Needs { bbolt: true, ..self }
     }
@@ -227,7 +238,7 @@ impl Needs {
     }
 
     pub fn and_kube(self) -> Self {
-        Needs { kube: true, ..self }
+        Needs { kube: true, ..self }.and_tools(KUBE_TOOLS)
     }
 
     pub fn and_exact_kube(self) -> Self {
@@ -235,15 +246,15 @@ impl Needs {
     }
 
     pub fn and_kube_release(self, minor: u32) -> Self {
-        Needs { kube_release: Some(minor), ..self }
+        Needs { kube_release: Some(minor), ..self }.and_tools(KUBE_TOOLS)
     }
 
     pub fn and_abilities(self, abilities: &'static [Ability]) -> Self {
         Needs { abilities, ..self }
     }
 
-    pub fn and_tools(self, tools: &'static [&'static str]) -> Self {
-        Needs { tools, ..self }
+    pub fn and_tools(self, tools: &[&'static str]) -> Self {
+        Needs { tools: [&self.tools, tools].concat(), ..self }
     }
 
     pub fn and_fixtures(self) -> Self {
@@ -289,6 +300,7 @@ impl Needs {
 
 /// Returns the programs of `line`.
 pub fn programs(line: Line) -> Result<&'static Programs> {
+    require(line.folder(), |needs| needs.lines.contains(&line));
     let [v34, v35, v36, v37] = &found().lines;
     let programs = match line {
         Line::V34 => v34,
@@ -301,6 +313,7 @@ pub fn programs(line: Line) -> Result<&'static Programs> {
 
 /// Returns the programs of Kubernetes.
 pub fn kube() -> Result<&'static Kube> {
+    require("Kubernetes", |needs| needs.kube);
     found().kube.as_ref().map_err(|missing| anyhow::anyhow!("{missing}"))
 }
 
@@ -362,11 +375,13 @@ pub fn hashkv(file: &Path, revision: i64) -> Result<HashKv> {
 
 /// Returns the path of bbolt's program.
 pub fn bbolt() -> Result<&'static Path> {
+    require("bbolt", |needs| needs.bbolt);
     found().bbolt.as_deref().map_err(|missing| anyhow::anyhow!("{missing}"))
 }
 
 /// Reads an audit log as API servers do, and returns how many events it has.
 pub fn audit_events(file: &Path) -> Result<usize> {
+    require("kube-audit", |needs| needs.kube_audit);
     let program = found().kube_audit.as_ref().map_err(|missing| anyhow::anyhow!("{missing}"))?;
     let ran = run(Command::new(program).arg(file))?;
     ensure!(ran.code == Some(0), "{ran}");

@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::support::declared::confine;
+
 /// The exit code and output of a program.
 #[derive(Clone, Debug)]
 pub struct Ran {
@@ -76,8 +78,10 @@ pub fn run(command: &mut Command) -> Result<Ran> {
         .collect::<Vec<_>>()
         .join(" ");
     ensure!(!works_on_node(&line), "this only runs in the nodes of testdata/lab: {line}");
-    let output =
-        command.stdin(Stdio::null()).output().with_context(|| format!("running {line}"))?;
+    let output = confine(command)
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("running {line}"))?;
     Ok(Ran {
         code: output.status.code(),
         signal: output.status.signal(),

@@ -43,7 +43,7 @@ pub struct Story {
 /// prefix `drop/`.
 pub fn of(line: Line) -> Result<Arc<Story>> {
     static SLOTS: [Slot<Story>; 4] = [const { Slot::new() }; 4];
-    shared(&SLOTS[line as usize], || make(line))
+    shared(&SLOTS[line as usize], line, || make(line))
 }
 
 fn make(line: Line) -> Result<Story> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use libtest_mimic::{Completion, Failed, Trial};
 
-use crate::support::{machine::Ability, peers::Needs};
+use crate::support::{declared::confined, machine::Ability, peers::Needs};
 
 /// Returns whether an environment variable is set to something other than `0`.
 pub fn flag(name: &str) -> bool {
@@ -44,7 +44,7 @@ impl Suite {
             match needs.missing() {
                 Some(reason) if flag("ETCDSNAP_REQUIRE_PEERS") => Err(reason.into()),
                 Some(reason) => Ok(Completion::ignored_with(reason)),
-                None => run(&title, body).map(|()| Completion::Completed),
+                None => confined(needs, || run(&title, body))?.map(|()| Completion::Completed),
             }
         }));
     }
@@ -66,7 +66,10 @@ impl Suite {
             let mut again = crate::support::server::tied(Path::new("unshare"));
             again.args(["--net", "--mount", "sh", "-ec", "ip link set lo up; exec \"$@\"", "-"]);
             again.arg(std::env::current_exe()?).args(["--exact", &name]).env(INSIDE, "1");
-            let ran = crate::support::run::run(again.env("TMPDIR", dir))?;
+            // That process searches for the programs again, and then confines the test.
+            let ran = crate::support::run::run(
+                again.env("TMPDIR", dir).env("PATH", std::env::var("PATH")?),
+            )?;
             anyhow::ensure!(
                 ran.code == Some(0) && ran.stdout_text().contains(" 1 passed"),
                 "{ran}"
