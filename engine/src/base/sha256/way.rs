@@ -5,8 +5,6 @@ use std::{env, sync::LazyLock};
 use serde::Serialize;
 use sha2::block_api::compress256;
 
-#[cfg(target_arch = "x86_64")]
-pub(super) use super::x86::available;
 use super::{Block, Span, State};
 
 /// Names the instructions to avoid, separated by commas.
@@ -69,10 +67,12 @@ pub(super) fn has_sha() -> bool {
     return false;
 }
 
-/// Only x86-64 has other ways than the library.
-#[cfg(not(target_arch = "x86_64"))]
+/// The ways to choose from. Only x86-64 has others than the library.
 pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
-    Default::default()
+    #[cfg(target_arch = "x86_64")]
+    return super::x86::available();
+    #[cfg(not(target_arch = "x86_64"))]
+    return Default::default();
 }
 
 /// The instructions that compute SHA-256: `sha`, `avx512`, `avx2`, `ssse3` or `portable`.
