@@ -19,7 +19,7 @@ pub fn trials(suite: &mut Suite) {
     for (name, needs) in s3_servers() {
         suite.add(
             format!("stores::chunks_and_tags_of_gardener_in_{name}"),
-            needs.clone(),
+            needs.clone().and_tools(&["zstd"]),
             move |dir| chunks(name, dir),
         );
         suite.add(format!("stores::a_shelf_in_{name}"), needs, move |dir| in_server(name, dir));

@@ -59,7 +59,7 @@ pub fn trials(suite: &mut Suite) {
     for (name, line) in [("kube-36", Line::V36), ("kube-37-secretbox", Line::V37)] {
         suite.add(
             format!("crashed::fixture_{}_is_what_the_server_serves", name.replace('-', "_")),
-            Needs::lines(&[line]).and_fixtures(),
+            Needs::lines(&[line, Line::V37]).and_fixtures(),
             move |dir| fixture(name, line, dir),
         );
     }

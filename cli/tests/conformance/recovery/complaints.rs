@@ -72,7 +72,7 @@ pub fn ids() -> impl Iterator<Item = &'static str> {
 pub fn trials(suite: &mut Suite) {
     let can_trace = Ability::Tracing.missing().is_none();
     for (line, ids) in SCENES {
-        let needs = || Needs::lines(&[line]);
+        let needs = || Needs::lines(&[line]).and_tools(&["openssl", "ss", "zstd"]);
         for id in ids.split(' ').filter(|id| can_trace || !TRACED.contains(id)) {
             let name = format!("complaints::a_real_program_prints_{}", id.replace('-', "_"));
             suite.add_isolated(name, needs(), move |dir| scene(dir, line, id));

@@ -18,10 +18,16 @@ use crate::support::{
 };
 
 pub fn trials(suite: &mut Suite) {
-    suite.add("rescues::root_gets_a_new_password", Needs::lines(&[Line::V36]), password);
+    suite.add(
+        "rescues::root_gets_a_new_password",
+        Needs::lines(&[Line::V36]).and_tools(&["zstd"]),
+        password,
+    );
     for line in [Line::V34, Line::V35, Line::V36] {
         let name = format!("rescues::{}_serves_the_data_of_3_7", line.tag());
-        suite.add(name, Needs::lines(&[line, Line::V37]), move |dir| earlier(line, dir));
+        suite.add(name, Needs::lines(&[line, Line::V37]).and_tools(&["zstd"]), move |dir| {
+            earlier(line, dir)
+        });
     }
 }
 

@@ -33,7 +33,7 @@ const FLAGS: &str = "--name cp1 \\\n  --data-dir @/old \\\n  --listen-peer-urls=
 pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V36]) {
         let name = format!("services::{}_starts_on_the_copy_of_its_settings", line.tag());
-        suite.add(name, Needs::lines(&[line]), move |dir| started(line, dir));
+        suite.add(name, Needs::lines(&[line]).and_tools(&["zstd"]), move |dir| started(line, dir));
     }
 }
 
