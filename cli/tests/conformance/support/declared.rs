@@ -26,7 +26,7 @@ use crate::support::{
 };
 
 /// What needs no declaration: programs of the smallest Debian, and the C compiler that the README asks for.
-const EVERYWHERE: &str = "[ as awk base64 basename bash blockdev cat cc chgrp chmod chown cksum cmp comm cp cut date dd df diff dirname du \
+const EVERYWHERE: &str = "[ as awk base64 basename basenc bash blockdev cat cc chgrp chmod chown cksum cmp comm cp cut date dd df diff dirname du \
     echo env expr fallocate false find findmnt flock fold getent grep gunzip gzip head hostname id install ld ln losetup ls lslocks md5sum mkdir mkfifo \
     mknod mktemp mount mountpoint mv namei nice nl nohup nproc nsenter od paste perl printf prlimit readlink realpath rev rm rmdir script sed seq setpriv setsid \
     sh sha256sum shuf sleep sort split stat stty sync tac tail tar taskset tee test timeout touch tr true truncate umount uname uniq unshare wc \
