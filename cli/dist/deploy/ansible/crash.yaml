@@ -34,6 +34,8 @@
     - name: Pack it
       ansible.builtin.command:
         argv: [tar, --create, --sparse, --dereference, --mode=go=, "--exclude=lost+found", "--file={{ work }}/{{ item.key }}.tar", "--directory={{ item.value }}", .]
+        # tar reads no input, so writing the variables to it could break the pipe.
+        stdin: ""
       loop: "{{ parts }}"
 
     - name: Fetch it
