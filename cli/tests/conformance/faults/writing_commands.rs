@@ -88,7 +88,9 @@ pub struct Prepared {
 
 impl Writing {
     pub fn needs() -> Needs {
-        Needs::default().and_tools(&["cc", "zstd", "age", "age-keygen"]).and_abilities(&[Ability::Tracing])
+        Needs::default()
+            .and_tools(&["cc", "zstd", "age", "age-keygen"])
+            .and_abilities(&[Ability::Tracing])
     }
 
     /// Returns the title as part of a test's name.
