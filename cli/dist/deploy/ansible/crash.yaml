@@ -1,68 +1,33 @@
 # Stops every node and compares their data. Starts an intact majority, and otherwise recovers on the first node.
 - name: Stop every node
   ansible.builtin.command:
-    argv: "{{ etcdsnap_command + ['node', 'stop', '--yes'] + node_flags }}"
+    argv: "{{ etcdsnap_command + ['node', 'stop', '--yes', '-w', 'json'] + node_flags }}"
+  register: stopped
+
+- {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ stopped }}"}}
 
 - name: Find the data
   ansible.builtin.stat: {path: "{{ item.value }}", follow: true, get_checksum: false}
-  loop: "{{ {'snap': node.dataDir + '/member/snap', 'wal': node.walDir} | dict2items }}"
+  loop: "{{ places | dict2items }}"
   register: found
+  vars:
+    # If the node has lost its data, what an admin has moved away may still hold writes.
+    places:
+      snap: "{{ node.oldDirs[0] | default(node.dataDir + '/member') }}/snap"
+      wal: "{{ node.oldDirs[0] + '/wal' if node.oldDirs else node.walDir }}"
 
 - name: Name its place on the first node
   ansible.builtin.set_fact:
-    parts: "{{ existing if inventory_hostname != first else [] }}"
-    evidence: "{{ [node.dataDir if inventory_hostname == first else copied] if existing else [] }}"
-    log_flags: "{{ ['--wal-dir', node.walDir if inventory_hostname == first else copied + '/member/wal'] if existing else [] }}"
+    parts: "{{ existing | items2dict if inventory_hostname != first else {} }}"
+    evidence: "{{ [node.oldDirs[0] | default(node.dataDir) if inventory_hostname == first else copied] if existing else [] }}"
+    log_flags: "{{ ['--wal-dir', own_log if inventory_hostname == first else copied + '/member/wal'] if existing else [] }}"
   vars:
-    copied: "{{ work }}/copies/{{ inventory_hostname }}"
+    copied: "{{ copies }}/{{ inventory_hostname }}"
     existing: "{{ found.results | selectattr('stat.exists') | map(attribute='item') | list }}"
-
-# Two histories must not mix in one directory.
-- name: Remove the copies of an earlier attempt
-  ansible.builtin.file: {path: "{{ work }}/copies", state: absent}
-  when: inventory_hostname == first
-
-- name: Make a private directory on this machine
-  ansible.builtin.tempfile: {state: directory, prefix: etcdsnap-playbook.}
-  delegate_to: localhost
-  become: false
-  run_once: true
-  register: transit
+    own_log: "{{ (found.results | map(attribute='item') | list | items2dict).wal }}"
 
 - name: Copy the data to the first node
-  block:
-    - name: Pack it
-      ansible.builtin.command:
-        argv: [tar, --create, --sparse, --dereference, --mode=go=, "--exclude=lost+found", "--file={{ work }}/{{ item.key }}.tar", "--directory={{ item.value }}", .]
-        # tar reads no input, so writing the variables to it could break the pipe.
-        stdin: ""
-      loop: "{{ parts }}"
-
-    - name: Fetch it
-      ansible.builtin.fetch:
-        src: "{{ work }}/{{ item.key }}.tar"
-        dest: &fetched "{{ transit.path }}/{{ inventory_hostname }}-{{ item.key }}.tar"
-        flat: true
-      loop: "{{ parts }}"
-
-    - name: Make its directories
-      ansible.builtin.file:
-        path: &place "{{ evidence[0] }}/member/{{ item.key }}"
-        state: directory
-        mode: "0700"
-      delegate_to: "{{ first }}"
-      loop: "{{ parts }}"
-
-    - name: Unpack it
-      ansible.builtin.unarchive: {src: *fetched, dest: *place, extra_opts: [--no-same-owner]}
-      delegate_to: "{{ first }}"
-      loop: "{{ parts }}"
-  always:
-    - name: Remove it from this machine
-      ansible.builtin.file: {path: "{{ transit.path }}", state: absent}
-      delegate_to: localhost
-      become: false
-      run_once: true
+  ansible.builtin.import_tasks: copy.yaml
 
 - name: List the inputs
   ansible.builtin.set_fact:
@@ -78,14 +43,19 @@
   failed_when: compared.rc > 1 or 'members' not in compared.stdout | from_json
   changed_when: false
 
+- {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ compared }}"}}
+
 - name: Act on the verdict
   vars:
     judged: "{{ hostvars[first].compared.stdout | from_json }}"
-    intact: "{{ judged.members | selectattr('counts') | selectattr('verdict', '==', 'healthy') | map(attribute='path') | list }}"
-    # A backup that is newer than all members shows that their disks were set back.
-    has_majority: >-
-      {{ judged.quorum is mapping and judged.quorum.majority and intact | length >= judged.quorum.needed
-      and (judged.recovery or {}).rule | default('') != 'newer-backup' }}
+    members: "{{ states | rejectattr('oldDirs') | map(attribute='host') | map('extract', hostvars, 'evidence') | flatten }}"
+    intact: "{{ judged.members | selectattr('counts') | selectattr('verdict', '==', 'healthy') | selectattr('path', 'in', members) | list }}"
+    # A backup or moved data that is newer than the intact members shows that their disks were emptied or set back.
+    is_behind: >-
+      {{ judged.recovery is mapping and (judged.recovery.rule == 'newer-backup'
+      or judged.members | rejectattr('path', 'in', members) | map(attribute='revision') | select | max | default(0)
+      > intact | map(attribute='revision') | select | max | default(1)) }}
+    has_majority: "{{ judged.quorum is mapping and judged.quorum.majority and intact | length >= judged.quorum.needed and not is_behind }}"
   block:
     - name: Require the nodes of all voters, and stop at a loss
       ansible.builtin.assert:
@@ -100,8 +70,9 @@
 
     - name: Start the intact majority
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['node', 'start', '--yes'] + node_flags }}"
-      when: has_majority and evidence | intersect(intact) | length > 0
+        argv: "{{ etcdsnap_command + ['node', 'start', '--yes', '-w', 'json'] + node_flags }}"
+      when: has_majority and intact | selectattr('path', 'in', evidence) | list | length > 0
+      register: started
 
     - name: Recover on the first node; a loss needs etcd_accept_loss=true
       ansible.builtin.command:
@@ -110,6 +81,8 @@
       register: recovered
       # With an accepted loss, the exit code is 1. Only a success has an answer.
       failed_when: recovered.rc > 1 or not recovered.stdout
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ started if recovered is skipped else recovered }}"}}
 
 - name: Examine the nodes
   ansible.builtin.import_tasks: examine.yaml

@@ -20,7 +20,8 @@
         that: (inventory_hostname in powered_off) | ternary(called is unreachable, called.ping is defined)
         fail_msg: >-
           {{ inventory_hostname }} {{ 'answers, so it is not powered off' if inventory_hostname in powered_off
-          else 'does not answer. Power it off, and name it in etcd_powered_off' }}. Nothing was changed.
+          else 'does not answer. Power it off, and name it in etcd_powered_off' if called is unreachable
+          else 'answers, but Ansible cannot work there: see the error above, and check sudo and the version of Python' }}. Nothing was changed.
         quiet: true
       any_errors_fatal: true
 
@@ -41,9 +42,12 @@
   vars:
     # Otherwise each node logs that input.
     ansible_no_target_syslog: true
-    program: /usr/local/bin/etcdsnap
+    local_program: "{{ etcdsnap_program | default(lookup('first_found', ['/usr/local/bin/etcdsnap', '/usr/bin/etcdsnap'], skip=true)) }}"
+    program: "{{ etcdsnap_bin_dir | default('/usr/local/bin') }}/etcdsnap"
     etcdsnap_command: [/bin/sh, -c, 'eval "$(cat)" && exec "$0" "$@"', "{{ program }}"]
     work: "{{ etcd_work_dir | default('/var/lib/etcdsnap') }}/etcdsnap-playbook"
+    copies: "{{ hostvars[first].etcd_work_dir | default('/var/lib/etcdsnap') }}/etcdsnap-playbook/copies"
+    outbox: "{{ etcd_work_dir | default('/var/lib') }}/etcdsnap-outbox"
     nodes: "{{ groups.etcdsnap_up }}"
     absent: "{{ groups.etcdsnap_off | default([]) }}"
     first: "{{ etcd_first | default(nodes[0]) }}"
@@ -53,43 +57,86 @@
     states: "{{ nodes | map('extract', hostvars, 'node') | list }}"
     # A lone member counts only if etcdsnap made its cluster. Otherwise a node that lost its data may have founded it.
     running: "{{ states | selectattr('hasLeader') | selectattr('isTrusted') | list }}"
+    starts: >-
+      {{ node.state in ['stopped', 'down', 'starting'] or (node.state in ['api-server', 'unfinished'] and node.wantsStart)
+      or (node.state == 'unfinished' and node.lastExchange.phase == 'planned' and node.lastExchange.goal != 'rejoin') }}
+    rejoins: >-
+      {{ node.state in ['no-data', 'damaged', 'left-behind', 'learner'] or (node.state in ['alarm', 'unfinished'] and node.wantsRejoin)
+      or (node.state == 'two-clusters' and not (node.hasLeader and node.isTrusted)) }}
   tasks:
     - name: Install etcdsnap
-      ansible.builtin.copy:
-        src: "{{ etcdsnap_program | default(lookup('first_found', ['/usr/local/bin/etcdsnap', '/usr/bin/etcdsnap'], skip=true)) }}"
-        dest: "{{ program }}"
-        mode: "0755"
+      ansible.builtin.copy: {src: "{{ local_program }}", dest: "{{ program }}", mode: "0755"}
+      register: installed
 
     - name: Examine the nodes
       ansible.builtin.import_tasks: examine.yaml
+      when: not (ansible_check_mode and installed is changed)
 
-    - name: Require the nodes of all voters, and one cluster at most
-      ansible.builtin.assert:
-        that:
-          - first in nodes
-          - (node.voters or 0) <= (nodes + absent) | length
-          - running | map(attribute='clusterId') | unique | length <= 1
-          - node.state not in ['busy', 'not-mounted', 'disk-full', 'runtime', 'certificate']
-        fail_msg: >-
-          Nothing was changed. {{ inventory_hostname }} lists {{ node.voters }} voters, and etcd_hosts has {{ (nodes + absent) | length }}
-          nodes. doctor says: {{ node.cause }}
-        quiet: true
+    - name: Examine those that lack the program
+      ansible.builtin.include_tasks: borrow.yaml
+      when: ansible_check_mode and installed is changed
+
+    - name: Require an answer for every voter, and one cluster at most
+      ansible.builtin.fail:
+        msg: "Nothing was changed. {{ obstacles | trim }} doctor says: {{ node.cause }}"
+      when: (obstacles or '') | trim != ''
+      vars:
+        # A firewall may hide a member from the others, although its own node could ask it.
+        answered: "{{ (states | selectattr('hasLeader') | list + states | rejectattr('unasked') | list) | map(attribute='clientUrl') | list }}"
+        strangers: "{{ node.silentVoters | difference(states | map(attribute='name') | list) }}"
+        obstacles: >-
+          {% if first not in nodes %}etcd_first names no node that answers. {% endif -%}
+          {% if (node.voters or 0) > (nodes + absent) | length -%}
+          {{ inventory_hostname }} lists {{ node.voters }} voters, and etcd_hosts has {{ (nodes + absent) | length }} nodes.
+          {% elif node.silentVoters and strangers | length > absent | length and (etcd_restore is defined or not running) -%}
+          {{ strangers | join(' and ') }} may still run: name each machine in etcd_hosts, and in etcd_powered_off if it is off.
+          {% endif -%}
+          {% for member in node.unasked if member.url not in answered -%}
+          {{ member.url }} runs, but could not be asked: {{ member.why }}. Give credentials in etcd_node_flags or etcd_environment.
+          {% endfor -%}
+          {% if etcd_restore is not defined and (running | map(attribute='clusterId') | unique | length > 1
+          or (node.state == 'two-clusters' and not loss_flags)) -%}
+          There are two clusters: run `etcdsnap node stop` on the nodes of the wrong one. After that, etcd_accept_loss=true gives up its writes.
+          {% endif -%}
+          {% if node.state in ['busy', 'not-mounted', 'disk-full', 'runtime', 'certificate', 'unknown'] %}This node needs attention first.{% endif %}
+
+    - name: Say what a run would do
+      ansible.builtin.debug:
+        msg: >-
+          {{ node.state | upper }}: {{ node.cause }}. A run would
+          {{ 'finish that command first' if node.state == 'unfinished'
+          else 'stop every node, and restore ' + etcd_restore if etcd_restore is defined
+          else 'stop every node, and start or recover a cluster' if not running
+          else 'start this node' if starts else 'let this node rejoin' if rejoins or not node.isTrusted else 'leave this node alone' }}.
+      when: ansible_check_mode
+
+    - name: End a check
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode
 
     - name: Finish an interrupted exchange
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + node.lastExchange.request + node.lastExchange.flags + ['--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + request + ['--yes', '-w', 'json'] + node_flags }}"
+      vars:
+        request: "{{ ['node', 'start'] if node.wantsStart and ' --from' not in node.command else node.lastExchange.request + node.lastExchange.flags }}"
       when:
         - node.state == 'unfinished'
-        - node.lastExchange.phase != 'planned' and node.lastExchange.goal == 'new-cluster'
+        - node.wantsStart or (node.lastExchange.phase != 'planned' and node.lastExchange.goal == 'new-cluster')
       register: finished
       failed_when: finished.rc > 1
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ finished }}"}}
 
     - name: Examine it again
       ansible.builtin.include_tasks: examine.yaml
       when: finished is not skipped
 
     - name: Make a private directory
-      ansible.builtin.file: {path: "{{ work }}", state: directory, mode: "0700"}
+      ansible.builtin.shell: mkdir -p {{ outbox | dirname | quote }} && umask 077 && mkdir -p {{ work | quote }} && chmod 700 {{ work | quote }}
+
+    - name: Compare a running cluster with the backups
+      ansible.builtin.include_tasks: backups.yaml
+      when: etcd_backups | default([]) | length > 0 and etcd_restore is not defined and not loss_flags and running | length > 0
 
     - name: Restore the chosen backup
       ansible.builtin.include_tasks: restore.yaml
@@ -102,28 +149,37 @@
     - name: Choose a member that serves
       ansible.builtin.set_fact:
         endpoint: "{{ running[0].clientUrl }}"
+      failed_when: running | map(attribute='clusterId') | unique | length != 1
 
     - name: Compare each node with that cluster
       ansible.builtin.import_tasks: examine.yaml
 
     - name: Start the members that were only stopped
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['node', 'start', '--yes'] + node_flags }}"
-      when: node.state in ['stopped', 'down', 'starting']
+        argv: "{{ etcdsnap_command + ['node', 'start', '--yes', '-w', 'json'] + node_flags }}"
+      when: starts | bool
+      register: started
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ started }}"}}
 
     - name: Let the other nodes rejoin, one at a time
       ansible.builtin.command: &rejoin
-        argv: "{{ etcdsnap_command + ['node', 'rejoin', '--yes', '--endpoints', running | map(attribute='clientUrl') | join(',')] + loss_flags + node_flags }}"
-      when: node.state not in ['stopped', 'down', 'starting', 'api-server', 'alarm', 'healthy']
+        argv: "{{ etcdsnap_command + ['node', 'rejoin', '--yes', '-w', 'json', '--endpoints', running | map(attribute='clientUrl') | join(',')] + loss_flags + node_flags }}"
+      when: rejoins | bool
       throttle: 1
       register: rejoined
       failed_when: false
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ rejoined }}"}}
 
     # etcd adds no member while another one is down, and the first round has removed those.
     - name: Repeat each rejoin that etcd refused
       ansible.builtin.command: *rejoin
       when: rejoined.rc | default(0) != 0
       throttle: 1
+      register: repeated
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ repeated }}"}}
 
     - name: Wait until every node is healthy, in one cluster
       ansible.builtin.command:
@@ -134,8 +190,10 @@
       delay: 5
       changed_when: false
 
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ checked }}"}}
+
     - name: Remove the copies
-      ansible.builtin.file: {path: "{{ work }}", state: absent}
+      ansible.builtin.shell: rm -rf {{ work | quote }} {{ outbox | quote }}
 
     - name: Report
       ansible.builtin.debug:

@@ -31,7 +31,10 @@
 
     - name: Stop every node
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['node', 'stop', '--yes'] + node_flags }}"
+        argv: "{{ etcdsnap_command + ['node', 'stop', '--yes', '-w', 'json'] + node_flags }}"
+      register: stopped
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ stopped }}"}}
 
     - name: Restore on the first node
       ansible.builtin.command:
@@ -40,6 +43,8 @@
       register: restored
       # With an accepted loss, the exit code is 1. Only a success has an answer.
       failed_when: restored.rc > 1 or not restored.stdout
+
+    - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ restored }}"}}
 
     - name: Examine the nodes
       ansible.builtin.import_tasks: examine.yaml
