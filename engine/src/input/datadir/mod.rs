@@ -25,11 +25,17 @@ use std::{
 
 use crate::base::{os::MetadataExt as _, staging::IoError};
 
-/// Whether `path` is a directory that holds nothing, as a new file system does.
+/// Whether `path` is a directory that holds nothing, as a new file system or the emptied volume of a chart does.
 pub(crate) fn is_empty_dir(path: &Path) -> bool {
-    path.read_dir().is_ok_and(|mut entries| {
-        entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))
-    })
+    /// Bitnami's image keeps its notes in and beside `data`.
+    const NOTES: [&str; 5] =
+        ["lost+found", "member_id", "member_removal.log", "new_member_envs", ".disaster_recovery"];
+    let is_nothing = |path: &Path| {
+        NOTES.iter().any(|name| path.ends_with(name))
+            || (path.ends_with("data") && !path.is_symlink() && is_empty_dir(path))
+    };
+    path.read_dir()
+        .is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|it| is_nothing(&it.path()))))
 }
 
 /// The type of a path.

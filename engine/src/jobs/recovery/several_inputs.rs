@@ -224,9 +224,11 @@ impl<'e> Examiner<'e> {
     /// An input that cannot be opened may be a folder of backups, or a folder around a member.
     fn list_or_refuse(&mut self, place: usize, error: Error) {
         let Some(slot) = self.slots.get_mut(place) else { return };
-        // A diagnosis refuses that path, because no server would find the member there.
-        if let Some(inner) =
-            (!self.diagnoses).then(|| only_member(slot, &error, self.progress)).flatten()
+        // A diagnosis refuses that path, because no server would find the member there. But charts keep the data dir in `data`.
+        let is_volume = slot.path.join("data/member").is_dir();
+        if let Some(inner) = (!self.diagnoses || is_volume)
+            .then(|| only_member(slot, &error, self.progress))
+            .flatten()
         {
             slot.path = inner;
             return;

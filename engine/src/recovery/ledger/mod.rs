@@ -20,7 +20,7 @@ mod forward;
 mod inside;
 mod leaves;
 mod line;
-mod log_entries;
+pub(crate) mod log_entries;
 mod logs;
 mod parts;
 mod proof;

@@ -11,9 +11,10 @@ use serde_json::Value;
 
 use super::settings::{self, ADMIN_CONF, KUBELET_CONF, KUBELET_CONFIG, document};
 use crate::{
-    base::time::Time,
+    base::{edited, time::Time},
     error::{Cause, Error},
     kubernetes::kube::certs::{Certificate, in_pem},
+    kubernetes::manifest::Manifest,
 };
 
 /// The directories that belong to Kubernetes.
@@ -81,6 +82,24 @@ impl NodeFiles {
 
     pub(super) fn pods(&self) -> Vec<Value> {
         self.manifests().into_iter().map(|path| self.document(path)).collect()
+    }
+
+    /// The one manifest that runs etcd, or why a restore cannot make a node of these files.
+    pub(in crate::jobs) fn etcd_manifest(&self) -> Result<&Path, String> {
+        let mut all = self.manifests();
+        all.retain(|path| Manifest::running(&self.document(path), "etcd").is_some());
+        let [path] = all[..] else {
+            return Err(format!(
+                "the node files have {} manifests of etcd, and not one",
+                all.len()
+            ));
+        };
+        let text = edited::lossy_text(self.get(path).unwrap_or_default()).to_string();
+        match Manifest::parse(text).and_then(|pod| pod.directory("--data-dir")) {
+            Ok(Some(_)) => Ok(path),
+            Ok(None) => Err(format!("{path:?} sets no --data-dir")),
+            Err(error) => Err(format!("{path:?}: {error}")),
+        }
     }
 
     /// The files without which the kubelet or the control plane does not start.

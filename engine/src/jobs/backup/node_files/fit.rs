@@ -91,9 +91,17 @@ impl Keys {
         revision: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
-        let view = input.view(revision, progress)?;
-        let authority = self.authority(input, &view)?;
-        Ok(authority.into_iter().chain(self.objects(input, &view, progress)?).collect())
+        self.compare_view(input, &input.view(revision, progress)?, progress)
+    }
+
+    pub fn compare_view(
+        &self,
+        input: &Input,
+        view: &View<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Finding>, Error> {
+        let authority = self.authority(input, view)?;
+        Ok(authority.into_iter().chain(self.objects(input, view, progress)?).collect())
     }
 
     fn authority(&self, input: &Input, view: &View<'_>) -> Result<Option<Finding>, Error> {
@@ -140,6 +148,7 @@ impl Keys {
             let record = view.get(key)?.map(|record| record.kv);
             records.extend(record.filter(|kv| {
                 start_of(input, form, kv.value).is_none_or(|it| Encrypted::parse(it).is_some())
+                    || self.refuses_plain(key)
             }));
         }
         let reasons =
@@ -172,7 +181,23 @@ impl Keys {
         Ok(findings.collect())
     }
 
+    /// Whether the API server reads the object at `key` only if it is encrypted.
+    fn refuses_plain(&self, key: &[u8]) -> bool {
+        self.encryption.as_ref().is_ok_and(|all| {
+            let object = ObjectKey::parse(&self.prefix, key).filter(|it| !it.is_internal());
+            object.is_some_and(|it| {
+                audit(Some(all), (it.group, it.resource), key, None).state == Some(State::Closed)
+            })
+        })
+    }
+
     fn unopened(&self, key: &[u8], value: &[u8]) -> Option<Unopened> {
+        if Encrypted::parse(value).is_none() && self.refuses_plain(key) {
+            return Some(Unopened::Closed(
+                "not encrypted, and the encryption configuration lacks the provider `identity`"
+                    .to_owned(),
+            ));
+        }
         let (object, value) = (ObjectKey::parse(&self.prefix, key)?, Encrypted::parse(value)?);
         let storage = match &self.encryption {
             Ok(all) => audit(Some(all), (object.group, object.resource), key, Some(&value)),
@@ -192,7 +217,7 @@ impl Keys {
     }
 }
 
-/// Why an encrypted object was not decrypted.
+/// Why an object was not read.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Unopened {
     Closed(String),

@@ -199,6 +199,12 @@ impl NodeFiles {
             Some((keys, input)) => keys.compare(input, None, progress)?,
             None => Vec::new(),
         };
+        if let Err(why) = self.etcd_manifest() {
+            let message = format!(
+                "the node files cannot bring this node back by themselves: {why}. Keep etcd's settings and certificates in another way"
+            );
+            findings.push(Finding::warning(Code::NodeFiles, Place::File, message));
+        }
         let expired = self.expired(SystemTime::now().into());
         if !expired.is_empty() {
             let message = format!("certificates of the node have expired: {}", expired.join(", "));

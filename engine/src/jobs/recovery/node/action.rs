@@ -41,6 +41,10 @@ pub enum Action {
     StartApiServer,
     /// Give the kubelet the other manifests.
     StartControllers,
+    /// Restart the kubelet and the containers of etcd's clients, so that they forget what they have cached. etcd keeps running.
+    RestartClients,
+    /// Wait until the whole control plane runs, and check that the API server is not ahead of etcd.
+    CheckControlPlane,
 }
 
 /// What an exchange is for.
@@ -75,20 +79,43 @@ pub enum Phase {
 
 const KUBELET: &str = "kubelet";
 
+/// All of a node that the order of its actions depends on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Layout {
+    /// The unit that runs etcd; `None` for a static pod.
+    pub unit: Option<String>,
+    /// Whether a kubelet runs etcd or its API server.
+    pub has_kubelet: bool,
+    /// Whether that kubelet has the manifest of an API server.
+    pub has_api_server: bool,
+    /// Whether it has that of any client of etcd.
+    pub has_clients: bool,
+    /// Whether the machine is yet to get the node files of a backup.
+    pub gets_files: bool,
+}
+
 impl Node {
     /// The units that a stop holds.
     pub fn units(&self) -> impl Iterator<Item = &str> {
         self.kubelet.iter().map(|_| KUBELET).chain(self.unit.as_deref())
     }
 
-    /// Stops etcd and the control plane.
-    ///
-    /// The kubelet comes first. One that has seen no API server since its start ignores a removed manifest, and on a full disk, one
-    /// that runs deletes the images of stopped Pods. Its restart also ends the back-off of a container that kept failing.
+    /// What runs on this node, as plain data.
+    pub fn layout(&self) -> Layout {
+        Layout {
+            unit: self.unit.clone(),
+            has_kubelet: self.kubelet.is_some(),
+            has_api_server: self.kubelet.iter().any(|it| it.api_server.is_some()),
+            has_clients: self.kubelet.iter().any(|it| !it.clients.is_empty()),
+            gets_files: self.files.is_some(),
+        }
+    }
+
+    /// As [`Layout::stop`].
     pub fn stop(&self) -> Vec<Action> {
-        let pods = [Action::Hold(KUBELET.to_owned()), Action::StopContainers];
-        let pods = pods.into_iter().filter(|_| self.kubelet.is_some());
-        pods.chain(self.unit.clone().map(Action::Hold)).collect()
+        self.layout().stop()
     }
 
     /// Starts etcd on the data that is in place, and then its clients. An etcd that `is_serving` is left alone.
@@ -96,10 +123,26 @@ impl Node {
         self.exchange(Goal::GivenData, Phase::Exchanged, is_serving)
     }
 
+    /// As [`Layout::exchange`].
+    pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
+        self.layout().exchange(goal, phase, is_serving)
+    }
+}
+
+impl Layout {
+    /// Stops etcd and the control plane.
+    ///
+    /// The kubelet comes first. One that has seen no API server since its start ignores a removed manifest, and on a full disk, one
+    /// that runs deletes the images of stopped Pods. Its restart also ends the back-off of a container that kept failing.
+    pub fn stop(&self) -> Vec<Action> {
+        let pods = [Action::Hold(KUBELET.to_owned()), Action::StopContainers];
+        let pods = pods.into_iter().filter(|_| self.has_kubelet);
+        pods.chain(self.unit.clone().map(Action::Hold)).collect()
+    }
+
     /// What remains of an exchange in `phase`. `is_serving` is whether etcd answers, and no unit is held.
     pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
         let mut actions = Vec::new();
-        let has_clients = self.kubelet.as_ref().is_some_and(|it| it.api_server.is_some());
         let restarts = phase < Phase::Exchanged || !is_serving;
         if restarts {
             // Somebody may have started something since the last run.
@@ -107,7 +150,7 @@ impl Node {
             match (phase, goal) {
                 (Phase::Planned, Goal::NewCluster) => {
                     actions.push(Action::Confirm);
-                    actions.extend(self.files.as_ref().map(|_| Action::PlaceFiles));
+                    actions.extend(self.gets_files.then_some(Action::PlaceFiles));
                 }
                 (Phase::Planned, Goal::Rejoin) => {
                     actions.extend([Action::RemoveMember, Action::AddLearner]);
@@ -116,19 +159,102 @@ impl Node {
             }
             actions.extend((phase <= Phase::SettingAside).then_some(Action::SetAside));
             actions.extend((phase <= Phase::MovingIn).then_some(Action::MoveIn));
-            actions.extend(self.kubelet.as_ref().map(|_| Action::WithholdPods));
-            actions.extend(self.units().map(|unit| Action::Start(unit.to_owned())));
+            if self.has_kubelet {
+                actions.extend([Action::WithholdPods, Action::Start(KUBELET.to_owned())]);
+            }
+            actions.extend(self.unit.clone().map(Action::Start));
         }
         actions.extend((goal == Goal::Rejoin).then_some(Action::Promote));
         actions.push(Action::CheckEtcd);
         actions.extend(self.unit.as_ref().map(|_| Action::StartDependents));
         // Beside a unit, the restored Lease may name this node while a controller of another one still leads.
-        let releases = restarts && has_clients && self.unit.is_none() && goal != Goal::Rejoin;
+        let releases =
+            restarts && self.has_api_server && self.unit.is_none() && goal != Goal::Rejoin;
         actions.extend(releases.then_some(Action::ReleaseLeases));
-        actions.extend(has_clients.then_some(Action::StartApiServer));
-        actions.extend(
-            self.kubelet.iter().find(|it| !it.clients.is_empty()).map(|_| Action::StartControllers),
-        );
+        actions.extend(self.has_api_server.then_some(Action::StartApiServer));
+        actions.extend(self.has_clients.then_some(Action::StartControllers));
         actions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_phase_has_the_rest_of_its_exchange() {
+        let unit = Layout { unit: Some("etcd".to_owned()), ..Layout::default() };
+        let pod = Layout {
+            has_kubelet: true,
+            has_api_server: true,
+            has_clients: true,
+            ..Layout::default()
+        };
+        let blank = Layout { gets_files: true, ..pod.clone() };
+        for (layout, goal, phase, is_serving, expected) in [
+            (
+                &unit,
+                Goal::NewCluster,
+                Phase::Planned,
+                true,
+                "Hold Confirm SetAside MoveIn Start CheckEtcd StartDependents",
+            ),
+            (
+                &unit,
+                Goal::GivenData,
+                Phase::SettingAside,
+                true,
+                "Hold SetAside MoveIn Start CheckEtcd StartDependents",
+            ),
+            (
+                &unit,
+                Goal::NewCluster,
+                Phase::MovingIn,
+                true,
+                "Hold MoveIn Start CheckEtcd StartDependents",
+            ),
+            (
+                &unit,
+                Goal::NewCluster,
+                Phase::Exchanged,
+                false,
+                "Hold Start CheckEtcd StartDependents",
+            ),
+            (
+                &unit,
+                Goal::Rejoin,
+                Phase::Planned,
+                false,
+                "Hold RemoveMember AddLearner SetAside MoveIn Start Promote CheckEtcd StartDependents",
+            ),
+            (
+                &pod,
+                Goal::NewCluster,
+                Phase::Exchanged,
+                true,
+                "CheckEtcd StartApiServer StartControllers",
+            ),
+            (
+                &pod,
+                Goal::Rejoin,
+                Phase::Exchanged,
+                false,
+                "Hold StopContainers WithholdPods Start Promote CheckEtcd StartApiServer StartControllers",
+            ),
+            (
+                &blank,
+                Goal::NewCluster,
+                Phase::Planned,
+                false,
+                "Hold StopContainers Confirm PlaceFiles SetAside MoveIn WithholdPods Start CheckEtcd ReleaseLeases StartApiServer StartControllers",
+            ),
+        ] {
+            let name =
+                |action: &Action| format!("{action:?}").split('(').next().unwrap().to_owned();
+            assert_eq!(
+                Vec::from_iter(layout.exchange(goal, phase, is_serving).iter().map(name)).join(" "),
+                expected
+            );
+        }
     }
 }

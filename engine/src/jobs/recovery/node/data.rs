@@ -3,11 +3,12 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{Node, settings::DEFAULT_PEER_URL};
+use super::{Node, settings::DEFAULT_PEER_URL, unasked::is_routine};
 use crate::{
     base::ids::{ClusterId, MemberId},
     base::{
@@ -33,7 +34,8 @@ use crate::{
 };
 
 /// A member that votes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Voter {
     /// Its id; settings have none.
@@ -67,7 +69,8 @@ impl Voter {
 }
 
 /// What the files of a node show.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Data {
     /// Whether there is a db.
@@ -139,11 +142,7 @@ impl Node {
         let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref())?;
         let identity = datadir::raft_identity(&files.wal_dir);
         let member = identity.map(|it| it.member);
-        let revision = self.glance(reading, |store| Ok(KeySpace::open(store)?.current_revision()));
-        let voters = self.glance(reading, |store| Ok(known_voters::in_db(store)?));
-        let voters = voters.filter(|all| !all.is_empty()).or_else(|| {
-            Some(known_voters::in_log(&self.reading(reading).raft_files(&files).ok()?))
-        });
+        let revision = revision_in(&files.db, reading);
         Ok(Data {
             has_db: datadir::is_there(&files.db)?,
             has_log: !files.segments.is_empty(),
@@ -151,26 +150,43 @@ impl Node {
             cluster: identity.map(|it| it.cluster),
             member,
             revision,
-            others: voters
-                .filter(|all| !all.is_empty())
-                .map(|all| self.others(Voter::all(all), member)),
+            others: self.voters(&files, reading).map(|all| self.others(all, member)),
         })
     }
 
-    /// Asks the db without its log. The answer counts only if no commit came between.
-    fn glance<T>(
+    /// The voters that the `files` of a member list.
+    pub(super) fn voters(&self, files: &MemberFiles, reading: &Options) -> Option<Vec<Voter>> {
+        let voters = glance(&files.db, reading, |store| Ok(known_voters::in_db(store)?));
+        let voters = voters
+            .filter(|all| !all.is_empty())
+            .or_else(|| Some(known_voters::in_log(&self.reading(reading).raft_files(files).ok()?)));
+        voters.filter(|all| !all.is_empty()).map(Voter::all)
+    }
+
+    /// The prefix of Kubernetes' keys, or else the usual one.
+    pub fn prefix(&self) -> &str {
+        self.kubernetes_prefix.as_deref().unwrap_or("/registry")
+    }
+
+    /// Asks the node's store, with its log unless etcd runs. The `question` also gets the last revision that is known to be committed,
+    /// if there are later ones.
+    pub(super) fn ask<T>(
         &self,
         reading: &Options,
-        question: impl Fn(&Store<'_>) -> Result<T, Error>,
+        progress: &dyn Progress,
+        question: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
     ) -> Option<T> {
-        const ATTEMPTS: usize = 10;
-        let attempts = std::iter::repeat_with(|| {
-            let source = Source::open(self.member_dir().join("snap/db"), reading.access).ok()?;
-            let db = Image::of_member(source.bytes()).db(Limits::default()).ok();
-            let answer = db.and_then(|db| question(&Store::new(db)).ok());
-            source.check().ok().map(|()| answer)
-        });
-        attempts.take(ATTEMPTS).flatten().next()?
+        if datadir::is_in_use(&self.member_dir()) {
+            return glance(&self.member_dir().join("snap/db"), reading, |store| {
+                question(store, None)
+            });
+        }
+        let question = |input: &Input| {
+            question(&Store::new(input.db()?), input.committed().revision_committed)
+        };
+        ask_about_few(&self.member_dir(), &self.reading(reading), progress, question, |_| false)
+            .ok()
+            .map(|asked| asked.answer)
     }
 
     /// Counts the node's writes after `revision`. Returns `None` if its files are damaged, or etcd changes them too fast.
@@ -180,16 +196,9 @@ impl Node {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<NewerWrites> {
-        let count = |store: &Store<'_>| newer_writes(store, revision, progress);
-        if datadir::is_in_use(&self.member_dir()) {
-            return self.glance(reading, count);
-        }
-        let question = |input: &Input| count(&Store::new(input.db()?));
-        let asked =
-            ask_about_few(&self.member_dir(), &self.reading(reading), progress, question, |_| {
-                false
-            });
-        asked.ok().map(|asked| asked.answer)
+        self.ask(reading, progress, |store, _| {
+            newer_writes(store, self.prefix(), revision, progress)
+        })
     }
 
     /// Checks a data dir that is to become this node's, and returns its cluster and its revision.
@@ -231,18 +240,38 @@ impl Node {
     }
 }
 
+/// Asks the db at `path` without its log. The answer counts only if no commit came between.
+fn glance<T>(
+    path: &Path,
+    reading: &Options,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Option<T> {
+    const ATTEMPTS: usize = 10;
+    // An answer that takes long never fits between two commits.
+    let end = Instant::now() + Duration::from_secs(2);
+    let attempts =
+        (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || Instant::now() < end).map(|_| {
+            let source = Source::open(path, reading.access).ok()?;
+            let db = Image::of_member(source.bytes()).db(Limits::default()).ok();
+            let answer = db.and_then(|db| question(&Store::new(db)).ok());
+            source.check().ok().map(|()| answer)
+        });
+    attempts.flatten().next()?
+}
+
+pub(super) fn revision_in(db: &Path, reading: &Options) -> Option<i64> {
+    glance(db, reading, |store| Ok(KeySpace::open(store)?.current_revision()))
+}
+
 fn newer_writes(
     store: &Store<'_>,
+    prefix: &str,
     after: i64,
     progress: &dyn Progress,
 ) -> Result<NewerWrites, Error> {
     const NAMED: usize = 20;
     let space = KeySpace::open(store)?;
     let (revision, mut writes, mut keys) = (space.current_revision(), 0, BTreeSet::new());
-    let is_routine = |key: &[u8]| {
-        let resource = key.split(|byte| *byte == b'/').nth(2);
-        matches!(resource, Some(b"leases" | b"masterleases" | b"events" | b"peerserverleases"))
-    };
     if after < revision {
         scan(
             &space,
@@ -253,7 +282,7 @@ fn newer_writes(
                 // The record of a raised revision has no key.
                 for key in written.into_iter().filter(|key| !key.is_empty()) {
                     writes += 1;
-                    keys.insert((is_routine(key), key));
+                    keys.insert((is_routine(prefix, key), key));
                 }
                 Ok::<(), Error>(())
             },

@@ -14,6 +14,7 @@ use crate::{
         backup::node_files::{Keys, NodeFiles},
         recovery::restore_nodes::{launcher::Launcher, refused},
     },
+    keyspace::mvcc::View,
 };
 
 impl Node {
@@ -23,18 +24,13 @@ impl Node {
     /// If not exactly one manifest runs etcd, its settings cannot be followed, or it names other directories.
     pub fn in_files(files: &Arc<NodeFiles>, allowed: &[PathBuf]) -> Result<Self, Error> {
         let text = |path: &Path| files.get(path).map(|bytes| edited::lossy_text(bytes).to_string());
-        let mut kubelet = Kubelet::configured(&text);
+        let mut kubelet = Kubelet::configured(&text, None);
         for path in files.manifests() {
             kubelet.add_text(path, &text(path).unwrap_or_default());
         }
-        let etcds = Vec::from_iter(kubelet.others.extract_if(.., |pod| pod.is_etcd));
-        let [pod] = etcds.as_slice() else {
-            let message =
-                format!("the node files have {} manifests of etcd, and not one", etcds.len());
-            return Err(refused(message).hint(Hint::FilesOnly));
-        };
-        let launcher = Launcher::of_pod(&pod.file, text(&pod.file).unwrap_or_default())?;
-        let mut node = Self::read(&pod.file, &launcher)?;
+        let file = files.etcd_manifest().map_err(|why| refused(why).hint(Hint::FilesOnly))?;
+        let launcher = Launcher::of_pod(file, text(file).unwrap_or_default())?;
+        let mut node = Self::read(file, &launcher)?;
         let is_allowed = |path: &Path| {
             !path.components().any(|part| part == Component::ParentDir)
                 && (path.starts_with("/var/lib/etcd")
@@ -45,21 +41,21 @@ impl Node {
             let message = "the node files put etcd's data here, outside /var/lib/etcd";
             return Err(refused(message).at(other).hint(Hint::AllowPath));
         }
-        kubelet.etcd = Some(pod.clone());
+        kubelet.etcd = kubelet.others.extract_if(.., |pod| pod.file == file).next();
         node.add_kubelet(kubelet);
         Ok(Self { files: Some(Arc::clone(files)), ..node })
     }
 
-    /// Compares the CA and the keys of the node's API server, if it has one, with `input` at `revision`.
+    /// Compares the CA and the keys of the node's API server, if it has one, with a `view` of `input`.
     pub(super) fn fit(
         &self,
         input: &Input,
-        revision: Option<i64>,
+        view: &View<'_>,
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
         let manifests = self.kubelet.iter().flat_map(|it| &it.clients).map(|pod| &pod.file);
         let keys =
             self.files.as_deref().map_or_else(|| Keys::on_machine(manifests), Keys::in_files);
-        keys.map_or(Ok(Vec::new()), |keys| keys.compare(input, revision, progress))
+        keys.map_or(Ok(Vec::new()), |keys| keys.compare_view(input, view, progress))
     }
 }

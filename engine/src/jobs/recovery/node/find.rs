@@ -1,8 +1,11 @@
 //! Finds the one etcd of this machine.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-use super::{Kubelet, Node, kubelet::CLIENTS};
+use super::{Kubelet, Managed, Node, kubelet::CLIENTS, managed, processes};
 use crate::{
     base::{
         edited::Wanted,
@@ -17,25 +20,6 @@ use crate::{
     kubernetes::manifest::Kind,
 };
 
-/// Distributions that write etcd's settings themselves: a path that only their nodes have, a word in their files, and their way.
-const MANAGED: [(&str, &str, &str); 3] = [
-    (
-        "/var/lib/rancher/k3s/server",
-        "k3s/server/db",
-        "k3s manages this etcd: use `k3s server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`",
-    ),
-    (
-        "/var/lib/rancher/rke2/server",
-        "rke2/server/db",
-        "RKE2 manages this etcd: use `rke2 server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`",
-    ),
-    (
-        "/etc/kubernetes/static-pod-resources",
-        "openshift-etcd",
-        "OpenShift manages this etcd: use `/usr/local/bin/cluster-restore.sh BACKUP-DIR`",
-    ),
-];
-
 /// Reads the settings of this machine's etcd. `manifest` or `unit` chooses among several. Both together name the env file or the
 /// configuration of a unit that starts etcd through another program.
 ///
@@ -49,8 +33,8 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
         (None, None) => only(&kubelet)?,
     };
     let text = small_text(&path, Wanted::Manifest)?;
-    if let Some((.., way)) = MANAGED.iter().find(|(_, word, _)| text.contains(word)) {
-        return Err(managed(way).at(&path));
+    if let Some(refusal) = managed::by_settings(&text) {
+        return Err(refusal.at(&path));
     }
     let launcher = Launcher::read(&path)?;
     let mut node = match &launcher {
@@ -67,10 +51,6 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
     Ok(node)
 }
 
-fn managed(way: &'static str) -> Error {
-    refused(way).hint(Hint::SnapshotForManager)
-}
-
 /// A start gives a manifest that somebody took away back to the kubelet. The same command must still find it.
 fn given(path: &Path, kubelet: &Kubelet) -> Result<PathBuf, Error> {
     let returned = kubelet.manifests.join(path.file_name().unwrap_or_default());
@@ -84,32 +64,87 @@ fn unit_file(name: &str) -> Result<PathBuf, Error> {
     found.ok_or_else(|| refused(format!("systemd has no unit {file:?} on this node")))
 }
 
+/// A unit that starts etcd.
+struct Candidate {
+    file: PathBuf,
+    is_running: bool,
+}
+
+impl Candidate {
+    fn all() -> Vec<Self> {
+        let starts_etcd = |line: &str| {
+            let command = line.split_once('=').filter(|(key, _)| key.trim() == "ExecStart");
+            let program = command.and_then(|(_, command)| command.split_whitespace().next());
+            program
+                .is_some_and(|it| it.trim_matches(['"', '\\']).rsplit('/').next() == Some("etcd"))
+        };
+        let running = Vec::from_iter(
+            processes::services("etcd").into_iter().filter_map(|process| process.unit),
+        );
+        let all = systemd::units(Path::new("/")).into_iter().filter_map(|(name, file)| {
+            let is_masked = systemd::target(&Path::new("/etc/systemd/system").join(&name))
+                .ends_with("dev/null");
+            let text = small_text(&file, Wanted::Named).unwrap_or_default();
+            let names_etcd = text.contains("etcd");
+            let is_running = names_etcd && running.iter().any(|unit| name == **unit);
+            let is_etcd = is_running
+                || name == "etcd.service"
+                || text.lines().any(starts_etcd)
+                || (names_etcd && Launcher::read(&file).is_ok());
+            (is_etcd && !is_masked).then_some(Self { file, is_running })
+        });
+        all.collect()
+    }
+
+    /// Whether it is only there because somebody has installed the package. Debian enables that, and it then finds its port taken.
+    fn is_idle(&self) -> bool {
+        let node =
+            Launcher::read(&self.file).and_then(|launcher| Node::read(&self.file, &launcher)).ok();
+        let is_enabled = systemd::is_enabled(self.file.file_name().unwrap_or_default());
+        !self.is_running
+            && !node.iter().any(|node| node.member_dir().exists() || node.staging_dir().exists())
+            && (!is_enabled
+                || node.is_some_and(|node| node.client_urls == ["http://localhost:2379"]))
+    }
+}
+
 fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
-    let starts_etcd = |line: &str| {
-        let command = line.split_once('=').filter(|(key, _)| key.trim() == "ExecStart");
-        let program = command.and_then(|(_, command)| command.split_whitespace().next());
-        program.is_some_and(|it| it.trim_matches(['"', '\\']).rsplit('/').next() == Some("etcd"))
-    };
-    let units = systemd::units(Path::new("/")).into_iter().filter(|(name, file)| {
-        let is_masked =
-            systemd::target(&Path::new("/etc/systemd/system").join(name)).ends_with("dev/null");
-        let text = small_text(file, Wanted::Named);
-        !is_masked && (name == "etcd.service" || text.is_ok_and(|it| it.lines().any(starts_etcd)))
-    });
     // Copies of one manifest are no choice: `in_kubelet` refuses them.
-    let mut names = std::collections::BTreeSet::new();
-    let pods = kubelet.others.iter().filter(|pod| pod.is_etcd && names.insert(pod.name.clone()));
-    let pods = pods.map(|pod| pod.file.clone());
-    match Vec::from_iter(pods.chain(units.map(|(_, file)| file))).as_slice() {
+    let mut names = BTreeSet::new();
+    let pods = kubelet.others.iter().filter(|pod| pod.is_etcd && names.insert(&pod.name));
+    let mut files = Vec::from_iter(pods.map(|pod| pod.file.clone()));
+    let is_named = |file: &Path| file.file_stem().is_some_and(|stem| stem == "etcd");
+    if let Some((file, why)) = kubelet
+        .unusable
+        .iter()
+        .find(|(file, _)| is_named(file))
+        .filter(|_| !files.iter().any(|it| is_named(it)))
+    {
+        return Err(refused(format!(
+            "the kubelet cannot read this manifest: {why}. Only a person can correct that"
+        ))
+        .at(file));
+    }
+    let (managed, mut units) = (managed::by_machine(), Candidate::all());
+    if !files.is_empty()
+        || managed.is_some()
+        || Path::new("/etc/kubernetes/pki/etcd/healthcheck-client.crt").exists()
+    {
+        units.retain(|unit| !unit.is_idle());
+    }
+    if files.is_empty() && Managed::find().is_some_and(|it| it.data_dir.exists()) {
+        units.clear();
+    }
+    files.extend(units.into_iter().map(|unit| unit.file));
+    match files.as_slice() {
         [only] => Ok(only.clone()),
-        [] => Err(match MANAGED.iter().find(|(path, ..)| Path::new(path).exists()) {
-            Some((.., way)) => managed(way),
-            None => refused(format!(
+        [] => Err(managed.unwrap_or_else(|| {
+            refused(format!(
                 "no static pod in {} and no systemd unit runs etcd on this node",
                 kubelet.manifests.display()
             ))
-            .hint(Hint::ManifestOrNodeFiles),
-        }),
+            .hint(Hint::ManifestOrNodeFiles)
+        })),
         several => Err(refused(format!(
             "this node has several etcds ({})",
             listed(several.iter().map(|file| file.display()), 5)

@@ -1,26 +1,24 @@
-//! Reads the settings of the kubelet, and its static pods.
+//! Reads the static pods of the kubelet.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
-
+use super::kubelet_settings::{self, KubeletStart, Read, Reserve, Settings};
 use crate::{
-    base::{edited::Wanted, staging::IoError},
-    error::Error,
-    jobs::{
-        reading::text::small_text,
-        recovery::restore_nodes::{ACTIVE, with_suffix},
+    base::{
+        edited::{self, Wanted},
+        staging::IoError,
     },
+    error::Error,
+    jobs::{reading::text::small_text, recovery::restore_nodes::with_suffix},
     kubernetes::{manifest::Manifest, yaml},
 };
 
 const API_SERVER: &str = "kube-apiserver";
 /// The programs that cache what etcd has. kubeadm names their pods and files after them.
 pub(super) const CLIENTS: [&str; 3] = [API_SERVER, "kube-controller-manager", "kube-scheduler"];
-const ROOT: &str = "/var/lib/kubelet";
 
 /// The kubelet of a node.
 #[derive(Clone, Debug)]
@@ -40,8 +38,11 @@ pub struct Kubelet {
     pub api_server: Option<ApiServer>,
     /// All its other static pods.
     pub(super) others: Vec<StaticPod>,
-    /// Its `evictionHard`.
-    pub(super) eviction: Value,
+    /// The files among its manifests that are no pods, and why.
+    pub unusable: Vec<(PathBuf, String)>,
+    /// How its next start will go.
+    pub start: KubeletStart,
+    pub(super) reserves: Option<[Reserve; 2]>,
 }
 
 /// A pod that the kubelet runs from a file.
@@ -54,6 +55,14 @@ pub struct StaticPod {
     pub name: String,
     /// Whether it runs the API server.
     pub is_api_server: bool,
+    /// The client of etcd that it runs, such as `kube-scheduler`.
+    pub program: Option<&'static str>,
+    /// `HOST:PORT` of that program.
+    pub address: Option<String>,
+    /// The files of the node without which that program does not start.
+    pub needed: Vec<PathBuf>,
+    /// The kubeconfig among them.
+    pub kubeconfig: Option<PathBuf>,
     /// Whether a container has the name or the program `etcd`.
     pub(super) is_etcd: bool,
 }
@@ -68,15 +77,21 @@ pub struct ApiServer {
     pub client: Option<(PathBuf, PathBuf)>,
     /// The keys of the leader Leases of the controller manager and the scheduler.
     pub leases: Vec<String>,
+    /// Its `--etcd-servers-overrides`, which send some resources to another etcd.
+    pub overrides: String,
+    pub(super) prefix: String,
     pub(super) etcd_servers: Vec<String>,
     pub(super) etcd_client: Option<(PathBuf, PathBuf)>,
     pub(super) certificate: Option<PathBuf>,
 }
 
 impl Kubelet {
-    /// Reads the files that kubeadm gives a kubelet. Without them, it has kubeadm's defaults and no pods.
+    /// Reads the kubelet of this machine. Without one, it has kubeadm's defaults and no pods.
     pub(super) fn read() -> Result<Self, Error> {
-        let mut kubelet = Self::configured(&|path| fs::read_to_string(path).ok());
+        let read =
+            |path: &Path| fs::read(path).ok().map(|bytes| edited::lossy_text(&bytes).to_string());
+        let (flags, start) = kubelet_settings::of_machine(&read);
+        let mut kubelet = Self { start, ..Self::configured(&read, flags) };
         for directory in [kubelet.manifests.clone(), kubelet.waiting.clone()] {
             for file in visible(&directory).map_err(IoError::at("list", &directory))? {
                 kubelet.add(&file)?;
@@ -86,30 +101,19 @@ impl Kubelet {
     }
 
     /// A kubelet without pods, whose files `read` gives.
-    pub(super) fn configured(read: &dyn Fn(&Path) -> Option<String>) -> Self {
-        let text = |file: &str| read(&Path::new(ROOT).join(file));
-        let document =
-            |file| text(file).and_then(|text| yaml::read(&text).ok()).unwrap_or_default();
-        let (config, flags) =
-            (document("config.yaml"), text("kubeadm-flags.env").unwrap_or_default());
-        let string = |value: &Value| value.as_str().filter(|it| !it.is_empty()).map(str::to_owned);
-        let mut flags = flags.split([' ', '"', '\n']);
-        let runtime = flags
-            .find_map(|word| word.strip_prefix("--container-runtime-endpoint=").map(str::to_owned))
-            .or_else(|| string(&config["containerRuntimeEndpoint"]))
-            .or_else(|| string(&document("/etc/crictl.yaml")["runtime-endpoint"]));
-        let runtime = runtime.as_deref().unwrap_or("/run/containerd/containerd.sock");
-        let manifests = string(&config["staticPodPath"]).unwrap_or_else(|| ACTIVE.to_owned());
-        let manifests: PathBuf = Path::new(ROOT).join(manifests).components().collect();
+    pub(super) fn configured(read: Read<'_>, flags: Option<Vec<String>>) -> Self {
+        let settings = Settings::new(read, flags);
         Self {
-            waiting: with_suffix(&manifests, "-waiting"),
-            manifests,
-            runtime: format!("unix://{}", runtime.trim_start_matches("unix://")),
+            waiting: with_suffix(&settings.manifests(), "-waiting"),
+            manifests: settings.manifests(),
+            runtime: settings.runtime(read),
             etcd: None,
             clients: Vec::new(),
             api_server: None,
             others: Vec::new(),
-            eviction: config["evictionHard"].clone(),
+            unusable: Vec::new(),
+            start: KubeletStart::default(),
+            reserves: settings.reserves(read),
         }
     }
 
@@ -124,19 +128,32 @@ impl Kubelet {
     }
 
     pub(super) fn add_text(&mut self, file: &Path, text: &str) {
-        let Some(pod) = yaml::read(text).ok().filter(|pod| pod["kind"] == "Pod") else {
-            return;
+        let pod = match yaml::read(text) {
+            Ok(pod) if pod["kind"] == "Pod" && pod["spec"]["containers"].is_array() => pod,
+            other => {
+                let why = other.map_or_else(
+                    |error| error.to_string(),
+                    |_| "it lacks `kind: Pod` or `spec.containers`".to_owned(),
+                );
+                return self.unusable.push((file.to_owned(), why));
+            }
         };
         let api_server = Manifest::running(&pod, API_SERVER).map(|it| ApiServer::of(&it));
+        let mut programs = CLIENTS.into_iter().zip(["6443", "10257", "10259"]);
+        let client = programs
+            .find_map(|(program, port)| Some((program, port, Manifest::running(&pod, program)?)));
         let found = StaticPod {
             file: file.to_owned(),
             name: pod["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
             is_api_server: api_server.is_some(),
+            program: client.as_ref().map(|(program, ..)| *program),
+            address: client.as_ref().map(|(_, port, manifest)| address(manifest, port)),
+            needed: client.iter().flat_map(|(.., manifest)| needed(manifest)).collect(),
+            kubeconfig: client.as_ref().and_then(|(.., manifest)| manifest.file("--kubeconfig")),
             is_etcd: Manifest::running(&pod, "etcd").is_some(),
         };
         self.api_server = self.api_server.take().or(api_server);
-        let is_client = CLIENTS.iter().any(|program| Manifest::running(&pod, program).is_some());
-        if is_client { &mut self.clients } else { &mut self.others }.push(found);
+        if client.is_some() { &mut self.clients } else { &mut self.others }.push(found);
     }
 
     /// If the runtime's static pod `running` belongs to the control plane, its name in the manifest. That may be gone: a kubelet can keep
@@ -155,19 +172,14 @@ impl Kubelet {
 impl ApiServer {
     fn of(manifest: &Manifest) -> Self {
         let setting = |flag| manifest.setting(flag).ok().flatten();
-        let bound = setting("--bind-address").filter(|host| !["0.0.0.0", "::"].contains(host));
-        let (host, port) =
-            (bound.unwrap_or("127.0.0.1"), setting("--secure-port").unwrap_or("6443"));
         let prefix = setting("--etcd-prefix").unwrap_or("registry").trim_matches('/');
         let pair = |certificate, key| manifest.file(certificate).zip(manifest.file(key));
         let leaders = CLIENTS.iter().filter(|name| **name != API_SERVER);
         let servers = setting("--etcd-servers").unwrap_or_default().split(',');
         Self {
-            address: if host.contains(':') {
-                format!("[{host}]:{port}")
-            } else {
-                format!("{host}:{port}")
-            },
+            address: address(manifest, "6443"),
+            overrides: setting("--etcd-servers-overrides").unwrap_or_default().to_owned(),
+            prefix: prefix.to_owned(),
             client: pair("--kubelet-client-certificate", "--kubelet-client-key"),
             leases: leaders.map(|name| format!("/{prefix}/leases/kube-system/{name}")).collect(),
             etcd_servers: servers.map(str::to_owned).collect(),
@@ -175,6 +187,26 @@ impl ApiServer {
             certificate: manifest.file("--tls-cert-file"),
         }
     }
+}
+
+fn address(manifest: &Manifest, usual_port: &str) -> String {
+    let setting = |flag| manifest.setting(flag).ok().flatten();
+    let host = setting("--bind-address")
+        .filter(|host| !["0.0.0.0", "::"].contains(host))
+        .unwrap_or("127.0.0.1");
+    let port = setting("--secure-port").unwrap_or(usual_port);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+fn needed(manifest: &Manifest) -> impl Iterator<Item = PathBuf> {
+    let is_read = |flag: &str| {
+        !flag.contains("log")
+            && ["file", "config", "-certificate", "-key"].iter().any(|end| flag.ends_with(end))
+    };
+    manifest
+        .paths()
+        .filter(move |(flag, _)| is_read(flag))
+        .filter_map(|(_, path)| manifest.on_node(path))
 }
 
 /// The files that a kubelet would read in `directory`, whatever their extensions are.

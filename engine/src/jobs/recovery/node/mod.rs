@@ -5,23 +5,40 @@
 //! program, opens no connection, and moves no file.
 
 mod action;
+mod content;
 mod data;
 mod files;
 mod find;
+mod going_back;
+mod history;
 mod joining;
 mod kubelet;
+mod kubelet_settings;
+mod managed;
+mod mark;
+mod old_dirs;
+mod processes;
 mod settings;
 mod space;
 mod stage;
+mod unasked;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 pub use self::{
-    action::{Action, Goal, Phase},
+    action::{Action, Goal, Layout, Phase},
+    content::content_of,
     data::{Data, NewerWrites, Voter},
     find::find,
+    going_back::{GoingBack, Objects},
+    history::{History, Write},
     joining::write_joining,
     kubelet::{ApiServer, Kubelet, StaticPod},
+    kubelet_settings::KubeletStart,
+    managed::Managed,
+    mark::Mark,
+    old_dirs::{Founding, OldDir},
+    processes::is_running,
     stage::{Order, Staged},
 };
 use crate::{
@@ -64,6 +81,12 @@ pub struct Node {
     pub release: Option<Server>,
     /// What the settings have that could not be followed.
     pub warnings: Vec<String>,
+    /// The prefix of Kubernetes' keys, if this etcd is the main store of an API server on this machine.
+    pub kubernetes_prefix: Option<String>,
+    /// The addresses on which etcd listens, and which the machine must therefore have.
+    pub addresses: Vec<IpAddr>,
+    /// All files with its settings.
+    pub settings_files: Vec<PathBuf>,
     /// The node files with these settings, if the machine is yet to get them.
     files: Option<Arc<NodeFiles>>,
 }

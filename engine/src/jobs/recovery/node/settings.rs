@@ -1,8 +1,8 @@
 //! Derives a node from the flags of its etcd, and checks that its directories can be exchanged.
 
-use std::{fs, path::Path};
+use std::{fs, net::SocketAddr, path::Path};
 
-use super::{Certificates, Kubelet, Node, Voter};
+use super::{Certificates, Kubelet, Node, Voter, processes};
 use crate::{
     base::staging::is_mount_point,
     error::Error,
@@ -50,7 +50,14 @@ impl Node {
             // A negative number turns the quota off.
             Ok(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
         };
+        let bound = format!("{listened},{}", or("--listen-peer-urls", "")?);
+        let addresses = bound
+            .split(',')
+            .filter_map(|url| Some(url.split('/').nth(2)?.parse::<SocketAddr>().ok()?.ip()));
         let mut node = Self {
+            kubernetes_prefix: None,
+            addresses: addresses.filter(|it| !it.is_loopback() && !it.is_unspecified()).collect(),
+            settings_files: vec![path.to_owned()],
             manifest: path.to_owned(),
             name: or("--name", "default")?,
             peer_urls: peer_urls.iter().map(ToString::to_string).collect(),
@@ -79,6 +86,7 @@ impl Node {
             }
             Launcher::Service(service, ..) => {
                 (node.user, node.program) = (service.user(), service.program());
+                node.settings_files = service.paths().map(Path::to_owned).collect();
                 node.warnings.clone_from(&service.doubts);
             }
         }
@@ -101,15 +109,34 @@ impl Node {
     /// Takes `kubelet`, unless it has nothing to do with this etcd.
     pub(super) fn add_kubelet(&mut self, kubelet: Kubelet) {
         let api_server = kubelet.api_server.as_ref();
-        let is_own = |url: &String| {
-            let plain =
-                |url: &str| url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:");
-            self.client_urls.iter().any(|own| plain(own) == plain(url))
+        let plain = |url: &str| url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:");
+        let is_own = |url: &str| self.client_urls.iter().any(|own| plain(own) == plain(url));
+        let of_pod = api_server.filter(|it| it.etcd_servers.iter().any(|url| is_own(url)));
+        let of_service = || {
+            let arguments = processes::services("kube-apiserver").pop()?.arguments;
+            let prefix = processes::value(&arguments, "--etcd-prefix").unwrap_or("registry");
+            processes::value(&arguments, "--etcd-servers")?
+                .split(',')
+                .any(is_own)
+                .then(|| prefix.trim_matches('/').to_owned())
         };
-        if kubelet.etcd.is_none()
-            && !api_server.is_some_and(|it| it.etcd_servers.iter().any(is_own))
-        {
+        // The manifest of kubeadm's API server may have been moved away.
+        let is_stacked = api_server.is_none()
+            && kubelet.etcd.iter().any(|pod| pod.name == "etcd")
+            && Path::new("/etc/kubernetes/pki/apiserver.crt").exists();
+        let prefix = of_pod
+            .map(|it| it.prefix.clone())
+            .or_else(of_service)
+            .or(is_stacked.then(|| "registry".to_owned()));
+        self.kubernetes_prefix = prefix.map(|prefix| format!("/{prefix}"));
+        if kubelet.etcd.is_none() && of_pod.is_none() {
             return;
+        }
+        if kubelet.reserves.is_none() {
+            self.warnings.push(
+                "the kubelet's settings were not found, so its reserve on the disk is not checked"
+                    .to_owned(),
+            );
         }
         let Certificates { clients, needed, .. } = &mut self.certificates;
         if let Some(api_server) = api_server {
@@ -118,11 +145,6 @@ impl Node {
             needed
                 .extend(api_server.etcd_client.iter().map(|(certificate, _)| certificate.clone()));
             needed.extend(api_server.certificate.clone());
-        } else if !kubelet.clients.is_empty() {
-            let directory = kubelet.manifests.display();
-            self.warnings.push(format!(
-                "{directory} has no manifest of the API server: put it back afterwards"
-            ));
         }
         self.kubelet = Some(kubelet);
     }

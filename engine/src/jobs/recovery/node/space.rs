@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::Node;
+use super::{Node, kubelet_settings::Reserve};
 use crate::{
     base::os::{self, MetadataExt as _},
     base::text::size,
@@ -11,14 +11,6 @@ use crate::{
     input::datadir::size_bytes,
     jobs::recovery::restore_nodes::refused,
 };
-
-/// The kubelet's signals of disk pressure, their default thresholds, and the directories whose disks they watch.
-const WATCHED: [(&str, &str, &str); 4] = [
-    ("nodefs.available", "10%", "/var/lib/kubelet"),
-    ("imagefs.available", "15%", "/var/lib/containerd"),
-    ("imagefs.available", "15%", "/var/lib/containers"),
-    ("imagefs.available", "15%", "/var/lib/docker"),
-];
 
 /// What one file system must have free.
 struct Need {
@@ -43,16 +35,12 @@ impl Node {
             let data = &mut need(&mut needs, &self.data_dir).for_etcd;
             *data = data.saturating_add(bytes).saturating_add(SEGMENT_BYTES + moved_log);
         }
-        for (signal, default, directory) in WATCHED {
-            let (Some(kubelet), Some(total)) = (&self.kubelet, os::total_bytes(directory.as_ref()))
-            else {
-                continue;
-            };
-            // Whoever sets one threshold turns the defaults of the others off.
-            let unset = if kubelet.eviction.is_object() { "0%" } else { default };
-            let threshold = kubelet.eviction[signal].as_str().unwrap_or(unset);
-            let reserve = (reserve(threshold, total), threshold.to_owned());
-            let known = &mut need(&mut needs, directory.as_ref()).for_kubelet;
+        for Reserve { directory, threshold } in
+            self.kubelet.iter().flat_map(|it| &it.reserves).flatten()
+        {
+            let Some(total) = os::total_bytes(directory) else { continue };
+            let reserve = (reserve(threshold, total), threshold.clone());
+            let known = &mut need(&mut needs, directory).for_kubelet;
             *known = reserve.max(known.clone());
         }
         needs.iter().try_for_each(Need::check)

@@ -7,18 +7,19 @@ use std::{
     time::SystemTime,
 };
 
-use super::{Node, Voter};
+use super::{GoingBack, Mark, Node, Objects, Voter};
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::os,
     base::progress::Progress,
-    base::{text::size, time::Time},
+    base::{ids::ClusterId, text::size, time::Time},
     error::{Cause, Error, ErrorKind, Hint},
     formats::wal::SEGMENT_BYTES,
     input::archive::{HEAD, is_database},
+    input::datadir::raft_identity,
     input::member::LogClaim,
     jobs::{
-        Words,
+        Input, Words,
         recovery::{
             doctor, known_voters,
             recover::{self, Found},
@@ -26,6 +27,7 @@ use crate::{
             restore_nodes::refused,
         },
     },
+    keyspace::schema::{MetaRecords, Store, servers::Server},
     recovery::restore::Target,
     recovery::start_command::fits_quota,
 };
@@ -43,6 +45,8 @@ pub struct Order {
     pub revision: Option<i64>,
     /// The highest revision that the node is known to have had before.
     pub earlier_revision: i64,
+    /// Whether the user has chosen an earlier state, or a part of one. The next data is then compared with the present one.
+    pub goes_back: bool,
 }
 
 /// The next data of a node, in [`Node::staging_dir`].
@@ -57,6 +61,24 @@ pub struct Staged {
     pub voters: Vec<Voter>,
     /// Where the node's CA and keys do not fit the data, as damage, or could not be checked, as warnings.
     pub fit: Vec<Finding>,
+    /// Its namespaces, Nodes and volumes.
+    pub landmarks: Objects,
+    /// When the cluster had this state, if the data shows it.
+    pub time: Option<Time>,
+    /// The oldest release of etcd among the members that wrote it.
+    pub release: Option<Server>,
+    /// With [`Order::goes_back`], unless the present data cannot be read.
+    pub going_back: Option<GoingBack>,
+}
+
+/// What [`Staged`] says about the state.
+#[derive(Default)]
+struct Survey {
+    fit: Vec<Finding>,
+    landmarks: Objects,
+    time: Option<Time>,
+    release: Option<Server>,
+    going_back: Option<GoingBack>,
 }
 
 impl Node {
@@ -70,7 +92,7 @@ impl Node {
         order: &Order,
         progress: &dyn Progress,
     ) -> Result<Staged, Error> {
-        let (mut voters, mut bump, mut fit) = (Vec::new(), 0, Ok(Vec::new()));
+        let (mut voters, mut bump, mut survey) = (Vec::new(), 0, Ok(Survey::default()));
         // Standard input can be read only once. A packed input may need room for a copy beside the db.
         let most_bytes = plain_bytes(path).or((path == Path::new("-")).then_some(0));
         let restored = self.stage(
@@ -79,7 +101,8 @@ impl Node {
             |options| {
                 restore::restore_adjusted(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
-                    fit = self.fit(input, plan.contents.revision, progress);
+                    survey = self.survey(input, plan.contents.revision, order, progress);
+                    plan.cluster.id = self.restored_id(order, progress);
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().0;
                     let highest =
@@ -89,7 +112,7 @@ impl Node {
                 })
             },
         )?;
-        Ok(Staged::new(restored, bump, Voter::all(voters), fit?))
+        Ok(Staged::new(restored, bump, Voter::all(voters), survey?))
     }
 
     /// Builds the best state of `paths`, and `with_own` of the node's own data too. Unlike [`recover::find`], it reads that while etcd
@@ -161,11 +184,69 @@ impl Node {
             .max(recovery.bump_revision);
         (order.restore.plan.bump_revision, order.restore.plan.contents.compact) = (bump, true);
         order.restore.reading = found.reading.clone();
+        let id = if order.goes_back {
+            self.restored_id(&order, progress)
+        } else {
+            let meta = MetaRecords::read(&Store::new(state.db()?))?.0;
+            let index = meta.consistent_index.unwrap_or_default();
+            let last = state
+                .raft_files()
+                .and_then(|raft| raft.as_log().entries.iter().rfind(|it| it.entry.index == index));
+            self.new_id(
+                Mark::Recovered { index, term: last.map(|it| it.entry.term).or(meta.term) },
+                found.cluster,
+            )
+        };
         let restored = self.stage(&order, recovery.db_bytes, |options| {
-            found.restore(options, Vec::new(), progress)
+            found.restore(options, Some(id), Vec::new(), progress)
         })?;
-        let fit = self.fit(state, order.restore.plan.contents.revision, progress)?;
-        Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), fit))
+        let survey = self.survey(state, order.restore.plan.contents.revision, &order, progress)?;
+        Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), survey))
+    }
+
+    fn restored_id(&self, order: &Order, progress: &dyn Progress) -> ClusterId {
+        let index = self.ask(&order.restore.reading, progress, |store, _| {
+            Ok(MetaRecords::read(store)?.0.consistent_index)
+        });
+        let index = index
+            .flatten()
+            .unwrap_or_else(|| self.history(&order.restore.reading, progress).committed.1);
+        self.new_id(Mark::Restored { index, time: now() }, None)
+    }
+
+    fn new_id(&self, mark: Mark, old: Option<ClusterId>) -> ClusterId {
+        let salt = now().nanos().unwrap_or_default().unsigned_abs() / 1000;
+        let is_taken = raft_identity(&self.log_dir())
+            .is_some_and(|present| present.cluster == mark.id(old, salt));
+        mark.id(old, salt + u64::from(is_taken))
+    }
+
+    fn survey(
+        &self,
+        input: &Input,
+        revision: Option<i64>,
+        order: &Order,
+        progress: &dyn Progress,
+    ) -> Result<Survey, Error> {
+        let view = input.view(revision, progress)?;
+        let saved = input
+            .manifest()
+            .filter(|it| it.facts.revision == view.revision())
+            .map(|it| it.facts.created);
+        Ok(Survey {
+            fit: self.fit(input, &view, progress)?,
+            landmarks: self.landmarks(&view),
+            time: self.last_heartbeat(input, &view).or(saved),
+            release: MetaRecords::read(&Store::new(input.db()?))?
+                .0
+                .cluster_version
+                .as_deref()
+                .and_then(Server::of_version),
+            going_back: order
+                .goes_back
+                .then(|| self.going_back(input, revision, &order.restore.reading, progress))
+                .flatten(),
+        })
     }
 
     /// Lets `write` create the data, once that is known to fit. The db is not expected to have more than `most_bytes`.
@@ -242,8 +323,18 @@ impl Node {
 }
 
 impl Staged {
-    fn new(restored: Restored, bump: u64, voters: Vec<Voter>, fit: Vec<Finding>) -> Self {
-        Self { revision: restored.revision.saturating_sub_unsigned(bump), restored, voters, fit }
+    fn new(restored: Restored, bump: u64, voters: Vec<Voter>, survey: Survey) -> Self {
+        let Survey { fit, landmarks, time, release, going_back } = survey;
+        Self {
+            revision: restored.revision.saturating_sub_unsigned(bump),
+            restored,
+            voters,
+            fit,
+            landmarks,
+            time,
+            release,
+            going_back,
+        }
     }
 }
 

@@ -75,7 +75,7 @@ pub struct Found {
     pub(super) voters: Vec<Member>,
     /// The paths that were read.
     sources: Vec<PathBuf>,
-    cluster: Option<ClusterId>,
+    pub(super) cluster: Option<ClusterId>,
     members: Vec<Member>,
     stored: Stored,
     /// A WAL dir that the caller gave.
@@ -252,7 +252,7 @@ impl Found {
         let mut options = self.restoring(cluster)?;
         options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
         (options.plan.initial_cluster, options.plan.target) = (initial_cluster, target);
-        self.restore(&options, changes, progress)
+        self.restore(&options, None, changes, progress)
     }
 
     /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each manifest.
@@ -268,7 +268,7 @@ impl Found {
     ) -> Result<RestoredNodes, Error> {
         let (options, changes) = self.node_options(cluster, manifests, progress)?;
         restore_nodes::restore_with(&self.sources(), &options, progress, |options| {
-            self.restore(options, changes, progress)
+            self.restore(options, None, changes, progress)
         })
     }
 
@@ -345,15 +345,17 @@ impl Found {
         self.sources.iter().map(PathBuf::as_path).collect()
     }
 
-    /// `changes` says how the members differ from the stored ones.
+    /// `id` replaces that of the token. `changes` says how the members differ from the stored ones.
     pub(super) fn restore(
         &self,
         options: &restore::Options,
+        id: Option<ClusterId>,
         changes: Vec<String>,
         progress: &dyn Progress,
     ) -> Result<Restored, Error> {
         let (state, recovery) = self.state()?;
-        let plan = restore_plan(&self.sources(), &options.plan, progress)?;
+        let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
+        plan.cluster.id = id.unwrap_or(plan.cluster.id);
         let known = restore::Known {
             verification: self.verification.as_ref(),
             members: Some(&self.members),

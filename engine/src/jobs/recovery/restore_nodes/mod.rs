@@ -5,7 +5,7 @@
 
 pub(crate) mod launcher;
 mod read;
-mod service;
+pub(super) mod service;
 mod steps;
 pub(super) mod systemd;
 

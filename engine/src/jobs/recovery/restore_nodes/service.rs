@@ -31,9 +31,9 @@ pub(super) fn read(
     let path = &std::path::absolute(path).map_err(IoError::at("find", path))?;
     if kind == Kind::Unit {
         let name = unit_name(path, site);
-        return Ok((read_unit(path, text, name.as_deref(), site)?, name));
+        return Ok((read_unit("etcd", path, text, name.as_deref(), site)?, name));
     }
-    let mut service = parse(kind, path, text, None)?;
+    let mut service = parse("etcd", kind, path, text, None)?;
     let Some((unit, whole)) = unit_of(path, site) else {
         let doubt = "the unit or script that starts etcd was not read, and may override this file";
         service.doubts.push(doubt.to_owned());
@@ -68,7 +68,8 @@ fn unit_of(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
     let units = systemd::units(in_tree.or(site.root())?).into_values();
     let mut found = units.filter_map(|unit| {
         let text = small_text(&unit, Wanted::Named).ok().filter(|text| text.contains("etcd"))?;
-        let service = read_unit(&unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
+        let service =
+            read_unit("etcd", &unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
         let reads_it = service.paths().any(|read| is_same(read, path));
         reads_it.then_some((unit, service))
     });
@@ -79,8 +80,23 @@ fn is_same(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok() == other.canonicalize().ok()
 }
 
-/// Reads a unit with its drop-ins.
+/// The unit of this machine that has the name of `program`, and starts it.
+pub(crate) fn of_program(program: &str) -> Option<Service> {
+    let path = systemd::units(Path::new("/"))
+        .remove(Path::new(&format!("{program}.service")).as_os_str())?;
+    read_unit(
+        program,
+        &path,
+        small_text(&path, Wanted::Named).ok()?,
+        Some(program),
+        &Site::of_node(),
+    )
+    .ok()
+}
+
+/// Reads a unit of `program` with its drop-ins.
 fn read_unit(
+    program: &str,
     path: &Path,
     mut text: String,
     name: Option<&str>,
@@ -102,7 +118,7 @@ fn read_unit(
             text += &format!("\n\n# From {drop_in:?}\n{more}");
         }
     }
-    let mut service = parse(Kind::Unit, path, text, name)?;
+    let mut service = parse(program, Kind::Unit, path, text, name)?;
     if root.is_none() || name.is_none() {
         service.doubts.push(format!(
             "drop-ins on the node were not read, only those in {}.d",
@@ -112,10 +128,21 @@ fn read_unit(
     Ok(service)
 }
 
-fn parse(kind: Kind, path: &Path, text: String, unit: Option<&str>) -> Result<Service, Error> {
+fn parse(
+    program: &str,
+    kind: Kind,
+    path: &Path,
+    text: String,
+    unit: Option<&str>,
+) -> Result<Service, Error> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let machine =
-        Machine { host: host.trim(), unit, root: systemd::root_of(path), read: &read_named };
+    let machine = Machine {
+        host: host.trim(),
+        program,
+        unit,
+        root: systemd::root_of(path),
+        read: &read_named,
+    };
     Service::parse(kind, path, text, &machine).map_err(|error| refused(error.to_string()))
 }
 

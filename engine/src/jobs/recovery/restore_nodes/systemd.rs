@@ -69,6 +69,12 @@ pub(super) fn drop_ins(
     Ok(by_name.into_values().filter(|path| path.is_file()).collect())
 }
 
+/// Whether a boot of this machine starts the unit in the file `name`.
+pub(crate) fn is_enabled(name: &std::ffi::OsStr) -> bool {
+    let wanting = SEARCHED.map(|searched| listed(&Path::new("/").join(searched), "wants"));
+    wanting.into_iter().flatten().flatten().any(|directory| directory.join(name).is_symlink())
+}
+
 /// What `path` links to, or itself.
 pub(crate) fn target(path: &Path) -> PathBuf {
     fs::read_link(path).unwrap_or_else(|_| path.to_owned())

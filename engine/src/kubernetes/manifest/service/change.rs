@@ -34,6 +34,9 @@ impl Service {
         flags: &[(&str, String)],
         base: &Path,
     ) -> Result<(Vec<Copied>, Vec<Change>), Error> {
+        if let Some(shell) = self.unit.as_ref().and_then(|unit| unit.shell.as_ref()) {
+            return Err(super::unit::other_program(shell));
+        }
         let suffix = |file: usize, kind: Kind| match self
             .files
             .iter()

@@ -25,6 +25,8 @@ use crate::kubernetes::yaml;
 /// What the settings need to know about their machine.
 pub(crate) struct Machine<'m> {
     pub host: &'m str,
+    /// The program that a unit must start.
+    pub program: &'m str,
     /// The name of the unit, if it is known.
     pub unit: Option<&'m str>,
     /// The root of the tree in which the unit is installed.
@@ -201,6 +203,14 @@ impl Service {
     /// The program that the unit starts.
     pub(crate) fn program(&self) -> Option<PathBuf> {
         self.unit.as_ref().map(|unit| unit.program.clone().into())
+    }
+
+    /// The flags that the unit passes, each as one word.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let flags = self.unit.iter().flat_map(|unit| &unit.flags);
+        flags
+            .map(|flag| format!("{}={}", flag.name, flag.value).trim_end_matches('=').to_owned())
+            .collect()
     }
 
     /// The user that etcd runs as, as `USER:GROUP`, or as `USER:` with the login group.

@@ -11,6 +11,8 @@ const EXPANDED: &str = "the variables that ExecStart expands";
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
     pub program: String,
+    /// The shell that starts the program. The flags then have no places that a copy could change.
+    pub shell: Option<String>,
     pub flags: Vec<Flag>,
     /// The place after the last word of the command.
     pub end: usize,
@@ -120,15 +122,16 @@ impl Service {
                 self.variables.remove(name);
             }
         }
-        let words = syntax::words(text, command.unwrap_or_default());
+        let mut words = syntax::words(text, command.unwrap_or_default());
+        if let Some(inner) = in_shell(&words, machine.program) {
+            unit.shell =
+                std::mem::replace(&mut words, inner).into_iter().next().map(|(shell, _)| shell);
+        }
         let program = words
             .first()
             .map_or("", |(word, _)| word.trim_start_matches(['-', '@', '+', '!', ':']));
-        if program.rsplit('/').next() != Some("etcd") {
-            let problem = format!(
-                "the unit starts {program:?} and not etcd itself: give the env file or the configuration of etcd"
-            );
-            return Err(Error::Service { problem });
+        if program.rsplit('/').next() != Some(machine.program) {
+            return Err(other_program(program));
         }
         program.clone_into(&mut unit.program);
         unit.end = words.last().map_or(0, |(_, place)| place.end);
@@ -169,6 +172,31 @@ impl Service {
             Ok(text + value + rest)
         })
     }
+}
+
+pub(super) fn other_program(program: &str) -> Error {
+    let problem = format!(
+        "the unit starts {program:?} and not etcd itself: give the env file or the configuration of etcd"
+    );
+    Error::Service { problem }
+}
+
+/// The command in `sh -c "NAME=VALUE program …"`, as Red Hat's unit has it, if the shell does nothing else.
+fn in_shell(
+    words: &[(String, Range<usize>)],
+    program: &str,
+) -> Option<Vec<(String, Range<usize>)>> {
+    let [(shell, _), (option, _), (script, _)] = words else { return None };
+    let is_prelude =
+        |word: &str| word == "exec" || (word.contains('=') && !word.starts_with("ETCD_"));
+    let inner = Vec::from_iter(
+        syntax::words(script, 0..script.len()).into_iter().skip_while(|(word, _)| is_prelude(word)),
+    );
+    let is_plain = matches!(shell.rsplit('/').next(), Some("sh" | "bash" | "dash"))
+        && option == "-c"
+        && !script.contains([';', '&', '|', '<', '>'])
+        && !inner.iter().any(|(word, _)| word.replace("${", "").contains(['$', '`']));
+    (is_plain && inner.first()?.0.rsplit('/').next() == Some(program)).then_some(inner)
 }
 
 /// Pairs each flag with its value. A flag without `=` is a switch, or the next word is its value.

@@ -53,7 +53,7 @@ impl Distribution {
         Self::at(path).filter(|_| path.starts_with('/') && path.ends_with("/server/db/etcd"))
     }
 
-    fn at(path: &str) -> Option<Self> {
+    pub(crate) fn at(path: &str) -> Option<Self> {
         let (data_dir, _) = path.rsplit_once(DB)?;
         let named = ALL.into_iter().find(|(name, _)| Path::new(data_dir).ends_with(name));
         let (program, unit) = named.unwrap_or(EITHER);
@@ -65,7 +65,7 @@ impl Distribution {
     }
 
     /// The step that makes the servers at `place` forget their members, so that they join the cluster again.
-    pub(super) fn rejoin(&self, place: &str) -> Step {
+    pub(crate) fn rejoin(&self, place: &str) -> Step {
         let Self { program, unit, data_dir } = self;
         let db = data_dir.as_ref().map_or_else(|| self.usual_dir(), shell::quote) + DB;
         let elsewhere =

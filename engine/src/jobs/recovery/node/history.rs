@@ -1,0 +1,168 @@
+//! The last writes of a node, which a caller can look for in a running cluster.
+
+use std::{
+    collections::HashSet,
+    hash::{DefaultHasher, Hasher as _},
+};
+
+use super::{
+    Node,
+    old_dirs::modified,
+    unasked::{is_routine, is_unasked},
+};
+use crate::{
+    base::{progress::Progress, time::Time},
+    error::Error,
+    formats::pb::{txnpb::Request, wire::EntryRef},
+    input::{datadir::MemberFiles, member::Options},
+    keyspace::mvcc::{KeySpace, Record},
+    keyspace::schema::{MetaRecords, Store},
+    recovery::ledger::log_entries::{LogEntries, request},
+};
+
+/// How many records and entries are read, and how many of their keys are kept.
+const READ: usize = 100_000;
+const KEPT: usize = 1000;
+
+/// The last write to one key.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Write {
+    /// The key, or the first one of a deleted range.
+    pub key: Vec<u8>,
+    /// The [`Write::sum`] of its value; `None` for a deletion.
+    pub value: Option<u64>,
+    /// Its revision, or 0 if it comes from the log.
+    pub revision: i64,
+    /// The term and the index of its entry, or zeros if it comes from the db.
+    pub entry: (u64, u64),
+    /// Whether the node knows that a majority has stored it.
+    pub is_committed: bool,
+    /// Whether it depends on a comparison that only the db could decide.
+    pub is_conditional: bool,
+    /// Whether Kubernetes writes that key into any empty store.
+    pub is_unasked: bool,
+}
+
+/// What the files of a node show of its history. The lists have the newest write first, and leave out heartbeats and events.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct History {
+    /// The last committed revision, if the db can be read.
+    pub revision: Option<i64>,
+    /// The writes in that db.
+    pub stored: Vec<Write>,
+    /// Its oldest record.
+    pub first: Option<Write>,
+    /// The requests in the log.
+    pub logged: Vec<Write>,
+    /// The term and the index of the last entry that is known to be committed.
+    pub committed: (u64, u64),
+    /// The index of the last entry that the db contains.
+    pub applied: u64,
+    /// When the log was last written.
+    pub modified: Option<Time>,
+}
+
+impl Write {
+    /// Stands for a value, within one process.
+    pub fn sum(value: &[u8]) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(value);
+        hasher.finish()
+    }
+}
+
+impl Node {
+    /// Reads what it can of the db and of the log.
+    pub fn history(&self, reading: &Options, progress: &dyn Progress) -> History {
+        let mut history = self
+            .ask(reading, progress, |store, committed| self.stored(store, committed))
+            .unwrap_or_default();
+        let Ok(files) = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()) else {
+            return history;
+        };
+        history.modified = modified(&files);
+        let Ok(raft) = reading.raft_files(&files) else { return history };
+        let log = LogEntries::of(raft.as_log(), false);
+        history.committed =
+            log.to(log.committed).last().map_or((0, 0), |last| (last.term, last.index));
+        history.logged = self.logged(&log);
+        history
+    }
+
+    pub(super) fn logged(&self, log: &LogEntries<'_>) -> Vec<Write> {
+        self.last_of_each(
+            log.entries
+                .iter()
+                .rev()
+                .take(READ)
+                .flat_map(|entry| requested(entry, entry.index <= log.committed)),
+        )
+    }
+
+    fn stored(&self, store: &Store<'_>, committed: Option<i64>) -> Result<History, Error> {
+        let space = KeySpace::open(store)?;
+        let revision = committed.unwrap_or(space.current_revision());
+        let write = |record: &Record<'_>| Write {
+            key: record.kv.key.to_vec(),
+            value: (!record.key.tombstone).then(|| Write::sum(record.kv.value)),
+            revision: record.key.revision.main,
+            is_committed: record.key.revision.main <= revision,
+            ..Write::default()
+        };
+        let items =
+            space.bucket().map(|bucket| bucket.last_items(READ)).transpose()?.unwrap_or_default();
+        let mut records = items.iter().map(Record::decode).collect::<Result<Vec<_>, _>>()?;
+        records.sort_by_key(|record| record.key.revision.main);
+        let first =
+            space.bucket().and_then(|bucket| Record::decode(&bucket.items().next()?.ok()?).ok());
+        Ok(History {
+            revision: Some(revision),
+            stored: self.last_of_each(records.iter().rev().map(write)),
+            first: first.as_ref().map(write).filter(|first| !first.key.is_empty()),
+            applied: MetaRecords::read(store)?.0.consistent_index.unwrap_or_default(),
+            ..History::default()
+        })
+    }
+
+    fn last_of_each(&self, writes: impl Iterator<Item = Write>) -> Vec<Write> {
+        let mut seen = HashSet::new();
+        let last = writes.filter(|it| {
+            !is_routine(self.prefix(), &it.key) && seen.insert((it.key.clone(), it.is_committed))
+        });
+        last.take(KEPT)
+            .map(|it| Write { is_unasked: is_unasked(self.prefix(), &it.key), ..it })
+            .collect()
+    }
+}
+
+/// The writes that `entry` asks for.
+fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
+    let Some(asked) = request(entry) else { return Vec::new() };
+    let write = |request: &Request, is_conditional| {
+        let (key, value) = match request {
+            Request::Put(put) => (&put.key, Some(Write::sum(&put.value))),
+            Request::DeleteRange(range) => (&range.key, None),
+            Request::Range(_) | Request::Txn(_) => return None,
+        };
+        Some(Write {
+            key: key.clone(),
+            value,
+            entry: (entry.term, entry.index),
+            is_committed,
+            is_conditional,
+            ..Write::default()
+        })
+    };
+    let plain = asked.put.map(Request::Put).or(asked.delete_range.map(Request::DeleteRange));
+    let txns = asked.txn.iter().flat_map(|txn| txn.iter());
+    let inner = txns.flat_map(|(.., txn)| {
+        txn.success.iter().chain(txn.failure.iter().filter(|_| !txn.compare.is_empty()))
+    });
+    plain
+        .iter()
+        .filter_map(|it| write(it, false))
+        .chain(inner.filter_map(|op| write(op.request.as_ref()?, true)))
+        .collect()
+}

@@ -1,0 +1,245 @@
+//! Combines the kubelet's flags, its configuration and the drop-ins of that, as the kubelet does.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::Value;
+
+use super::processes::{services, value};
+use crate::{
+    base::staging::parent,
+    jobs::recovery::restore_nodes::{ACTIVE, service},
+    kubernetes::yaml,
+};
+
+const ROOT: &str = "/var/lib/kubelet";
+
+/// Gives the text of a file of the node.
+pub(super) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
+
+/// What the next start of the kubelet will meet.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct KubeletStart {
+    /// Its program and flags, unless the running kubelet has shown that they work.
+    pub untried: Option<(PathBuf, Vec<String>)>,
+    /// Why it will fail, and what to do.
+    pub obstacle: Option<String>,
+}
+
+/// The free space below which the kubelet deletes images.
+#[derive(Clone, Debug)]
+pub(super) struct Reserve {
+    /// A directory on the disk that it watches.
+    pub directory: PathBuf,
+    pub threshold: String,
+}
+
+pub(super) struct Settings {
+    flags: Vec<String>,
+    file: PathBuf,
+    /// Or why the file cannot be used.
+    config: Result<Value, String>,
+    has_own_flags: bool,
+}
+
+/// The flags of this machine's kubelet, by its process or else by its unit, and how its next start will go.
+pub(super) fn of_machine(read: Read<'_>) -> (Option<Vec<String>>, KubeletStart) {
+    let running = services("kubelet").pop().map(|process| process.arguments);
+    let unit =
+        service::of_program("kubelet").and_then(|unit| Some((unit.program()?, unit.arguments())));
+    let next = unit.as_ref().map(|(_, flags)| flags.clone());
+    let start = KubeletStart {
+        obstacle: next.clone().and_then(|flags| Settings::new(read, Some(flags)).obstacle(read)),
+        untried: unit.filter(|_| next != running),
+    };
+    (running.or(next), start)
+}
+
+impl Settings {
+    /// Without `flags`, it assumes those that kubeadm gives a kubelet.
+    pub fn new(read: Read<'_>, flags: Option<Vec<String>>) -> Self {
+        let has_own_flags = flags.is_some();
+        let flags = flags.unwrap_or_else(|| {
+            let files = [
+                "/var/lib/kubelet/kubeadm-flags.env",
+                "/etc/default/kubelet",
+                "/etc/sysconfig/kubelet",
+            ];
+            let text = files.map(|file| read(file.as_ref()).unwrap_or_default()).join("\n");
+            let lines = text
+                .lines()
+                .filter(|line| !line.starts_with('#'))
+                .filter_map(|line| line.split_once('='));
+            lines.flat_map(|(_, words)| words.split([' ', '"'])).map(str::to_owned).collect()
+        });
+        let file =
+            value(&flags, "--config").map_or(Path::new(ROOT).join("config.yaml"), PathBuf::from);
+        let document = |file: &Path| {
+            yaml::read(&read(file).ok_or("it cannot be read")?).map_err(|error| error.to_string())
+        };
+        let mut config = document(&file);
+        let drop_ins =
+            value(&flags, "--config-dir").into_iter().flat_map(fs::read_dir).flatten().flatten();
+        let mut drop_ins = Vec::from_iter(
+            drop_ins
+                .map(|entry| entry.path())
+                .filter(|path| path.extension() == Some("conf".as_ref())),
+        );
+        drop_ins.sort();
+        if let Ok(config) = &mut config {
+            drop_ins.iter().flat_map(|file| document(file)).for_each(|more| merge(config, more));
+        }
+        Self { flags, file, config, has_own_flags }
+    }
+
+    fn field(&self, name: &str) -> &Value {
+        self.config.as_ref().map_or(&Value::Null, |config| &config[name])
+    }
+
+    fn text(&self, flag: &str, field: &str) -> Option<&str> {
+        value(&self.flags, flag).or(self.field(field).as_str()).filter(|it| !it.is_empty())
+    }
+
+    pub fn manifests(&self) -> PathBuf {
+        parent(&self.file)
+            .join(self.text("--pod-manifest-path", "staticPodPath").unwrap_or(ACTIVE))
+            .components()
+            .collect()
+    }
+
+    /// The socket of the container runtime, as a URL.
+    pub fn runtime(&self, read: Read<'_>) -> String {
+        let crictl = read("/etc/crictl.yaml".as_ref())
+            .and_then(|text| yaml::read(&text).ok())
+            .unwrap_or_default();
+        let named = self
+            .text("--container-runtime-endpoint", "containerRuntimeEndpoint")
+            .or(crictl["runtime-endpoint"].as_str());
+        format!(
+            "unix://{}",
+            named
+                .filter(|it| !it.is_empty())
+                .unwrap_or("/run/containerd/containerd.sock")
+                .trim_start_matches("unix://")
+        )
+    }
+
+    /// Returns `None` if nothing shows them.
+    pub fn reserves(&self, read: Read<'_>) -> Option<[Reserve; 2]> {
+        let by_flag = value(&self.flags, "--eviction-hard")
+            .map(|list| Value::from_iter(list.split(',').filter_map(|it| it.split_once('<'))));
+        let set = by_flag.as_ref().unwrap_or(self.field("evictionHard"));
+        // Whoever sets one threshold turns the defaults of the others off.
+        let has_defaults = !set.is_object()
+            || (by_flag.is_none() && self.field("mergeDefaultEvictionSettings") == true);
+        let reserve = |signal: &str, default, directory: &str| Reserve {
+            directory: directory.into(),
+            threshold: set[signal]
+                .as_str()
+                .unwrap_or(if has_defaults { default } else { "0%" })
+                .to_owned(),
+        };
+        (self.has_own_flags || self.config.is_ok()).then(|| {
+            [
+                reserve(
+                    "nodefs.available",
+                    "10%",
+                    value(&self.flags, "--root-dir").unwrap_or(ROOT),
+                ),
+                reserve("imagefs.available", "15%", &self.images(read)),
+            ]
+        })
+    }
+
+    /// Where the runtime keeps its images.
+    fn images(&self, read: Read<'_>) -> String {
+        let (file, key, usual) = match self.runtime(read) {
+            socket if socket.contains("crio") => {
+                ("/etc/containers/storage.conf", "graphroot", "/var/lib/containers")
+            }
+            socket if socket.contains("docker") => {
+                ("/etc/docker/daemon.json", "\"data-root\"", "/var/lib/docker")
+            }
+            _ => ("/etc/containerd/config.toml", "root", "/var/lib/containerd"),
+        };
+        let text = read(file.as_ref()).unwrap_or_default();
+        let named = text
+            .lines()
+            .filter_map(|line| line.split_once(['=', ':']))
+            .find(|(name, _)| name.trim() == key);
+        named
+            .and_then(|(_, path)| path.split(['"', '\'']).nth(1))
+            .filter(|path| path.starts_with('/'))
+            .unwrap_or(usual)
+            .to_owned()
+    }
+
+    fn obstacle(&self, read: Read<'_>) -> Option<String> {
+        if let (Some(file), Err(why)) = (value(&self.flags, "--config"), &self.config) {
+            return Some(format!("correct {file}: {why}"));
+        }
+        let allows_swap = value(&self.flags, "--fail-swap-on")
+            .map_or(self.field("failSwapOn") == false, |it| it.starts_with(['f', 'F', '0']));
+        let has_swap = read("/proc/swaps".as_ref()).is_some_and(|table| table.lines().count() > 1);
+        (has_swap && !allows_swap)
+            .then(|| "it refuses swap, which is on: run `swapoff -a`".to_owned())
+    }
+}
+
+fn merge(config: &mut Value, more: Value) {
+    match (config, more) {
+        (Value::Object(fields), Value::Object(more)) => {
+            more.into_iter()
+                .for_each(|(name, value)| merge(fields.entry(name).or_insert(Value::Null), value));
+        }
+        (_, Value::Null) => {}
+        (config, more) => *config = more,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserves_follow_the_flags_the_drop_ins_and_the_runtime() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("9.conf"), "evictionHard: {imagefs.available: 3%}").unwrap();
+        let read = |path: &Path| match path.to_str()? {
+            "/own.yaml" => Some("evictionHard: {nodefs.available: 2%}".to_owned()),
+            "/etc/containerd/config.toml" => Some("version = 2\nroot = '/images'".to_owned()),
+            _ => path.starts_with(&dir).then(|| fs::read_to_string(path).unwrap()),
+        };
+        for (flags, expected) in [
+            ("--root-dir /k", "/k 10%, /images 15%"),
+            ("--config=/own.yaml", "/var/lib/kubelet 2%, /images 0%"),
+            (
+                &format!("--config /own.yaml --config-dir={}", dir.path().display()),
+                "/var/lib/kubelet 2%, /images 3%",
+            ),
+            (
+                "--config=/own.yaml --eviction-hard=imagefs.available<1Gi",
+                "/var/lib/kubelet 0%, /images 1Gi",
+            ),
+            (
+                "--container-runtime-endpoint=/run/crio.sock",
+                "/var/lib/kubelet 10%, /var/lib/containers 15%",
+            ),
+        ] {
+            let reserves =
+                Settings::new(&read, Some(flags.split(' ').map(str::to_owned).collect()))
+                    .reserves(&read)
+                    .unwrap();
+            assert_eq!(
+                reserves
+                    .map(|it| format!("{} {}", it.directory.display(), it.threshold))
+                    .join(", "),
+                expected
+            );
+        }
+        assert!(Settings::new(&read, None).reserves(&read).is_none());
+    }
+}

@@ -1,0 +1,75 @@
+//! The distributions that write etcd's settings themselves.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use crate::{
+    error::{Error, Hint},
+    jobs::recovery::restore_nodes::refused,
+    kubernetes::yaml,
+    recovery::diagnose::cluster::{Distribution, Step},
+};
+
+const OPENSHIFT: &str =
+    "OpenShift manages this etcd: use `/usr/local/bin/cluster-restore.sh BACKUP-DIR`";
+const RANCHER: [&str; 2] = ["k3s", "rke2"];
+
+/// The server of k3s or RKE2 on this machine.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Managed {
+    /// `k3s` or `rke2`.
+    pub program: &'static str,
+    /// The unit that runs it.
+    pub unit: &'static str,
+    /// The data dir of its etcd, which may be gone.
+    pub data_dir: PathBuf,
+    /// How this server joins the others again.
+    pub rejoin: Step,
+}
+
+impl Managed {
+    /// Looks for the files of such a server.
+    pub fn find() -> Option<Self> {
+        RANCHER.into_iter().find_map(|program| {
+            let usual = format!("/var/lib/rancher/{program}");
+            let config = fs::read_to_string(format!("/etc/rancher/{program}/config.yaml"))
+                .unwrap_or_default();
+            let config = yaml::read(&config).unwrap_or_default();
+            let home = config["data-dir"].as_str().unwrap_or(&usual);
+            let data_dir = format!("{home}/server/db/etcd");
+            Path::new(home).join("server").exists().then_some(Self {
+                program,
+                unit: Distribution::at(&format!("{usual}/server/db"))?.unit,
+                rejoin: Distribution::at(&data_dir)?.rejoin("on this server"),
+                data_dir: data_dir.into(),
+            })
+        })
+    }
+}
+
+fn refusal(program: Option<&str>, is_openshift: bool) -> Option<Error> {
+    let reset = program.map(|it| format!("{it} manages this etcd: use `{it} server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`"));
+    Some(
+        refused(reset.or(is_openshift.then(|| OPENSHIFT.to_owned()))?)
+            .hint(Hint::SnapshotForManager),
+    )
+}
+
+/// The refusal of a machine that has the files of a distribution.
+pub(super) fn by_machine() -> Option<Error> {
+    refusal(
+        Managed::find().map(|it| it.program),
+        Path::new("/etc/kubernetes/static-pod-resources").exists(),
+    )
+}
+
+/// The refusal of settings that a distribution wrote.
+pub(super) fn by_settings(text: &str) -> Option<Error> {
+    refusal(
+        RANCHER.into_iter().find(|it| text.contains(&format!("{it}/server/db"))),
+        text.contains("openshift-etcd"),
+    )
+}

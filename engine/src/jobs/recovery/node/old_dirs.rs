@@ -1,0 +1,177 @@
+//! Finds the data that somebody has moved away, and recognises the cluster that etcd then founds by itself.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Node, Voter, data::revision_in, unasked::is_unasked};
+use crate::{
+    base::{ids::ClusterId, progress::Progress, staging::parent, time::Time},
+    formats::wal::LogEnd,
+    input::datadir::{self, MemberFiles},
+    input::member::Options,
+    keyspace::mvcc::{KeySpace, View},
+    recovery::ledger::log_entries::LogEntries,
+};
+
+/// A member dir of this node's member, outside its place.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OldDir {
+    /// Where it is.
+    pub path: PathBuf,
+    /// The cluster that its WAL names.
+    pub cluster: Option<ClusterId>,
+    /// The revision of its db, if that can be read.
+    pub revision: Option<i64>,
+    /// When it was last written, in Unix seconds.
+    pub modified: i64,
+    /// The other voters that it lists.
+    pub others: Vec<Voter>,
+    /// Whether it was moved while etcd ran, which still writes to it.
+    #[serde(default)]
+    pub is_running: bool,
+}
+
+/// A cluster that etcd has founded on an empty data dir, and whose log is still in its first segment.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Founding {
+    /// Whether it began in the last day, after another history that an [`OldDir`] holds.
+    pub follows_old_dir: bool,
+    /// Whether a client has written anything that Kubernetes does not write unasked.
+    pub is_used: bool,
+    /// Whether it lacks the configuration that `kubeadm init` stores.
+    pub lacks_kubeadm_config: bool,
+    /// The first keys of those clients.
+    pub keys: Vec<String>,
+}
+
+impl Node {
+    /// The old dirs in and beside the data dir that have the cluster of the newest, which comes first. What a command has set aside on
+    /// request is not among them.
+    pub fn old_dirs(&self, reading: &Options) -> Vec<OldDir> {
+        let name =
+            |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let is_alike =
+            |path: &Path| name(path).contains("etcd") || name(path).contains(&name(&self.data_dir));
+        let around = parent(&self.data_dir);
+        let mut places = [subfolders(&self.data_dir), subfolders(around)].concat();
+        // Debian has /var/lib/etcd/default, and people move /var/lib/etcd.
+        if is_alike(around) {
+            places.extend(subfolders(parent(around)).into_iter().filter(|it| is_alike(it)));
+        }
+        places.extend(Vec::from_iter(
+            places.iter().filter(|it| is_alike(it)).flat_map(|it| subfolders(it)),
+        ));
+        let own = self.member_dir().canonicalize().ok();
+        let is_set_aside =
+            |path: &Path| path.ancestors().take(2).any(|it| name(it).contains("etcdsnap-"));
+        let members = places.into_iter().flat_map(|place| [place.join("member"), place]);
+        let members = BTreeSet::from_iter(members.filter(|it| {
+            datadir::is_member(it) && it.canonicalize().ok() != own && !is_set_aside(it)
+        }));
+        let mut all =
+            Vec::from_iter(members.into_iter().filter_map(|path| self.old_dir(path, reading)));
+        all.sort_by_key(|it| (it.revision == Some(1), -it.modified));
+        let newest = all.first().and_then(|it| it.cluster);
+        all.retain(|it| it.cluster == newest);
+        all
+    }
+
+    fn old_dir(&self, path: PathBuf, reading: &Options) -> Option<OldDir> {
+        let files = MemberFiles::list(&path, None).ok()?;
+        let identity = datadir::raft_identity(&files.wal_dir);
+        let (member, voters) =
+            (identity.map(|it| it.member), self.voters(&files, reading).unwrap_or_default());
+        let owners = Vec::from_iter(
+            voters
+                .iter()
+                .filter(|it| !it.peer_urls.is_empty() && (member.is_none() || it.id == member))
+                .cloned(),
+        );
+        let is_own = match owners.len() {
+            0 => path.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy()),
+            count => self.others(owners, None).len() < count,
+        };
+        is_own.then(|| OldDir {
+            cluster: identity.map(|it| it.cluster),
+            revision: revision_in(&files.db, reading),
+            modified: modified(&files).map_or(0, Time::seconds),
+            others: self.others(voters, member),
+            is_running: datadir::is_running(&files) == Some(true),
+            path,
+        })
+    }
+
+    /// Describes the node's data if it is such a cluster. `old` are its [`Node::old_dirs`].
+    pub fn founding(
+        &self,
+        old: &[OldDir],
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Option<Founding> {
+        const NAMED: usize = 5;
+        const YOUNG_SECONDS: i64 = 24 * 3600;
+        let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
+        let [(_, segment)] = files.segments.as_slice() else { return None };
+        let raft = reading.raft_files(&files).ok()?;
+        let log = LogEntries::of(raft.as_log(), true);
+        if log.restored.is_some() || !log.has(1) || matches!(raft.as_log().end, LogEnd::Damaged(..))
+        {
+            return None;
+        }
+        let now = SystemTime::now();
+        let born =
+            Time::from(segment.metadata().and_then(|it| it.created()).unwrap_or(now)).seconds();
+        let is_earlier = |dir: &OldDir| {
+            let other = MemberFiles::list(&dir.path, None)
+                .ok()
+                .and_then(|files| reading.raft_files(&files).ok());
+            dir.modified <= born
+                && other.is_none_or(|it| {
+                    log.shared(&LogEntries::of(it.as_log(), true).entries).is_none()
+                })
+        };
+        let follows_old_dir =
+            Time::from(now).seconds() - born < YOUNG_SECONDS && old.first().is_some_and(is_earlier);
+        // The db may be one that etcd has created in place of a lost one.
+        let logged = self.logged(&log);
+        self.ask(reading, progress, |store, _| {
+            let view = View::at(&KeySpace::open(store)?, None, progress)?;
+            let put = logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
+            let all = BTreeSet::from_iter(view.keys(b"").iter().copied().chain(put));
+            let asked = all.iter().filter(|key| !is_unasked(self.prefix(), key));
+            let keys = Vec::from_iter(asked.take(NAMED).map(|key| key.escape_ascii().to_string()));
+            Ok(Founding {
+                follows_old_dir,
+                // Somebody may have deleted every key.
+                is_used: !keys.is_empty() || (view.keys(b"").is_empty() && view.revision() > 1),
+                lacks_kubeadm_config: !all.contains(
+                    format!("{}/configmaps/kube-system/kubeadm-config", self.prefix()).as_bytes(),
+                ),
+                keys,
+            })
+        })
+    }
+}
+
+/// When the log was last written, or else the db.
+pub(super) fn modified(files: &MemberFiles) -> Option<Time> {
+    let last = files.segments.last().map_or(&files.db, |(_, path)| path);
+    last.metadata().and_then(|it| it.modified()).ok().map(Time::from)
+}
+
+fn subfolders(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()))
+        .map(|entry| entry.path())
+        .collect()
+}
