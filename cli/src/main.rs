@@ -3,7 +3,6 @@
 //! This file parses the command line, sets up the process and exits. `args/` contains the flags, and `commands/` one
 //! file for each subcommand.
 
-mod again;
 mod args;
 mod commands;
 mod context;
@@ -15,11 +14,13 @@ mod live;
 #[cfg(feature = "live")]
 mod node;
 mod output;
+mod request;
 mod secret;
 #[cfg(feature = "serve")]
 mod serve;
 #[cfg(feature = "stores")]
 mod stores;
+mod suggest;
 mod task;
 #[cfg(feature = "grpc")]
 mod tls;
@@ -55,7 +56,7 @@ fn main() -> ExitCode {
             Err(error) => {
                 let code = exit::fail(&error, quiet);
                 exit::offer_explanation(quiet);
-                if let Some(line) = again::command(&error) {
+                if let Some(line) = suggest::command(&error) {
                     exit::say_whole(&format!("next: {}", output::for_terminal(line.as_bytes())));
                 }
                 code

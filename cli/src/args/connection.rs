@@ -77,6 +77,12 @@ impl FromArgMatches for Connection {
 }
 
 impl Connection {
+    /// Whether `flag` is one of these.
+    #[cfg(feature = "live")]
+    pub fn has_flag(flag: &str) -> bool {
+        VALUED.contains(&flag) || SWITCHES.contains(&flag)
+    }
+
     /// Whether a flag or a variable refers to a server.
     pub fn is_given(&self) -> bool {
         !self.given.is_empty() || self.has_endpoint()

@@ -42,7 +42,7 @@ pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]
 pub use node::{Rejoin, Start};
 pub use owner::owner;
-pub use parse::parse;
+pub use parse::{accepted_words, parse};
 pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Sides, Until, Which};
 pub use recover::Recover;
 #[cfg(feature = "serve")]

@@ -75,9 +75,12 @@ pub struct Rejoin {
     /// The node.
     #[command(flatten)]
     pub on: OnNode,
-    /// Go on although this node has a higher revision than the cluster.
+    /// Go on although this node has writes that the cluster lacks.
     #[arg(long)]
     pub accept_loss: bool,
+    /// Also remove this silent member, by name or id, whose machine is gone for good. Can be repeated.
+    #[arg(long, value_name = "MEMBER")]
+    pub replace: Vec<String>,
 }
 
 /// The flags with which `restore` and `recover` do the whole job.

@@ -1,6 +1,6 @@
 //! Parses the command line, and improves clap's help and its answer to an unknown or missing command.
 
-use std::env;
+use std::{env, ffi::OsString};
 
 use clap::{
     CommandFactory as _, Error, Parser as _,
@@ -74,6 +74,16 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
         }
         error
     })
+}
+
+/// The words of the process, in the spelling that [`parse`] accepts.
+pub fn accepted_words() -> Vec<OsString> {
+    let words = Vec::from_iter(env::args_os());
+    let is_foreign = Arguments::try_parse_from(&words).is_err();
+    is_foreign
+        .then(|| respelled(Arguments::command(), words.iter().cloned()))
+        .flatten()
+        .unwrap_or(words)
 }
 
 /// Whether the missing command is one below another, as in `etcdsnap kube`.

@@ -15,11 +15,11 @@ use serde::Serialize;
 
 use super::{Context, deletion};
 use crate::{
-    again::Next,
     args::{self, Format},
     exit::{Answer, Exit, say, say_error},
     input,
     output::{self, DRY_RUN, Table, shown_key},
+    suggest::Next,
 };
 
 #[derive(Serialize)]

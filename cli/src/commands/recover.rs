@@ -24,11 +24,11 @@ use super::{
     save,
 };
 use crate::{
-    again,
     args::{self, Format},
     exit::{Answer, Exit, say},
     input,
     output::{self, escape, finding_line, wrapped},
+    suggest,
 };
 
 /// The JSON of `restore` or `save`, with the state that was written.
@@ -200,12 +200,10 @@ impl Recovering<'_> {
             let planned = found.plan_nodes(cluster, manifests, &context.ui)?;
             // Each node derives the token from the state that it finds, so different states cannot join.
             let flags = [
-                "--manifest",
-                &nodes::manifest(&planned),
-                "--initial-cluster",
-                &planned.initial_cluster,
+                ("--manifest", &nodes::manifest(&planned)),
+                ("--initial-cluster", &planned.initial_cluster),
             ];
-            let command = again::on_node(&args.plan_from, &flags);
+            let command = suggest::on_node(&flags);
             return Ok(Answer::sound(match context.global.format {
                 Format::Json => {
                     output::json(&self.json(nodes::Planned { nodes: &planned, command: &command }))?
@@ -314,7 +312,7 @@ impl Recovering<'_> {
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
         text += &joined(self.recovery);
         for repair in &self.recovery.repairs {
-            text += &wrapped("repaired: ", &escape(&doctor::cause(repair).message));
+            text += &wrapped("repaired: ", &escape(&output::cause(repair).message));
         }
         for finding in &self.recovery.unsettled {
             text += &wrapped("not settled: ", &coded(finding));
@@ -342,7 +340,7 @@ impl Recovering<'_> {
             text += &wrapped("accounted for: ", &escape(&line.in_words()));
         }
         for finding in &self.warnings {
-            let cause = doctor::cause(finding);
+            let cause = output::cause(finding);
             text += &finding_line("", &format!("{}: {}", finding.severity, coded(&cause)));
         }
         text

@@ -49,7 +49,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Node(command) => node::run(context, connection, &command),
         #[cfg(feature = "live")]
         Command::Doctor(args) if args.evidence.paths.is_empty() => {
-            node::doctor(context, connection, &args)
+            node::doctor(context, connection, args)
         }
         #[cfg(feature = "live")]
         Command::Recover(args) if args.applying.apply => {

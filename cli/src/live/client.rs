@@ -66,6 +66,34 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// What a member means by an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denial {
+    /// It wants a user, or one with more rights.
+    NeedsUser,
+    /// It is a learner, which answers hardly anything.
+    Learner,
+    /// The alarm CORRUPT stops all requests.
+    Corrupt,
+    Compacted,
+}
+
+impl Denial {
+    /// Servers up to 3.5 send some of these with the code Unknown, so only the text tells.
+    pub(super) fn of(message: &str) -> Option<Self> {
+        let all = [
+            ("user name is empty", Self::NeedsUser),
+            ("user not found", Self::NeedsUser),
+            ("user name not found", Self::NeedsUser),
+            ("permission denied", Self::NeedsUser),
+            ("not supported for learner", Self::Learner),
+            ("corrupt cluster", Self::Corrupt),
+            ("has been compacted", Self::Compacted),
+        ];
+        all.into_iter().find(|(end, _)| message.ends_with(end)).map(|(_, denial)| denial)
+    }
+}
+
 /// The bytes in a `SnapshotResponse`. Unlike a `Vec`, they stay in the buffer of the connection.
 #[derive(Message)]
 struct Part {
@@ -122,7 +150,7 @@ impl Client {
     ) -> Result<Self> {
         if let Some((trust, name)) = tls {
             let name = ServerName::try_from(name.to_owned())?;
-            stream = Box::new(trust.connector()?.connect(name, stream).await?);
+            stream = Box::new(trust.connector("h2")?.connect(name, stream).await?);
         }
         let (requests, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -236,7 +264,11 @@ impl Client {
         answer.await?.ok_or_else(|| Status::internal("the answer is empty"))
     }
 
-    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<Streaming<A>, Status>
+    pub(super) async fn call<Q, A>(
+        &mut self,
+        path: &'static str,
+        request: Q,
+    ) -> Result<Streaming<A>, Status>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -286,11 +318,7 @@ fn failure(status: &Status) -> anyhow::Error {
 /// Converts a status. `needs` says which user may send the request.
 pub fn failure_of(status: &Status, needs: &str) -> anyhow::Error {
     let message = status.message();
-    // Servers up to 3.5 send these with the code Unknown.
-    if ["user name is empty", "user not found", "user name not found", "permission denied"]
-        .iter()
-        .any(|end| message.ends_with(end))
-    {
+    if Denial::of(message) == Some(Denial::NeedsUser) {
         return anyhow!("{message}; {needs}: name one with --user");
     }
     match status.code() {

@@ -1,17 +1,20 @@
 //! Blocking calls to the servers of a node, with the certificates of its settings unless the user gives others.
 
-use std::{path::PathBuf, time::Duration};
+use std::{fmt, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
-use etcdsnap_engine::jobs::node::{ApiServer, Certificates};
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use etcdsnap_engine::jobs::node::Certificates;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use prost::Message;
+use serde::{Deserialize, Serialize};
 use tokio::{net::TcpStream, runtime::Runtime, time::timeout};
 use tonic::{body::Body, codegen::http};
 
 use super::{
-    client::{ANSWER, Client, Failure, failure_of},
+    Credential,
+    client::{ANSWER, Client, Denial, Failure, failure_of},
     endpoint::{self, Endpoint},
     settings::Settings,
     trust::Trust,
@@ -33,6 +36,8 @@ pub struct Remote<'d> {
     client: Client,
     /// Why the user could not sign in. Restored data may have other passwords, and most questions need none.
     refusal: Option<String>,
+    /// The files that have worked, by the names of etcdctl's variables.
+    pub files: Vec<(&'static str, std::path::PathBuf)>,
 }
 
 /// What we know about the server at an address.
@@ -47,14 +52,32 @@ pub enum Whose {
 }
 
 /// Why a server gave no answer.
-pub enum Silence {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProbeError {
     /// Nothing listens.
     Closed,
     /// Something listens. etcd does so before it has a leader, and answers nothing.
     Listening,
     /// One side refuses the certificate of the other.
     Certificates(String),
+    /// It is a learner that tells nothing to those who have not signed in, and lets nobody sign in.
+    Learner,
 }
+
+/// Why a request failed.
+#[derive(Debug)]
+pub struct CallError {
+    pub denial: Option<Denial>,
+    message: String,
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for CallError {}
 
 impl Dialer {
     pub fn new(
@@ -74,6 +97,11 @@ impl Dialer {
         };
         dialer.endpoints.iter().try_for_each(|url| dialer.endpoint(url).map(drop))?;
         Ok(dialer)
+    }
+
+    /// Whether a flag or a variable names a user.
+    pub fn has_user(&self) -> bool {
+        self.given.user.is_some() || self.given.token.is_some()
     }
 
     fn endpoint(&self, url: &str) -> Result<Endpoint> {
@@ -101,9 +129,11 @@ impl Dialer {
     }
 
     /// Connects to a member at the first of its `urls` that works.
-    pub fn member(&self, urls: &[String], whose: Whose) -> Result<Remote<'_>, Silence> {
+    pub fn member(&self, urls: &[String], whose: Whose) -> Result<Remote<'_>, ProbeError> {
         let is_own = whose == Whose::Own;
-        let base = if whose == Whose::Guessed { self.anonymous(None) } else { self.given.clone() };
+        let mut base = if whose == Whose::Guessed { self.anonymous() } else { self.given.clone() };
+        // A busy member must not pass for one without a leader.
+        base.dial_timeout = base.dial_timeout.max(Duration::from_secs(5));
         let Certificates { authority, server, clients, .. } = &self.certificates;
         let ca = self.given.ca.as_ref().or(if is_own { server } else { authority }.as_ref());
         let clients = match (&self.given.client, clients.is_empty()) {
@@ -122,23 +152,23 @@ impl Dialer {
                     Err(error) if is_about_certificates(url, &settings, &error) => {
                         refusal.get_or_insert(format!("{url}: {error:#}"));
                     }
-                    Err(_) => return Err(Silence::Listening),
+                    Err(_) => return Err(ProbeError::Listening),
                 }
             }
         }
-        Err(refusal.map_or(Silence::Closed, Silence::Certificates))
+        Err(refusal.map_or(ProbeError::Closed, ProbeError::Certificates))
     }
 
     /// Connects to a unix socket, without the user's credentials.
     pub fn socket(&self, url: &str) -> Result<Remote<'_>> {
-        let settings = Settings { dial_timeout: ANSWER, ..self.anonymous(None) };
+        let settings = Settings { dial_timeout: ANSWER, ..self.anonymous() };
         let endpoint = Endpoint::parse(url, false)?;
         self.runtime.block_on(endpoint.dial())?;
         self.connect(&endpoint, &settings)
     }
 
-    fn anonymous(&self, client: Option<(PathBuf, PathBuf)>) -> Settings {
-        Settings { user: None, token: None, ca: None, client, ..self.given.clone() }
+    fn anonymous(&self) -> Settings {
+        Settings { user: None, token: None, ca: None, client: None, ..self.given.clone() }
     }
 
     fn connect(&self, endpoint: &Endpoint, settings: &Settings) -> Result<Remote<'_>> {
@@ -146,24 +176,37 @@ impl Dialer {
             self.runtime.block_on(Client::connect(endpoint, settings))?.with_long_answers();
         let refusal =
             self.runtime.block_on(client.sign_in(settings)).err().map(|it| it.to_string());
-        Ok(Remote { runtime: &self.runtime, client, refusal })
+        let (certificate, key) = settings.client.clone().unzip();
+        let authority =
+            self.given.ca.clone().or(self.certificates.authority.clone()).or(settings.ca.clone());
+        let files = [("CACERT", authority), ("CERT", certificate), ("KEY", key)]
+            .into_iter()
+            .filter_map(|(name, file)| Some((name, file?)));
+        Ok(Remote { runtime: &self.runtime, client, refusal, files: files.collect() })
     }
 
-    /// The HTTP status of an API server's `/readyz`. Like the kubelet's probe, this sends no secret and verifies no certificate.
-    pub fn readiness(&self, server: &ApiServer) -> Result<u16> {
-        let settings =
-            Settings { skips_verification: true, ..self.anonymous(server.client.clone()) };
-        self.within(ANSWER, async {
-            let stream = TcpStream::connect(&server.address).await?;
-            let stream = Trust::new(&settings)?
-                .connector()?
-                .connect("kubernetes".try_into()?, stream)
-                .await?;
-            let (mut requests, connection) =
-                http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    /// The status and the body of a page of the control plane. Like the kubelet's probe, this sends no secret and verifies no certificate.
+    pub fn get(
+        &self,
+        address: &str,
+        page: &str,
+        client: Option<&Credential>,
+    ) -> Result<(u16, String)> {
+        self.within(Duration::from_secs(8), async {
+            let stream = TcpStream::connect(address).await?;
+            let connector = Trust::blind(client.map(|it| it.0.clone())).connector("http/1.1")?;
+            let (mut requests, connection) = http1::handshake(TokioIo::new(
+                connector.connect("kubernetes".try_into()?, stream).await?,
+            ))
+            .await?;
             tokio::spawn(connection);
-            let request = http::Request::get(format!("https://{}/readyz", server.address));
-            Ok(requests.send_request(request.body(Body::empty())?).await?.status().as_u16())
+            let (head, body) = requests
+                .send_request(http::Request::get(page).header("host", address).body(Body::empty())?)
+                .await?
+                .into_parts();
+            let body =
+                Limited::new(body, 1 << 20).collect().await.map_err(|error| anyhow!(error))?;
+            Ok((head.status.as_u16(), String::from_utf8_lossy(&body.to_bytes()).into_owned()))
         })
     }
 
@@ -185,7 +228,7 @@ impl Remote<'_> {
     }
 
     /// Sends a request, and returns the first answer.
-    pub fn ask<Q, A>(&self, path: &'static str, request: Q) -> Result<A>
+    pub fn ask<Q, A>(&self, path: &'static str, request: Q) -> Result<A, CallError>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -193,7 +236,12 @@ impl Remote<'_> {
         self.ask_within(ANSWER, path, request)
     }
 
-    pub fn ask_within<Q, A>(&self, patience: Duration, path: &'static str, request: Q) -> Result<A>
+    pub fn ask_within<Q, A>(
+        &self,
+        patience: Duration,
+        path: &'static str,
+        request: Q,
+    ) -> Result<A, CallError>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -201,10 +249,35 @@ impl Remote<'_> {
         let answer = self.runtime.block_on(self.client.clone().ask_within(patience, path, request));
         answer.map_err(|status| {
             let error = failure_of(&status, "this needs a user with the role root");
-            match &self.refusal {
-                Some(refusal) => anyhow!("{error} ({refusal})"),
-                None => error,
-            }
+            let message = self
+                .refusal
+                .as_ref()
+                .map_or(error.to_string(), |refusal| format!("{error} ({refusal})"));
+            CallError { denial: Denial::of(status.message()), message }
         })
+    }
+
+    /// The first `count` answers of a stream, or those that come in time.
+    pub fn stream<Q, A>(
+        &self,
+        patience: Duration,
+        path: &'static str,
+        request: Q,
+        count: usize,
+    ) -> Vec<A>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut all = Vec::new();
+        let read = async {
+            let mut answers = self.client.clone().call(path, request).await.ok()?;
+            while all.len() < count {
+                all.push(answers.message().await.ok()??);
+            }
+            Some(())
+        };
+        let _is_late = self.runtime.block_on(async { timeout(patience, read).await });
+        all
     }
 }

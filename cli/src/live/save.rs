@@ -21,11 +21,11 @@ use super::{
     trust::Trust,
 };
 use crate::{
-    again::Next,
     args::{Connection, Format, Save},
     context::Context,
     exit::Answer,
     output::{self, DRY_RUN, escape},
+    suggest::Next,
 };
 
 const ATTEMPTS: u64 = 3;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::again::without_secrets;
+use crate::request::without_secrets;
 
 /// A distribution, its directory, and in it the CA and the beginning of the path of a client certificate.
 const KNOWN: [[&str; 4]; 5] = [

@@ -56,13 +56,25 @@ impl Trust {
         }))
     }
 
-    pub fn connector(self: &Arc<Self>) -> Result<TlsConnector> {
+    /// For a server of this machine, to which we send no secret.
+    pub fn blind(own: Option<Arc<CertifiedKey>>) -> Arc<Self> {
+        Arc::new(Self {
+            authorities: Vec::new(),
+            own,
+            presented: OnceLock::new(),
+            demanded: OnceLock::new(),
+            skips_verification: true,
+            algorithms: provider().signature_verification_algorithms,
+        })
+    }
+
+    pub fn connector(self: &Arc<Self>, protocol: &str) -> Result<TlsConnector> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(self.clone())
             .with_client_cert_resolver(self.clone());
-        config.alpn_protocols.push(b"h2".to_vec());
+        config.alpn_protocols.push(protocol.into());
         Ok(Arc::new(config).into())
     }
 }

@@ -1,4 +1,4 @@
-//! This machine with its etcd, and the checks that come before any change.
+//! This machine with its etcd.
 
 use std::{
     fs::File,
@@ -7,22 +7,26 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
+    Error, Hint,
+    ids::ClusterId,
     jobs::{
         doctor::Server,
         node::{self, Data, Node},
     },
-    member, shell,
+    member,
 };
 use rustix::fs::{FlockOperation, flock};
 
-use super::{owning, pods::Pods, systemd};
+use super::{observe::control_plane::moved, pods::Pods, systemd};
 use crate::{
     args::{self, Connection, Reading},
     context::Context,
     input,
-    live::{Dialer, Silence, Whose, outdated_file},
+    live::Dialer,
+    request::Request,
+    suggest::Next,
 };
 
 /// One lock for the machine, because two etcds share a kubelet. It is in memory, so a full disk does not matter.
@@ -35,8 +39,7 @@ pub struct Host<'c> {
     pub dialer: Dialer,
     /// How to read the node's own files.
     pub reading: member::Options,
-    /// The flags with which the user chose this etcd.
-    selector: Vec<String>,
+    pub request: Request,
     _lock: Option<File>,
 }
 
@@ -49,25 +52,16 @@ impl<'c> Host<'c> {
         changes: bool,
     ) -> Result<Self> {
         let lock = enter(changes)?;
-        let mut node = node::find(manifest, unit)?;
+        let mut node = node::find(manifest, unit).map_err(with_moved_manifest)?;
+        // The unit may start etcd through a script, and then was not read.
+        node.user = node.user.or_else(|| systemd::user(node.unit.as_ref()?));
         if let Some(user) = &node.user {
             let owner =
                 args::owner(user).map_err(|why| anyhow!("the unit cannot run etcd: {why}"))?;
             node.owner = Some(owner);
         }
         node.release = node.release.or_else(|| release(&node));
-        let manifest = manifest.map(std::path::absolute).transpose()?;
-        let flags = [
-            ("--manifest", manifest.map(|it| it.display().to_string())),
-            ("--unit", unit.map(str::to_owned)),
-        ];
-        let selector =
-            flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
-        Ok(Self {
-            selector: selector.flatten().collect(),
-            _lock: lock,
-            ..Self::of(context, connection, node, false)?
-        })
+        Ok(Self { _lock: lock, ..Self::of(context, connection, node, false)? })
     }
 
     /// The same for a `node` whose settings need not be on this machine yet.
@@ -83,7 +77,7 @@ impl<'c> Host<'c> {
             dialer: Dialer::new(context, connection, node.certificates.clone())?,
             reading: node.reading(&input::options(context, &Reading::default())?),
             node,
-            selector: Vec::new(),
+            request: Request::of_process().absolute()?,
         })
     }
 
@@ -93,14 +87,15 @@ impl<'c> Host<'c> {
             .is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockShared).is_err())
     }
 
-    /// The command of this program with `words`, for this etcd.
-    pub fn command<W: AsRef<str>>(&self, words: impl IntoIterator<Item = W>) -> String {
-        let words = words.into_iter().map(|word| word.as_ref().to_owned());
-        format!("etcdsnap {}", shell::line(words.chain(self.selector.clone())))
-    }
-
     pub fn data(&self) -> Result<Data> {
         Ok(self.node.data(&self.reading)?)
+    }
+
+    /// Checks the data dir of `--from`, and returns its cluster and its revision.
+    pub fn examine(&self, from: &Path) -> Result<(ClusterId, i64)> {
+        let mut reading = self.reading.clone();
+        reading.wal_dir = self.request.path("--from-wal");
+        Ok(self.node.examine(from, &reading, &self.context.ui)?)
     }
 
     pub(super) fn pods(&self) -> Result<Pods<'_>> {
@@ -112,56 +107,6 @@ impl<'c> Host<'c> {
         self.node.units().any(systemd::is_held)
     }
 
-    /// Checks that the data can move, and that etcd's user may get the directories.
-    pub fn require_exchangeable(&self) -> Result<()> {
-        self.node.require_exchangeable()?;
-        for directory in [&self.node.data_dir].into_iter().chain(&self.node.wal_dir) {
-            let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
-            owning::open(existing, self.node.owner)
-                .with_context(|| existing.display().to_string())?;
-        }
-        Ok(())
-    }
-
-    /// Checks that a stop and a start can work.
-    pub fn require_control(&self) -> Result<()> {
-        self.node.units().try_for_each(systemd::require)?;
-        self.require_runtime()
-    }
-
-    /// Checks that the container runtime answers, if the node needs one. It may have just been started.
-    pub fn require_runtime(&self) -> Result<()> {
-        let list = || {
-            self.pods()?.containers().context("the container runtime cannot list its containers")
-        };
-        self.node.kubelet.iter().try_for_each(|_| super::patiently(list, |_| true).map(drop))
-    }
-
-    /// Whether the node needs a kubelet that is known not to run.
-    pub fn lacks_kubelet(&self) -> bool {
-        self.node.kubelet.is_some() && systemd::has_ended("kubelet").unwrap_or(false)
-    }
-
-    /// Checks that this program will be able to ask etcd after its start.
-    pub fn require_certificates(&self) -> Result<()> {
-        if let Some(problem) = self.bad_certificate() {
-            bail!("{problem}: renew it first, on a kubeadm node with `kubeadm certs renew all`");
-        }
-        if let Err(Silence::Certificates(why)) =
-            self.dialer.member(&self.node.client_urls, Whose::Own)
-        {
-            bail!(
-                "{why}; give --cacert, --cert and --key that work, or --insecure-skip-tls-verify"
-            );
-        }
-        Ok(())
-    }
-
-    /// Describes the first certificate of the settings that is missing or not valid now.
-    pub fn bad_certificate(&self) -> Option<String> {
-        self.node.certificates.needed.iter().find_map(|file| outdated_file(file))
-    }
-
     /// The node in one line.
     pub fn describe(&self) -> String {
         let Node { name, manifest, data_dir, unit, .. } = &self.node;
@@ -171,6 +116,21 @@ impl<'c> Host<'c> {
         };
         format!("{name}, {runner}, data in {}", data_dir.display())
     }
+}
+
+/// The tutorials begin by moving the manifests away.
+fn with_moved_manifest(error: Error) -> anyhow::Error {
+    let Some(file) =
+        (error.next() == Some(Hint::ManifestOrNodeFiles)).then(|| moved("etcd.yaml")).flatten()
+    else {
+        return error.into();
+    };
+    let next = Request::of_process().without(&["--yes"]).with("--manifest", &file);
+    Next {
+        message: format!("{}, but {} may be its manifest", error.cause(), file.display()),
+        command: next.to_string(),
+    }
+    .into()
 }
 
 /// Checks for root. A command that `changes` the machine gets its lock.

@@ -3,7 +3,6 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,8 +13,8 @@ use etcdsnap_engine::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Host, files};
-use crate::again::Next;
+use super::{Observation, files};
+use crate::request::Request;
 
 pub(super) const DIRECTORY: &str = "/var/lib/etcdsnap";
 const VERSION: u32 = 1;
@@ -42,7 +41,7 @@ pub struct Journal {
     /// Whether the old db could not be read, so that no restore takes it.
     #[serde(default)]
     pub was_unreadable: bool,
-    /// What etcd must serve afterwards; `None` if that is not decided yet, or the exchange was given up.
+    /// What etcd must serve afterwards; `None` if that is not decided yet.
     pub cluster_id: Option<ClusterId>,
     pub revision: i64,
     /// The highest revision that this node is known to have had, in any cluster.
@@ -51,6 +50,22 @@ pub struct Journal {
     pub others: Vec<String>,
     /// What the next data lacks or may lack.
     pub losses: Vec<String>,
+    /// What each input held, as far as that can be told. Journals of 0.1.4 have only the paths.
+    #[serde(default)]
+    pub contents: Vec<Option<String>>,
+    /// The Nodes that the next data lacks.
+    #[serde(default)]
+    pub vanishing_nodes: Vec<String>,
+    /// Its phase is then `finished`, so that no release resumes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Ended>,
+}
+
+/// Where and why an exchange was left.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Ended {
+    pub phase: Phase,
+    pub why: String,
 }
 
 impl Journal {
@@ -73,57 +88,56 @@ impl Journal {
         Ok(Some(journal))
     }
 
-    /// Plans an exchange after the `last` one.
-    pub fn new(
-        host: &Host<'_>,
-        last: Option<&Self>,
-        goal: Goal,
-        request: Vec<String>,
-    ) -> Result<Self> {
-        last.map_or(Ok(()), |last| last.require_whole_data(host))?;
-        let planned = last.filter(|last| last.phase == Phase::Planned);
-        let earlier = last.map_or(0, |last| last.highest_revision.max(last.revision));
-        let data = host.data()?;
-        Ok(Self {
+    /// Plans an exchange.
+    pub fn new(seen: &Observation, goal: Goal, request: &Request) -> Self {
+        let (last, data) = (seen.journal.as_ref(), &seen.data);
+        let earlier = last.map(|last| last.highest_revision.max(last.revision));
+        let known = [
+            earlier,
+            data.revision,
+            seen.local.status().map(|it| it.revision),
+            seen.control_plane.revision,
+        ];
+        Self {
             version: VERSION,
-            request,
-            flags: Vec::new(),
+            request: request.identity(),
+            flags: request.repeated(),
             goal,
             phase: Phase::Planned,
-            began: Time::from(SystemTime::now()).whole().to_string(),
-            was_stopped: planned.map_or_else(|| host.is_held(), |last| last.was_stopped),
-            source: host.node.staging_dir(),
+            began: Time::from_seconds(seen.now).to_string(),
+            was_stopped: seen.is_held
+                && last.is_none_or(|last| last.phase != Phase::Planned || last.was_stopped),
+            source: seen.settings.staging_dir.clone(),
             source_wal: None,
-            aside: host.node.aside_dir(),
+            aside: seen.settings.aside_dir.clone(),
             was_unreadable: data.has_db && !data.is_running && data.revision.is_none(),
             cluster_id: None,
             revision: 0,
-            highest_revision: earlier.max(data.revision.unwrap_or_default()),
+            highest_revision: known
+                .into_iter()
+                .chain(seen.old_dirs.iter().map(|it| it.revision))
+                .flatten()
+                .max()
+                .unwrap_or_default(),
             others: Vec::new(),
             losses: Vec::new(),
-        })
-    }
-
-    /// Whether `request` began this exchange, and has more to do after moving data.
-    pub fn is_under_way(&self, request: &[String]) -> bool {
-        self.request == request && !matches!(self.phase, Phase::Planned | Phase::Finished)
-    }
-
-    /// Refuses any other work while the data is half exchanged.
-    pub fn require_whole_data(&self, host: &Host<'_>) -> Result<()> {
-        if matches!(self.phase, Phase::SettingAside | Phase::MovingIn) {
-            let message = format!(
-                "a command of {} has exchanged only half of the data: finish it first",
-                self.began
-            );
-            return Err(Next { message, command: self.command(host) }.into());
+            contents: seen.inputs.contents.clone(),
+            vanishing_nodes: Vec::new(),
+            ended: None,
         }
-        Ok(())
     }
 
-    /// The command that goes on with this exchange.
-    pub fn command(&self, host: &Host<'_>) -> String {
-        host.command(self.request.iter().chain(&self.flags))
+    pub fn is_half_moved(&self) -> bool {
+        matches!(self.phase, Phase::SettingAside | Phase::MovingIn)
+    }
+
+    /// The record of this exchange, once nobody goes on with it.
+    pub fn ended(&self, why: &str) -> Self {
+        Self {
+            ended: Some(Ended { phase: self.phase, why: why.to_owned() }),
+            phase: Phase::Finished,
+            ..self.clone()
+        }
     }
 
     /// Stores the journal durably in `phase`.
@@ -132,12 +146,14 @@ impl Journal {
         files::write(&path(node), &serde_json::to_vec_pretty(self)?, 0o600)
     }
 
-    /// Ends an exchange that has moved nothing.
-    pub fn give_up(&mut self, node: &Node) -> Result<()> {
-        (self.cluster_id, self.revision, self.request) = (None, 0, Vec::new());
-        // On a full disk, only this makes room for the journal.
-        files::discard_staged(node)?;
-        self.enter(node, Phase::Finished)
+    /// Stores a journal that has ended, with a copy that the next exchange does not replace.
+    pub fn keep_record(mut self, node: &Node) -> Result<()> {
+        self.enter(node, Phase::Finished)?;
+        let name = format!(
+            "ended-{}.json",
+            self.began.replace(|it: char| !it.is_ascii_alphanumeric(), "")
+        );
+        files::write(&Path::new(DIRECTORY).join(name), &serde_json::to_vec_pretty(&self)?, 0o600)
     }
 }
 

@@ -1,115 +1,153 @@
-//! Asks this node's etcd and the other members what they serve.
+//! Asks a member what it serves.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::{Data, Voter},
+    jobs::node::Objects,
     kube::Object,
     pb::{
         kvpb::{Compare, CompareTarget, DeleteRangeRequest, RangeRequest, TargetUnion},
         rpcpb::{
-            Member, MemberListResponse, Nothing, RangeResponse, ResponseHeader, StatusResponse,
-            TxnResponse, WatchAsk, WatchCreateRequest, WatchRequest, WatchResponse,
+            HashKvRequest, HashKvResponse, MemberListResponse, Nothing, RangeResponse,
+            ResponseHeader, StatusResponse, TxnResponse, WatchAsk, WatchCreateRequest,
+            WatchRequest, WatchResponse,
         },
         txnpb::{Request, Txn, TxnRequest},
         wire::KeyValueRef,
     },
 };
 
-use super::Host;
-use crate::live::{Remote, Silence, Whose};
+use super::{
+    Host,
+    observation::{Details, Listed, MemberStatus, Reply, host_of},
+};
+use crate::live::{CallError, Denial, ProbeError, Remote, Whose};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
+const PATIENCE: Duration = Duration::from_secs(4);
 
-/// What a member answers.
-pub struct Serving<'h> {
+/// A connection to a member, and its first answers.
+pub struct Member<'h> {
     pub remote: Remote<'h>,
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    pub revision: i64,
-    /// Whether a majority has just confirmed its leader.
-    pub has_leader: bool,
-    /// `None` if it tells this only to a user who signs in.
-    pub status: Option<StatusResponse>,
-    pub members: Option<Vec<Member>>,
+    pub status: MemberStatus,
 }
 
-impl<'h> Serving<'h> {
-    fn of(remote: Remote<'h>) -> Result<Self, Silence> {
+impl<'h> Member<'h> {
+    fn of(remote: Remote<'h>) -> Result<Self, ProbeError> {
         let read =
             RangeRequest { key: b"health".into(), count_only: true, ..RangeRequest::default() };
-        let read: Result<Nothing> = remote.ask_within(Duration::from_secs(4), RANGE, read);
+        let read = remote.ask_within(PATIENCE, RANGE, read).map_err(|error| error.denial);
         let status: Option<StatusResponse> =
             remote.ask("/etcdserverpb.Maintenance/Status", Nothing {}).ok();
-        let has_leader = match read.map_err(|error| error.to_string()) {
-            Ok(Nothing {}) => true,
-            Err(said) if said.contains("for learner") => {
-                status.as_ref().is_some_and(|it| it.leader != 0)
-            }
+        let has_leader = match read {
+            Err(Some(Denial::Learner)) => status.as_ref().ok_or(ProbeError::Learner)?.leader != 0,
             // A server asks the majority before it looks at the user or at an alarm.
-            Err(said) => said.contains("--user") || said.contains("corrupt cluster"),
+            Ok(Nothing {}) | Err(Some(_)) => true,
+            Err(None) => false,
         };
-        let header = status.as_ref().and_then(|it| it.header).or_else(|| refused_watch(&remote));
+        // With authentication on, later releases tell their status only to root. Their refusal of a watch has the same header.
+        let header = status
+            .as_ref()
+            .and_then(|it| it.header)
+            .or_else(|| watch(&remote, b"health", 1).pop()?.header);
         let ResponseHeader { cluster_id, member_id, revision, .. } =
-            header.ok_or(Silence::Listening)?;
-        let (cluster, member) = (ClusterId(cluster_id), MemberId(member_id));
-        let serving = Self { remote, cluster, member, revision, has_leader, status, members: None };
-        Ok(Self { members: serving.list().ok(), ..serving })
+            header.ok_or(ProbeError::Listening)?;
+        let status = MemberStatus {
+            url: remote.url().to_owned(),
+            cluster: ClusterId(cluster_id),
+            member: MemberId(member_id),
+            revision,
+            has_leader,
+            details: status.map(|it| details(it, member_id)),
+            members: None,
+            keys: None,
+            denial: None,
+            lacks_kubeadm_config: false,
+        };
+        let mut member = Self { remote, status };
+        member.status.members = member.list().ok();
+        Ok(member)
     }
 
-    /// The members at this moment.
-    pub fn list(&self) -> Result<Vec<Member>> {
-        let listed: MemberListResponse =
-            self.remote.ask("/etcdserverpb.Cluster/MemberList", Nothing {})?;
-        Ok(listed.members)
-    }
-
-    pub fn voters(&self) -> Option<Vec<Voter>> {
-        let voters = self.members.clone()?.into_iter().filter(|member| !member.is_learner);
-        Some(
-            voters
-                .map(|it| Voter::new(Some(MemberId(it.id)), it.name, it.peer_urls, it.client_urls))
-                .collect(),
-        )
-    }
-
-    /// Whether this cluster has that member. Ids alone do not tell: a first node that founds a cluster again gets its old ones.
-    pub fn counts(&self, cluster: Option<ClusterId>, member: Option<MemberId>) -> bool {
-        let lists = |all: &Vec<Member>| all.iter().any(|it| Some(MemberId(it.id)) == member);
-        cluster == Some(self.cluster) && self.members.as_ref().is_none_or(lists)
-    }
-
-    /// Whether both count each other.
-    pub fn is_with(&self, other: &Self) -> bool {
-        self.counts(Some(other.cluster), Some(other.member))
-            && other.counts(Some(self.cluster), Some(self.member))
-    }
-
-    pub fn keys(&self) -> Option<u64> {
+    /// Its status, with the answers that only a plan needs. Kubernetes' keys would begin with `prefix`.
+    pub(super) fn reply(&self, prefix: &str) -> Reply {
+        let mut status = self.status.clone();
         let all = RangeRequest {
             key: vec![0],
             range_end: vec![0],
             count_only: true,
-            serializable: true,
             ..RangeRequest::default()
         };
-        self.remote.ask(RANGE, all).ok().map(|answer: RangeResponse| answer.count.unsigned_abs())
+        status.keys = self.range(all).ok().map(|it| it.count.unsigned_abs());
+        status.lacks_kubeadm_config = self
+            .get(format!("{prefix}/configmaps/kube-system/kubeadm-config").as_bytes(), 0)
+            .is_ok_and(|it| it.kvs.is_empty());
+        if let Some(details) =
+            status.details.as_mut().filter(|it| it.has_no_space || !it.corrupt.is_empty())
+        {
+            let hashed =
+                self.remote.ask("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
+            details.hash = hashed.ok().map(|it: HashKvResponse| (it.compact_revision, it.hash));
+        }
+        Reply::Status(Box::new(status))
     }
 
-    /// Whether the server says that it has no such `key`.
-    pub fn lacks(&self, key: &str) -> bool {
-        self.get(key).is_ok_and(|found| found.kvs.is_empty())
+    /// Why this user may not change the members. Listing the users needs the same role, and changes nothing.
+    pub(super) fn denial(&self) -> Option<String> {
+        let error =
+            self.remote.ask::<_, Nothing>("/etcdserverpb.Auth/UserList", Nothing {}).err()?;
+        (error.denial == Some(Denial::NeedsUser)).then(|| error.to_string())
     }
 
-    fn get(&self, key: &str) -> Result<RangeResponse> {
-        self.remote.ask(RANGE, RangeRequest { key: key.into(), ..RangeRequest::default() })
+    /// The members at this moment.
+    pub fn list(&self) -> Result<Vec<Listed>> {
+        let listed: MemberListResponse =
+            self.remote.ask("/etcdserverpb.Cluster/MemberList", Nothing {})?;
+        let all = listed.members.into_iter().map(|it| Listed {
+            id: MemberId(it.id),
+            name: if it.name.is_empty() { MemberId(it.id).to_string() } else { it.name },
+            peer_urls: it.peer_urls,
+            client_urls: it.client_urls,
+            is_learner: it.is_learner,
+        });
+        Ok(all.collect())
+    }
+
+    /// The member has caught up with its leader at the first question, if it has one.
+    fn range(&self, request: RangeRequest) -> Result<RangeResponse, CallError> {
+        self.remote.ask(RANGE, RangeRequest { serializable: true, ..request })
+    }
+
+    pub(super) fn get(&self, key: &[u8], revision: i64) -> Result<RangeResponse, CallError> {
+        self.range(RangeRequest { key: key.into(), revision, ..RangeRequest::default() })
+    }
+
+    /// Whether a watch from the first revision begins, and shows nothing.
+    pub(super) fn never_had(&self, key: &[u8]) -> bool {
+        matches!(watch(&self.remote, key, 2).as_slice(), [only] if !only.canceled)
+    }
+
+    /// The Nodes and the volumes below `prefix`.
+    pub fn landmarks(&self, prefix: &str) -> Result<Objects> {
+        let mut objects = Objects::default();
+        for resource in ["minions", "persistentvolumes"] {
+            let [key, range_end] =
+                ['/', '0'].map(|end| format!("{prefix}/{resource}{end}").into_bytes());
+            for record in self
+                .range(RangeRequest { key, range_end, keys_only: true, ..RangeRequest::default() })?
+                .kvs
+            {
+                objects.add(prefix, KeyValueRef::decode(&record)?.key);
+            }
+        }
+        Ok(objects)
     }
 
     /// Deletes the leader Lease at `key` if a process of this machine holds it. Returns whether it did.
     pub(super) fn release_lease(&self, key: &str) -> Result<bool> {
-        let found = self.get(key)?;
+        let found = self.get(key.as_bytes(), 0)?;
         let Some(stored) = found.kvs.first() else { return Ok(false) };
         let stored = KeyValueRef::decode(stored)?;
         let lease = Object::decode(stored.value).context("its holder cannot be read")?;
@@ -133,72 +171,49 @@ impl<'h> Serving<'h> {
         });
         let txn =
             Txn { compare: vec![unchanged], success: vec![delete.into()], failure: Vec::new() };
-        self.remote
-            .ask("/etcdserverpb.KV/Txn", TxnRequest::from(txn))
-            .map(|answer: TxnResponse| answer.succeeded)
+        let answer: TxnResponse = self.remote.ask("/etcdserverpb.KV/Txn", TxnRequest::from(txn))?;
+        Ok(answer.succeeded)
     }
 }
 
-/// With authentication on, later releases tell their status only to root. Their refusal of a watch has the same header.
-fn refused_watch(remote: &Remote<'_>) -> Option<ResponseHeader> {
-    let create = WatchCreateRequest { key: b"health".into(), ..WatchCreateRequest::default() };
-    let answer: WatchResponse = remote
-        .ask("/etcdserverpb.Watch/Watch", WatchRequest { ask: Some(WatchAsk::Create(create)) })
-        .ok()?;
-    answer.header
+fn watch(remote: &Remote<'_>, key: &[u8], answers: usize) -> Vec<WatchResponse> {
+    let create =
+        WatchCreateRequest { key: key.into(), start_revision: 1, ..WatchCreateRequest::default() };
+    remote.stream(
+        PATIENCE,
+        "/etcdserverpb.Watch/Watch",
+        WatchRequest { ask: Some(WatchAsk::Create(create)) },
+        answers,
+    )
+}
+
+fn details(status: StatusResponse, member: u64) -> Details {
+    // An alarm reads `memberID:4711 alarm:CORRUPT`.
+    let named = |alarm: &String| {
+        MemberId(alarm.trim_matches(|it: char| !it.is_ascii_digit()).parse().unwrap_or_default())
+    };
+    Details {
+        version: status.version,
+        db_bytes: status.db_size.unsigned_abs(),
+        used_bytes: status.db_size_in_use.unsigned_abs(),
+        is_leader: status.leader == member,
+        is_learner: status.is_learner,
+        position: (status.raft_term, status.raft_index),
+        has_no_space: status.errors.iter().any(|it| it.contains("NOSPACE")),
+        corrupt: status.errors.iter().filter(|it| it.contains("CORRUPT")).map(named).collect(),
+        hash: None,
+    }
 }
 
 impl Host<'_> {
     /// Asks this node's etcd.
-    pub fn own(&self) -> Result<Serving<'_>, Silence> {
-        Serving::of(self.dialer.member(&self.node.client_urls, Whose::Own)?)
+    pub fn local_member(&self) -> Result<Member<'_>, ProbeError> {
+        self.member(&self.node.client_urls, Whose::Own)
     }
 
-    /// Asks another member.
-    pub fn other(&self, url: &str) -> Result<Serving<'_>, Silence> {
-        Serving::of(self.dialer.member(&[url.to_owned()], Whose::Named)?)
-    }
-
-    /// Asks a server that may be a stranger's, without signing in.
-    pub fn guessed(&self, url: &str) -> Result<Serving<'_>, Silence> {
-        Serving::of(self.dialer.member(&[url.to_owned()], Whose::Guessed)?)
-    }
-
-    /// Whether etcd answers, and nothing keeps it or the kubelet from starting.
-    pub fn is_serving(&self) -> bool {
-        !self.is_held() && !self.lacks_kubelet() && self.own().is_ok()
-    }
-
-    /// The other voters by the node's `own` server, its `data` and its settings. Only these may be asked.
-    pub fn other_voters(&self, data: &Data, own: Option<&Serving<'_>>) -> Vec<Voter> {
-        let known =
-            [own.and_then(Serving::voters), data.others.clone(), Some(self.node.listed.clone())];
-        self.node.others(
-            known.into_iter().flatten().flatten().collect(),
-            own.map(|it| it.member).or(data.member),
-        )
-    }
-
-    /// The value of `--endpoints`, without this node's etcd.
-    pub fn named_others(&self) -> Vec<String> {
-        let named = self.dialer.endpoints.iter();
-        named.filter(|url| !self.dialer.is_among(url, &self.node.client_urls)).cloned().collect()
-    }
-
-    /// The client URLs of `voters`. Settings have none, so a member is taken to listen as this node does.
-    pub fn client_urls(&self, voters: &[Voter]) -> Vec<String> {
-        let of_voter = |voter: &Voter| {
-            let mut urls = voter.client_urls.clone();
-            // Some members advertise localhost.
-            urls.retain(|url| !self.node.client_urls.contains(url));
-            if urls.is_empty() {
-                urls.extend(
-                    voter.peer_urls.iter().filter_map(|url| self.client_url_at(host_of(url)?)),
-                );
-            }
-            urls
-        };
-        BTreeSet::from_iter(voters.iter().flat_map(of_voter)).into_iter().collect()
+    /// Asks a member at the first of its `urls` that works.
+    pub(super) fn member(&self, urls: &[String], whose: Whose) -> Result<Member<'_>, ProbeError> {
+        Member::of(self.dialer.member(urls, whose)?)
     }
 
     /// The client URL at which other nodes reach this one.
@@ -213,14 +228,4 @@ impl Host<'_> {
         let url = own.replacen(&format!("//{}:", host_of(own)?), &format!("//{host}:"), 1);
         (!self.node.client_urls.contains(&url)).then_some(url)
     }
-
-    /// The members at `urls` that have a leader.
-    pub fn led(&self, urls: &[String]) -> Vec<Serving<'_>> {
-        urls.iter().filter_map(|url| self.other(url).ok()).filter(|it| it.has_leader).collect()
-    }
-}
-
-/// The host in a URL, with the brackets of an IPv6 address.
-pub fn host_of(url: &str) -> Option<&str> {
-    Some(url.split_once("://")?.1.rsplit_once(':')?.0)
 }

@@ -1,17 +1,25 @@
-//! Executes the engine's actions on this machine. No other module changes a data dir, or talks to systemd and the kubelet.
+//! Observes this machine's etcd, decides what to do with it, and does that. No other module changes a data dir, or talks to systemd and
+//! the kubelet.
 //!
-//! Start at [`Host`] and [`Run`]. `journal` lets a run go on after a crash, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
+//! [`observe`](fn@observe) turns a [`Host`] into an [`Observation`], which is plain data. [`plan`](mod@plan) decides on that alone, and [`Run`] executes its actions.
+//! `journal` lets a run go on after a crash, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
 //! start things, without a shell. `members` asks etcd, `membership` changes its members, and `waiting` tells a slow start from a failed one.
 
+mod answer;
 mod console;
+mod failure;
 mod files;
 mod host;
 mod journal;
 mod members;
 mod membership;
+pub mod observation;
+mod observe;
 mod owning;
 mod placing;
+pub mod plan;
 mod pods;
+mod requests;
 mod run;
 mod systemd;
 mod waiting;
@@ -20,7 +28,8 @@ pub use console::Console;
 pub use files::{Staging, fingerprint};
 pub use host::Host;
 pub use journal::Journal;
-pub use members::{Serving, host_of};
+pub use observation::Observation;
+pub use observe::{Diagnosis, observe};
 pub use placing::place_only;
 pub use run::Run;
-pub use waiting::{patiently, reason};
+pub use waiting::retry;

@@ -15,6 +15,7 @@ use etcdsnap_engine::{
     jobs::node::{Kubelet, StaticPod},
     pb::rpcpb::Nothing,
     staging::parent,
+    time::Time,
 };
 use prost::Message;
 
@@ -58,6 +59,16 @@ pub struct Container {
     state: i32,
     #[prost(int64, tag = "7")]
     created_at: i64,
+}
+
+impl Container {
+    pub fn runs(&self) -> bool {
+        self.state == RUNNING
+    }
+
+    pub fn created(&self) -> Time {
+        Time::from_nanos(self.created_at)
+    }
 }
 
 /// The request for a stop, and without a timeout that for a status.
@@ -117,15 +128,15 @@ impl<'h> Pods<'h> {
         Ok(named.collect())
     }
 
-    /// Stops them, etcd last, and returns the names of the pods that ran.
-    pub fn stop(&self) -> Result<BTreeSet<&'h str>> {
+    /// Stops etcd's clients, and `with_etcd` then that too. Returns the names of the pods that ran.
+    pub fn stop(&self, with_etcd: bool) -> Result<BTreeSet<&'h str>> {
         const ROUNDS: usize = 10;
         let is_etcd = |name: &str| self.kubelet.etcd.as_ref().is_some_and(|pod| pod.name == name);
         let mut stopped = BTreeSet::new();
         // The runtime may still finish a start that the kubelet had asked for.
         for _ in 0..ROUNDS {
             let mut running = self.containers()?;
-            running.retain(|(_, container)| container.state == RUNNING);
+            running.retain(|(name, container)| container.runs() && (with_etcd || !is_etcd(name)));
             if running.is_empty() {
                 return Ok(stopped);
             }
@@ -171,10 +182,14 @@ impl<'h> Pods<'h> {
         if message.is_empty() {
             read.context(log_path)?;
         }
-        // Each line begins with a time, a stream and a tag.
+        // Each line begins with a time, a stream and a tag. Docker writes JSON instead.
         let end = String::from_utf8_lossy(&end);
-        let lines = end.lines().filter_map(|line| line.splitn(4, ' ').nth(3));
-        Ok(Vec::from_iter(lines.chain(message.lines())).join("\n"))
+        let lines =
+            end.lines().filter_map(|line| match serde_json::from_str::<serde_json::Value>(line) {
+                Ok(fields) => fields["log"].as_str().map(|it| it.trim_end().to_owned()),
+                Err(_) => line.splitn(4, ' ').nth(3).map(str::to_owned),
+            });
+        Ok(Vec::from_iter(lines.chain(message.lines().map(str::to_owned))).join("\n"))
     }
 }
 

@@ -1,134 +1,89 @@
-//! Shows a list of actions, executes it, and answers.
+//! Shows the actions of a plan, and executes them. It decides nothing.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
-    jobs::node::{Action, Goal, Kubelet, NewerWrites, Phase},
-    jobs::node_files::{Placement, Step},
+    jobs::node::{Action, Goal, GoingBack, Kubelet, NewerWrites, Phase},
+    jobs::node_files::Placement,
     progress::Progress as _,
 };
-use serde::Serialize;
 
-use super::{Console, Host, Journal, files, placing, pods, systemd};
+use super::{Console, Host, failure, files, placing, plan::Plan, pods, systemd};
 use crate::{
-    again::Next,
     exit::{self, Answer, Exit},
-    output::{for_terminal, wrapped},
+    suggest::Next,
 };
-
-/// Does [`Action::Confirm`], and returns its line.
-type Confirm<'c> = &'c mut dyn FnMut(&mut Journal) -> Result<String>;
 
 /// One command's work on a node.
 pub struct Run<'h> {
-    host: &'h Host<'h>,
-    console: Console<'h>,
-    actions: Vec<Action>,
-    /// `None` for a plain stop or start.
-    journal: Option<Journal>,
-    is_resumed: bool,
-    placement: Option<&'h Placement<'h>>,
+    pub(super) host: &'h Host<'h>,
+    pub(super) console: Console<'h>,
+    pub plan: Plan,
+    /// The actions that start the node again if it fails before it has changed anything.
+    pub undo: Vec<Action>,
+    /// The files for [`Action::PlaceFiles`].
+    pub placement: Option<&'h Placement<'h>>,
     /// For the JSON of the answer.
     pub newer_writes: Option<NewerWrites>,
+    pub going_back: Option<GoingBack>,
+    /// How many actions are done.
+    done: usize,
     /// The containers from before the start, whose ends say nothing about it.
     old_containers: Vec<String>,
     /// What etcd has answered with a leader.
-    served: Option<(ClusterId, i64)>,
+    pub(super) served: Option<(ClusterId, i64)>,
     /// Why a plain stop does not last.
     failed_hold: Option<anyhow::Error>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Json<'j> {
-    dry_run: bool,
-    resumed: bool,
-    name: &'j str,
-    data_dir: &'j Path,
-    actions: &'j [Action],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    node_files: Option<&'j [Step]>,
-    serving: bool,
-    cluster_id: Option<ClusterId>,
-    revision: Option<i64>,
-    newer_writes: Option<&'j NewerWrites>,
-    losses: &'j [String],
-    set_aside: Option<&'j Path>,
-    back_command: Option<&'j str>,
-}
-
 impl<'h> Run<'h> {
-    /// A stop or a start.
-    pub fn plain(host: &'h Host<'h>, console: Console<'h>, actions: Vec<Action>) -> Self {
+    pub fn new(host: &'h Host<'h>, console: Console<'h>, mut plan: Plan) -> Self {
+        plan.warnings.extend(host.node.warnings.iter().cloned());
         Self {
             host,
             console,
-            actions,
-            journal: None,
-            is_resumed: false,
+            plan,
+            undo: Vec::new(),
             placement: None,
             newer_writes: None,
+            going_back: None,
+            done: 0,
             old_containers: Vec::new(),
             served: None,
             failed_hold: None,
         }
     }
 
-    pub fn exchange(host: &'h Host<'h>, console: Console<'h>, journal: Journal) -> Self {
-        let is_serving = journal.phase >= Phase::Exchanged && host.is_serving();
-        let actions = host.node.exchange(journal.goal, journal.phase, is_serving);
-        Self { journal: Some(journal), ..Self::plain(host, console, actions) }
-    }
-
-    /// The rest of an exchange that an earlier command began.
-    pub fn resumed(host: &'h Host<'h>, console: Console<'h>, journal: Journal) -> Self {
-        let what = match journal.phase >= Phase::Exchanged {
-            true => "has put the new data in place. That stays, with all writes since",
-            false => "has written the new data. No input is read again",
-        };
-        console.say("resuming: ", &format!("the command of {} {what}", journal.began));
-        Self { is_resumed: true, ..Self::exchange(host, console, journal) }
-    }
-
-    /// Gives it the files for [`Action::PlaceFiles`], unless an earlier command has written them.
-    pub fn placing(self, placement: Option<&'h Placement<'h>>) -> Self {
-        Self { placement: placement.filter(|_| self.actions.contains(&Action::PlaceFiles)), ..self }
-    }
-
-    /// Shows the actions, and asks.
-    pub fn agreed(mut self) -> Result<Self> {
-        self.host.node.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
+    /// Shows the plan, and asks.
+    pub fn ask(&self) -> Result<()> {
+        self.plan.notes.iter().for_each(|(lead, note)| self.console.say(lead, note));
+        self.plan.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
         self.placement.inspect(|it| placing::show(self.console, it));
         self.console.say("plan:", "");
-        for (number, action) in (1..).zip(&self.actions) {
-            self.console.say(&format!("{number:3}. "), &self.intent(action));
+        for (number, action) in (1..).zip(&self.plan.actions) {
+            self.console.say(&format!("{number:3}. "), &self.intent(action)?);
         }
-        if !self.console.is_dry_run {
-            self.console.ask()?;
-            self.journal.iter_mut().try_for_each(|it| it.enter(&self.host.node, it.phase))?;
-        }
-        Ok(self)
+        if self.console.is_dry_run { Ok(()) } else { self.console.ask() }
     }
 
-    fn intent(&self, action: &Action) -> String {
+    /// Fails before the question for an action that this program does not know.
+    fn intent(&self, action: &Action) -> Result<String> {
         let member = self.host.node.member_dir();
-        match action {
+        Ok(match action {
             Action::Hold(unit) => format!("stop {unit}.service, also for the next boot"),
             Action::StopContainers => {
                 "stop the containers of the control plane; workloads keep running".to_owned()
             }
             Action::Confirm => "read this node's data again, and confirm the plan".to_owned(),
             Action::PlaceFiles => placing::INTENT.to_owned(),
-            Action::RemoveMember => {
-                "remove this node's old member, if the cluster lists one".to_owned()
-            }
+            Action::RemoveMember => self.removals("remove"),
             Action::AddLearner => "add this node as a learner".to_owned(),
             Action::SetAside => format!(
                 "move the old data to {}",
-                self.journal.as_ref().map_or(&member, |it| &it.aside).display()
+                self.plan.journal.as_ref().map_or(&member, |it| &it.aside).display()
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
             Action::WithholdPods => "hold back the manifests of etcd's clients".to_owned(),
@@ -144,65 +99,133 @@ impl<'h> Run<'h> {
             Action::StartDependents => "start the units that stopped with etcd".to_owned(),
             Action::StartApiServer => "start the API server, and wait until it is ready".to_owned(),
             Action::StartControllers => "start the controller manager and the scheduler".to_owned(),
-            other => format!("{other:?}"),
-        }
+            Action::RestartClients => {
+                "restart the kubelet and etcd's clients; etcd keeps running".to_owned()
+            }
+            Action::CheckControlPlane => "check that the whole control plane runs".to_owned(),
+            other => return Err(anyhow!("this program cannot do {other:?}")),
+        })
     }
 
-    /// Executes the actions, which have no [`Action::Confirm`], and answers.
-    pub fn finish(self) -> Result<Answer> {
-        self.finish_with(&mut |_| Err(anyhow!("this command cannot confirm the plan of another")))
+    fn removals(&self, verb: &str) -> String {
+        let all = Vec::from_iter(
+            self.plan.removals.iter().map(|(id, name)| format!("member {id} ({name})")),
+        );
+        listed(
+            verb,
+            all.iter().map(String::as_str),
+            &format!("{verb} no member, because the cluster lists none of this node"),
+        )
     }
 
-    /// Executes the actions, and answers.
-    pub fn finish_with(mut self, confirm: Confirm<'_>) -> Result<Answer> {
-        if !self.console.is_dry_run {
-            // A lost terminal must not leave the control plane down.
-            signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
-            self.execute(confirm).map_err(|error| self.failure(&error))?;
+    /// Stores the journal, and executes the actions before [`Action::Confirm`]. Returns whether the caller must now do that one.
+    pub fn begin(&mut self) -> Result<bool> {
+        if self.console.is_dry_run {
+            return Ok(false);
         }
+        // A lost terminal must not leave the control plane down.
+        signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
+        let node = &self.host.node;
+        if let Some(ended) = self.plan.ended.take() {
+            // On a full disk, only this makes room for the journal.
+            let discarded =
+                if self.plan.journal.is_none() { files::discard_staged(node) } else { Ok(()) };
+            let kept = discarded.and_then(|()| ended.keep_record(node));
+            self.insist(kept)?;
+        }
+        if let Some(journal) = &mut self.plan.journal {
+            journal.enter(node, journal.phase)?;
+        }
+        failure::note(node, None);
+        self.execute().map_err(|error| self.failure(error))?;
+        Ok(self.done < self.plan.actions.len())
+    }
+
+    /// Takes the `outcome` of [`Action::Confirm`], and executes the rest.
+    pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
+        outcome
+            .map(|line| self.report(&line))
+            .and_then(|()| self.execute())
+            .map_err(|error| self.failure(error))
+    }
+
+    pub fn finish(mut self) -> Result<Answer> {
         // Whoever has not seen the answer repeats the command, and that must not exchange the data again.
         self.answer()?;
-        let Some(journal) = &mut self.journal else { return Ok(Answer::sound("")) };
+        let Some(journal) = &mut self.plan.journal else { return Ok(Answer::sound("")) };
         if !self.console.is_dry_run {
             journal.enter(&self.host.node, Phase::Finished)?;
         }
         Ok(Answer::new("", if journal.losses.is_empty() { Exit::Sound } else { Exit::Damage }))
     }
 
-    fn execute(&mut self, confirm: Confirm<'_>) -> Result<()> {
-        for (number, action) in (1..).zip(self.actions.clone()) {
+    fn report(&mut self, line: &str) {
+        self.done += 1;
+        self.console.say(&format!("[{}/{}] ", self.done, self.plan.actions.len()), line);
+    }
+
+    fn execute(&mut self) -> Result<()> {
+        while let Some(action) = self.plan.actions.get(self.done).cloned() {
             self.host.context.ui.go_on()?;
-            let line = self.perform(&action, confirm)?;
-            self.console.say(&format!("[{number}/{}] ", self.actions.len()), &line);
+            if action == Action::Confirm {
+                return files::require_unused(&self.host.node);
+            }
+            let line = self.perform(&action)?;
+            self.report(&line);
         }
-        if self.actions == self.host.node.stop() {
+        if self.plan.is_stop {
             files::require_unused(&self.host.node)?;
         }
-        let unheld = self.failed_hold.take();
-        unheld.map_or(Ok(()), |it| {
-            Err(it.context("everything is stopped, but would start at the next boot"))
+        self.failed_hold.take().map_or(Ok(()), |it| {
+            Err(it.context("everything is stopped, but may start at the next boot"))
         })
     }
 
-    fn perform(&mut self, action: &Action, confirm: Confirm<'_>) -> Result<String> {
+    /// On a disk without a free block, a plain stop matters more than its files.
+    fn insist(&mut self, written: Result<()>) -> Result<()> {
+        match written {
+            Err(error) if self.plan.is_stop => self.failed_hold = Some(error),
+            written => written?,
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, action: &Action) -> Result<String> {
         let (host, node) = (self.host, &self.host.node);
-        Ok(match (action, &mut self.journal, &node.kubelet) {
-            (Action::Hold(unit), ..) => self.hold(unit)?,
-            (Action::StopContainers, ..) => {
-                listed("stopped", host.pods()?.stop()?, "no container of the control plane ran")
+        Ok(match (action, &mut self.plan.journal, &node.kubelet) {
+            (Action::Hold(unit), ..) => {
+                let is_etcd = node.unit.as_ref() == Some(unit);
+                self.insist(
+                    systemd::hold(unit).and_then(|()| {
+                        if is_etcd { systemd::note_dependents(unit) } else { Ok(()) }
+                    }),
+                )?;
+                systemd::stop(unit)?;
+                format!("stopped {unit}.service")
             }
-            (Action::Confirm, Some(journal), _) => {
-                match files::require_unused(node).and_then(|()| confirm(journal)) {
-                    Ok(line) => line,
-                    Err(error) => return Err(self.give_up(error)),
-                }
+            (Action::StopContainers, ..) => {
+                listed("stopped", host.pods()?.stop(true)?, "no container of the control plane ran")
+            }
+            (Action::RestartClients, ..) => {
+                systemd::stop("kubelet")?;
+                let stopped = host.pods().and_then(|pods| pods.stop(false));
+                self.start("kubelet")?;
+                listed("restarted the kubelet,", stopped?, "restarted the kubelet")
             }
             (Action::PlaceFiles, ..) => placing::place(
                 self.console,
                 self.placement.context("this command has no node files")?,
             )?,
-            (Action::RemoveMember, Some(journal), _) => host.remove_member(journal)?,
-            (Action::AddLearner, Some(journal), _) => host.add_learner(journal)?,
+            (Action::RemoveMember, Some(journal), _) => {
+                host.remove_members(
+                    journal,
+                    &Vec::from_iter(self.plan.removals.iter().map(|(id, _)| *id)),
+                )?;
+                self.removals("removed")
+            }
+            (Action::AddLearner, Some(journal), _) => {
+                host.add_learner(journal, self.plan.obstacle.as_deref())?
+            }
             (Action::SetAside, Some(journal), _) => {
                 files::require_unused(node)?;
                 journal.enter(node, Phase::SettingAside)?;
@@ -219,8 +242,6 @@ impl<'h> Run<'h> {
             }
             (Action::WithholdPods, _, Some(kubelet)) => {
                 pods::withhold_clients(kubelet)?;
-                self.old_containers =
-                    host.pods()?.containers()?.into_iter().map(|(_, it)| it.id).collect();
                 format!(
                     "held back {}",
                     counted(kubelet.clients.len() as u64, "manifest", "manifests")
@@ -235,7 +256,7 @@ impl<'h> Run<'h> {
                     "{} does not have the expected WAL, so etcd stays stopped",
                     node.log_dir().display()
                 );
-                systemd::start(unit)?;
+                self.start(unit)?;
                 format!("started {unit}.service")
             }
             (Action::Promote, Some(journal), _) => {
@@ -265,31 +286,44 @@ impl<'h> Run<'h> {
                     "this node has no controllers",
                 )
             }
-            _ => return Err(anyhow!("this command cannot {}", self.intent(action))),
+            (Action::CheckControlPlane, ..) if self.served.is_none() => {
+                "the control plane waits for etcd".to_owned()
+            }
+            (Action::CheckControlPlane, ..) => {
+                let unchecked = host.await_control_plane(&self.old_containers)?.unchecked;
+                self.plan.warnings.extend(unchecked.iter().cloned());
+                if unchecked.is_empty() {
+                    "the control plane runs, and the API server follows etcd".to_owned()
+                } else {
+                    unchecked.join("; ")
+                }
+            }
+            _ => return Err(anyhow!("this command cannot {}", self.intent(action)?)),
         })
     }
 
-    fn hold(&mut self, unit: &str) -> Result<String> {
-        let is_etcd = self.host.node.unit.as_deref() == Some(unit);
-        let held = systemd::hold(unit)
-            .and_then(|()| if is_etcd { systemd::note_dependents(unit) } else { Ok(()) });
-        match held {
-            // On a disk without a free block, the stop itself matters most.
-            Err(error) if self.actions == self.host.node.stop() => self.failed_hold = Some(error),
-            held => held?,
+    fn start(&mut self, unit: &str) -> Result<()> {
+        if unit == "kubelet" {
+            self.old_containers =
+                self.host.pods()?.containers()?.into_iter().map(|(_, it)| it.id).collect();
         }
-        systemd::stop(unit)?;
-        Ok(format!("stopped {unit}.service"))
+        systemd::start(unit)
     }
 
     fn check_etcd(&mut self) -> Result<String> {
-        let (cluster, revision) = match &self.journal {
+        let (cluster, revision) = match &self.plan.journal {
             Some(journal) => (journal.cluster_id, journal.revision),
             None => {
                 self.host.data().map(|data| (data.cluster, data.revision.unwrap_or_default()))?
             }
         };
-        let Some(own) = self.host.await_etcd(&self.old_containers)? else {
+        // A member learns of its promotion a moment after the leader.
+        let ask = || match self.host.await_etcd(&self.old_containers) {
+            Ok(Some(reply)) if reply.is_learner() => Err(reply),
+            other => Ok(other),
+        };
+        let reply = super::retry(ask, |_| true).unwrap_or_else(|learner| Ok(Some(learner)))?;
+        let Some(own) = reply.as_ref().and_then(|it| it.status()) else {
             return Ok("etcd runs, and cannot be checked until a majority does".to_owned());
         };
         let found = format!("etcd serves cluster {} at revision {}", own.cluster, own.revision);
@@ -304,7 +338,7 @@ impl<'h> Run<'h> {
 
     /// Their successors would otherwise wait 15 seconds. That is all that a failure here costs.
     fn release_leases(&self, kubelet: &Kubelet) -> String {
-        let Some(own) = self.served.and_then(|_| self.host.own().ok()) else {
+        let Some(own) = self.served.and_then(|_| self.host.local_member().ok()) else {
             return "released no leader Lease".to_owned();
         };
         let keys = kubelet.api_server.iter().flat_map(|server| &server.leases);
@@ -315,9 +349,10 @@ impl<'h> Run<'h> {
     }
 
     fn start_api_server(&self, kubelet: &Kubelet) -> Result<&'static str> {
-        let pod = kubelet.clients.iter().find(|pod| pod.is_api_server);
-        let (pod, server) = pod.zip(kubelet.api_server.as_ref()).context("no API server")?;
-        pods::release(kubelet, pod)?;
+        let files = || kubelet.clients.iter().filter(|pod| pod.is_api_server);
+        let (pod, server) =
+            files().next().zip(kubelet.api_server.as_ref()).context("no API server")?;
+        files().try_for_each(|pod| pods::release(kubelet, pod))?;
         Ok(match self.served {
             None => "started the API server, which waits for etcd",
             Some(_) if self.host.await_api_server(pod, server, &self.old_containers)? => {
@@ -327,126 +362,92 @@ impl<'h> Run<'h> {
         })
     }
 
-    /// Ends an exchange that has moved nothing, and starts what it has stopped.
+    /// Ends an exchange that has changed nothing, and starts what it has stopped.
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
-        let host = self.host;
-        let Some(mut journal) = self.journal.take_if(|_| !host.context.ui.interrupted()) else {
-            return error;
+        let (ended, node) = (
+            self.plan.journal.take().map(|it| it.ended("it failed before any change")),
+            &self.host.node,
+        );
+        let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };
+        let state = match self.done {
+            0 => "was not stopped",
+            _ if actions.is_empty() => "stays stopped",
+            _ => "runs again",
         };
-        let restarted = journal.give_up(&host.node).and_then(|()| {
-            let data = host.data()?;
-            if journal.was_stopped || !data.has_log || data.is_running {
-                return Ok("stays stopped");
-            }
-            let actions = host.node.start(false).split_off(host.node.stop().len());
-            Self::plain(host, self.console, actions)
-                .execute(&mut |_| Ok(String::new()))
-                .map(|()| "runs again")
-        });
-        let state = restarted
-            .map_or_else(|error| format!("did not start again ({error:#})"), str::to_owned);
+        let mut run = Self::new(self.host, self.console, Plan { actions, ..Plan::default() });
+        let kept = files::discard_staged(node)
+            .and_then(|()| ended.map_or(Ok(()), |it| it.keep_record(node)));
+        let state = kept
+            .and(run.execute())
+            .map_or_else(|error| format!("did not start again ({error:#})"), |()| state.to_owned());
         error.context(format!("the data is unchanged, and the old etcd {state}"))
     }
 
-    /// Says how to go on after `error`.
-    fn failure(&self, error: &anyhow::Error) -> anyhow::Error {
-        let (mut message, host) = (exit::sentence(error), self.host);
-        let Some(journal) = &self.journal else {
-            let known = error.downcast_ref::<Next>().map(|next| next.command.clone());
-            return Next { message, command: known.unwrap_or_else(|| host.command(["doctor"])) }
-                .into();
+    /// Leaves the node as well as it can after `error`, and says how to go on.
+    fn failure(&mut self, mut error: anyhow::Error) -> anyhow::Error {
+        let (host, is_interrupted) = (self.host, self.host.context.ui.interrupted());
+        match self.plan.actions.get(self.done).filter(|_| !is_interrupted) {
+            Some(Action::Confirm | Action::RemoveMember) => error = self.give_up(error),
+            Some(
+                Action::AddLearner
+                | Action::Promote
+                | Action::CheckEtcd
+                | Action::StartApiServer
+                | Action::CheckControlPlane,
+            ) => {
+                failure::note(&host.node, Some(&exit::sentence(&error)));
+            }
+            _ => {}
+        }
+        let mut message = exit::sentence(&error);
+        if let Some((cluster, revision)) = self.served {
+            message = format!(
+                "etcd serves cluster {cluster} at revision {revision}, but the control plane does not work yet: {message}"
+            );
+        }
+        if let Some(kubelet) = &host.node.kubelet {
+            if self.served.is_some() {
+                let failures =
+                    kubelet.clients.iter().filter_map(|pod| pods::release(kubelet, pod).err());
+                message.extend(failures.map(|error| format!("; {error:#}")));
+            }
+            if kubelet.waiting.exists() {
+                message += &format!(
+                    ". Manifests of the control plane wait in {}",
+                    kubelet.waiting.display()
+                );
+            }
+        }
+        let doctor = host.request.sibling("doctor").to_string();
+        let Some(journal) = &self.plan.journal else {
+            return Next {
+                message,
+                command: error.downcast_ref::<Next>().map_or(doctor, |next| next.command.clone()),
+            }
+            .into();
         };
         message += ". Nothing is deleted, and the same command goes on from here";
-        let back = match (journal.phase, journal.goal) {
-            (_, Goal::Rejoin) | (Phase::SettingAside | Phase::MovingIn, _) => None,
-            _ if self.placement.is_some() => None,
-            (Phase::Planned, _) => Some(host.command(["node", "start"])),
+        let back = match journal.phase {
+            _ if journal.goal == Goal::Rejoin
+                || journal.is_half_moved()
+                || self.placement.is_some() =>
+            {
+                None
+            }
+            Phase::Planned => Some(host.request.sibling("node start")),
             _ => self.back(),
         };
         message.extend(back.map(|back| format!("; `{back}` goes back")));
-        Next { message, command: journal.command(host) }.into()
-    }
-
-    fn aside(&self) -> Option<&Path> {
-        self.journal
-            .as_ref()
-            .map(|it| it.aside.as_path())
-            .filter(|aside| aside.join("member").exists())
-    }
-
-    /// The command that brings the old data back.
-    fn back(&self) -> Option<String> {
-        let (journal, aside) = (self.journal.as_ref()?, self.aside()?.to_str()?);
-        let guard =
-            journal.flags.iter().map(String::as_str).filter(|flag| *flag == "--others-stopped");
-        match journal.goal {
-            // Clients have seen the raised revision, so the old data needs a bump too.
-            Goal::NewCluster if !journal.was_unreadable => {
-                Some(self.host.command(["restore", aside, "--apply"].into_iter().chain(guard)))
-            }
-            _ => None,
+        // After any other failure, something must change first.
+        Next {
+            message,
+            command: if is_interrupted {
+                host.request.resuming(journal).to_string()
+            } else {
+                doctor
+            },
         }
-    }
-
-    fn answer(&self) -> Result<()> {
-        let (host, journal, back) = (self.host, self.journal.as_ref(), self.back());
-        let name = for_terminal(host.node.name.as_bytes());
-        let losses = journal.map_or(&[][..], |it| &it.losses);
-        let word = match journal.map(|it| it.goal) {
-            Some(Goal::Rejoin) => "REJOINED: ",
-            Some(_) if losses.is_empty() => "RESTORED: ",
-            Some(_) => "RESTORED WITH LOSS OR DOUBT: ",
-            None => "STARTED: ",
-        };
-        let mut text = match self.served {
-            _ if self.console.is_dry_run => "dry run: nothing was changed\n".to_owned(),
-            Some((cluster, revision)) => {
-                wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
-            }
-            None if host.is_held() => format!(
-                "STOPPED: {name} stays stopped, also after a boot, until:\n{}\n",
-                host.command(["node", "start"])
-            ),
-            None => wrapped(
-                "STARTED: ",
-                &format!("{name} waits for a majority; start the other members"),
-            ),
-        };
-        if let Some(journal) =
-            journal.filter(|it| it.goal == Goal::NewCluster && !self.console.is_dry_run)
-        {
-            if journal.flags.iter().any(|flag| flag == "--others-stopped") {
-                text += "on each other node of etcd, one at a time: etcdsnap node rejoin\n";
-            }
-            if back.is_some() && journal.request.iter().any(|word| word == "--node-files") {
-                text += "the old data may need the files that were set aside as .NAME.etcdsnap-old-TIME\n";
-            }
-            text += "check that the cluster works, and take a new backup\n";
-            text += &match (&back, self.aside()) {
-                (Some(back), _) => format!("to go back:\n{back}\n"),
-                (None, Some(aside)) => format!(
-                    "the old data stays in {}\n",
-                    for_terminal(aside.as_os_str().as_encoded_bytes())
-                ),
-                (None, None) => "there is no old data to go back to\n".to_owned(),
-            };
-        }
-        let json = Json {
-            dry_run: self.console.is_dry_run,
-            resumed: self.is_resumed,
-            name: &host.node.name,
-            data_dir: &host.node.data_dir,
-            actions: &self.actions,
-            node_files: self.placement.map(Placement::steps),
-            serving: self.served.is_some(),
-            cluster_id: self.served.map(|(cluster, _)| cluster),
-            revision: self.served.map(|(_, revision)| revision),
-            newer_writes: self.newer_writes.as_ref(),
-            losses,
-            set_aside: self.aside(),
-            back_command: back.as_deref(),
-        };
-        self.console.answer(&text, &json)
+        .into()
     }
 }
 

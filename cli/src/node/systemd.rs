@@ -25,13 +25,41 @@ pub fn is_held(unit: &str) -> bool {
     drop_in(unit).exists()
 }
 
+pub fn has_stopped_dependents(unit: &str) -> bool {
+    dependents_file(unit).exists()
+}
+
 pub fn require(unit: &str) -> Result<()> {
     let state = show(unit, "LoadState")?;
+    let way = if state == "masked" { "unmask" } else { "status" };
     ensure!(
         state == "loaded",
-        "systemd cannot run {unit}.service, which is {state}: see `systemctl status {unit}`"
+        "systemd cannot run {unit}.service, which is {state}: run `systemctl {way} {unit}`"
     );
     Ok(())
+}
+
+/// The user that `unit` runs as, as `USER:GROUP` or `USER:`.
+pub fn user(unit: &str) -> Option<String> {
+    Some(format!(
+        "{}:{}",
+        show(unit, "User").ok().filter(|it| !it.is_empty())?,
+        show(unit, "Group").ok()?
+    ))
+}
+
+/// Whether the program of `unit` ends with an error of its own. One that systemd has just restarted gets a moment to do so.
+pub fn keeps_failing(unit: &str) -> Result<bool> {
+    let seconds = |text: &str| {
+        text.split(' ').next().and_then(|it| it.parse::<f64>().ok()).unwrap_or_default()
+    };
+    let age = seconds(&fs::read_to_string("/proc/uptime")?)
+        - seconds(&show(unit, "ExecMainStartTimestampMonotonic")?) / 1e6;
+    if age < 3.0 && show(unit, "NRestarts")? != "0" {
+        std::thread::sleep(std::time::Duration::from_secs(2));
+    }
+    Ok(matches!(show(unit, "SubState")?.as_str(), "auto-restart" | "failed")
+        && show(unit, "Result")? == "exit-code")
 }
 
 pub fn hold(unit: &str) -> Result<()> {
@@ -66,10 +94,18 @@ pub fn start(unit: &str) -> Result<()> {
 
 /// systemd stops the units that require `unit` along with it, and does not start them again.
 pub fn note_dependents(unit: &str) -> Result<()> {
-    let all = show(unit, "RequiredBy,BoundBy,ConsistsOf")?;
-    let active =
-        all.split_whitespace().filter(|name| run("systemctl", &["is-active", "--", name]).is_ok());
-    match Vec::from_iter(active).as_slice() {
+    let mut all = vec![format!("{unit}.service")];
+    for at in 0.. {
+        let Some(stopped) = all.get(at) else { break };
+        for name in properties(stopped, "RequiredBy,BoundBy,ConsistsOf")?.split_whitespace() {
+            if !all.iter().any(|known| known == name)
+                && run("systemctl", &["is-active", "--", name]).is_ok()
+            {
+                all.push(name.to_owned());
+            }
+        }
+    }
+    match all.split_off(1).as_slice() {
         [] => Ok(()),
         active => files::write(&dependents_file(unit), active.join("\n").as_bytes(), 0o644),
     }
@@ -105,11 +141,14 @@ pub fn log(unit: &str) -> Result<String> {
     if last.is_empty() { read(format!("--unit={unit}.service")) } else { Ok(last) }
 }
 
-fn show(unit: &str, properties: &str) -> Result<String> {
-    run(
-        "systemctl",
-        &["show", "--value", "--property", properties, "--", &format!("{unit}.service")],
-    )
+fn show(unit: &str, property: &str) -> Result<String> {
+    properties(&format!("{unit}.service"), property)
+}
+
+/// systemd 219 lacks `--value`.
+fn properties(unit: &str, names: &str) -> Result<String> {
+    let lines = run("systemctl", &["show", "--property", names, "--", unit])?;
+    Ok(Vec::from_iter(lines.lines().filter_map(|line| Some(line.split_once('=')?.1))).join("\n"))
 }
 
 fn run(program: &str, arguments: &[&str]) -> Result<String> {

@@ -8,8 +8,13 @@ use etcdsnap_engine::{
     progress::Progress as _,
 };
 
-use super::{Host, Serving, systemd};
-use crate::live::Silence;
+use super::{
+    Host,
+    observation::{ControlPlane, Reply, TroubleKind},
+    observe::control_plane,
+    systemd,
+};
+use crate::live::ProbeError;
 
 /// How long a server that runs may take. etcd reads its whole db first, and a learner must receive it.
 pub(super) const LONG: Duration = Duration::from_secs(300);
@@ -34,22 +39,23 @@ impl Host<'_> {
         }
     }
 
-    /// Waits until etcd has a leader. Returns `None` if it runs, but too few other voters do. `old` are the ids of the containers
+    /// Waits until etcd has a leader, or answers as a learner. Returns `None` if it runs, but too few other voters do. `old` are the ids of the containers
     /// from before its start.
-    pub(super) fn await_etcd(&self, old: &[String]) -> Result<Option<Serving<'_>>> {
+    pub(super) fn await_etcd(&self, old: &[String]) -> Result<Option<Reply>> {
         let mut refusals = 0;
         self.until(|waited| {
-            match self.own() {
-                Ok(own)
-                    if own.has_leader || own.status.as_ref().is_some_and(|it| it.is_learner) =>
-                {
-                    return Ok(Some(Some(own)));
+            match self.local_member().map(|it| Reply::Status(it.status.into())) {
+                Ok(reply) if reply.with_leader().is_some() || reply.is_learner() => {
+                    return Ok(Some(Some(reply)));
+                }
+                Err(ProbeError::Learner) => {
+                    return Ok(Some(Some(Reply::Silent(ProbeError::Learner))));
                 }
                 // A server that ends during a handshake looks the same once.
-                Err(Silence::Certificates(why)) if refusals > 2 => {
+                Err(ProbeError::Certificates(why)) if refusals > 2 => {
                     bail!("etcd runs, but cannot be checked: {why}")
                 }
-                Err(Silence::Certificates(_)) => refusals += 1,
+                Err(ProbeError::Certificates(_)) => refusals += 1,
                 _ => {}
             }
             match (&self.node.unit, self.etcd_pod()) {
@@ -84,16 +90,31 @@ impl Host<'_> {
         server: &ApiServer,
         old: &[String],
     ) -> Result<bool> {
-        self.until(|waited| match self.dialer.readiness(server) {
-            Ok(200) => Ok(Some(true)),
-            // While it starts, it knows no roles yet.
-            Ok(401 | 403) if waited > CREATION => Ok(Some(false)),
-            _ if waited > LONG => bail!(
-                "etcd serves, but the API server is not ready after {LONG:?}: {}",
-                reason(&self.log_of(pod)?)
-            ),
-            // One end may be due to an election.
-            _ => self.require_alive(pod, old, waited, 2).map(|()| None),
+        self.until(|waited| {
+            match control_plane::readiness(self, server).map(|(status, _)| status) {
+                Ok(200) => Ok(Some(true)),
+                // While it starts, it knows no roles yet.
+                Ok(401 | 403) if waited > CREATION => Ok(Some(false)),
+                _ if waited > LONG => bail!(
+                    "the API server is not ready after {LONG:?}: {}",
+                    reason(&self.log_of(pod)?)
+                ),
+                // One end may be due to an election.
+                _ => self.require_alive(pod, old, waited, 2).map(|()| None),
+            }
+        })
+    }
+
+    /// Waits until the check of the control plane finds no trouble.
+    pub(super) fn await_control_plane(&self, old: &[String]) -> Result<ControlPlane> {
+        self.until(|waited| {
+            let found = control_plane::check(self);
+            let Some(trouble) = &found.trouble else { return Ok(Some(found)) };
+            if trouble.kind != TroubleKind::Down || waited > 2 * CREATION {
+                bail!("{}", trouble.cause);
+            }
+            let mut clients = self.node.kubelet.iter().flat_map(|it| &it.clients);
+            clients.try_for_each(|pod| self.require_alive(pod, old, waited, 2)).map(|()| None)
         })
     }
 
@@ -107,12 +128,16 @@ impl Host<'_> {
     ) -> Result<()> {
         let (pods, name) = (self.pods()?, &pod.name);
         let mut new = pods.containers()?;
-        new.retain(|(of, container)| of == name && !old.contains(&container.id));
+        new.retain(|(of, container)| {
+            of == name && (container.runs() || !old.contains(&container.id))
+        });
         match new.last() {
             Some((_, last)) if new.len() >= failures && pods.has_failed(last) => {
                 bail!("{name} has ended: {}", reason(&pods.log(last)?))
             }
-            None if waited > CREATION => {
+            None if waited > CREATION
+                || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) =>
+            {
                 let log = systemd::log("kubelet")?;
                 let of_pod = log
                     .lines()
@@ -143,7 +168,7 @@ impl Host<'_> {
 }
 
 /// Repeats `read` for a few seconds, as long as something disturbs it that may pass, such as etcd's writes.
-pub fn patiently<T, E>(
+pub fn retry<T, E>(
     mut read: impl FnMut() -> Result<T, E>,
     is_disturbed: impl Fn(&E) -> bool,
 ) -> Result<T, E> {
@@ -161,7 +186,7 @@ pub fn patiently<T, E>(
 /// The line of a log that says why its program ended, or else the last one.
 pub fn reason(log: &str) -> String {
     const LONGEST: usize = 400;
-    const FATAL: [&str; 7] = [
+    const FATAL: [&str; 10] = [
         r#""level":"fatal""#,
         r#""level":"panic""#,
         " C | ",
@@ -169,6 +194,9 @@ pub fn reason(log: &str) -> String {
         "fatal error: ",
         "Error: ",
         "flag provided but",
+        " for flag -",
+        "failed to verify flags",
+        "\"command failed\"",
     ];
     let fatal = FATAL.iter().find_map(|sign| log.lines().rfind(|line| line.contains(sign)));
     let line = fatal

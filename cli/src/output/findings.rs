@@ -57,6 +57,20 @@ pub fn finding(finding: &Finding) -> String {
     format!("{}: {}: {message}", finding.severity, escape(&finding.place.to_string()))
 }
 
+/// A finding without the entries that one damaged log lacks. Another input may have them, and otherwise the ledger names them.
+pub fn cause(finding: &Finding) -> Finding {
+    let mut cause = finding.clone();
+    if finding.code == Code::WalDamaged {
+        let clauses = finding.message.split("; ");
+        let clauses = clauses.map(|it| {
+            it.split_once(" are good, ")
+                .map_or(it.to_owned(), |(good, _)| format!("{good} are good"))
+        });
+        cause.message = Vec::from_iter(clauses).join("; ");
+    }
+    cause
+}
+
 fn has_place(message: &str, place: &Place) -> bool {
     // The number must end there: a message about page 11 does not contain page 1.
     let has = |wanted: String| {

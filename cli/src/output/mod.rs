@@ -10,7 +10,7 @@ mod times;
 mod wrap;
 
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
-pub use findings::{coded, explanation, finding, findings, unnamed};
+pub use findings::{cause, coded, explanation, finding, findings, unnamed};
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};

@@ -136,7 +136,7 @@ fn an_emptied_member_is_replaced() {
     let (text, found) = doctor(dir, "etcd3", 0);
     in_order(&found["next"], &[remove, "mv etcd3 ", "member add", "systemctl start"]);
     assert_eq!(step(&found["next"], remove)["onlyIf"], "only if the other members still run");
-    assert!(text.contains(remove) && text.contains("etcdsnap node rejoin\n"), "{text}");
+    assert!(text.contains("remove ff371c9f3b2d1057") && !text.contains("etcdsnap node"), "{text}");
     let (_, found) = doctor(dir, "etcd1 etcd2 etcd3", 1);
     assert_eq!(found["verdict"], "recoverable");
     in_order(&found["nextShort"], &["node start", "node rejoin --endpoints http://127.0.0.1:"]);
@@ -201,4 +201,15 @@ fn the_volumes_of_bitnami_lead_to_their_section_of_the_guide() {
         assert!(text.contains("etcd in a StatefulSet, in Compose or on Talos"), "{text}");
         assert!(!text.contains("systemctl") && !text.contains("etcdsnap node"), "{text}");
     }
+}
+
+#[test]
+fn the_root_of_a_volume_is_read_and_an_emptied_one_counts_as_empty() {
+    let dir = case("chart-restarts");
+    let dir = dir.path();
+    fs::create_dir_all(dir.join("emptied/data")).unwrap();
+    fs::write(dir.join("emptied/data/new_member_envs"), "ETCD_NAME=etcd-2").unwrap();
+    shown(dir, "doctor etcd-0/bitnami/etcd", 0);
+    shown(dir, "recover etcd-0/bitnami/etcd etcd-1/bitnami/etcd emptied --output new.db", 0);
+    assert_eq!(values(&dir.join("new.db")), values(&dir.join("etcd-0/bitnami/etcd/data")));
 }

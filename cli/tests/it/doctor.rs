@@ -809,8 +809,9 @@ fn text_output_fits_the_terminal() {
         let wide = columns.parse().unwrap();
         // Commands must not be wrapped, because users paste them.
         let command = |line: &&str| line.starts_with("     ") && (line.contains("etcd"));
+        let joined = text.replace("\\\n", "");
         let long =
-            text.lines().filter(|line| !command(line)).find(|line| line.chars().count() > wide);
+            joined.lines().filter(|line| !command(line)).find(|line| line.chars().count() > wide);
         assert_eq!(long, None);
         super::golden::assert_golden(&format!("doctor/{columns}.txt"), &text);
     }

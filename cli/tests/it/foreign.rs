@@ -79,15 +79,21 @@ fn a_path_that_is_one_level_off_gets_a_corrected_command() {
         assert_eq!(code, Some(2), "{told}");
         assert!(told.contains(&format!("the data dir {}", text(&etcd))), "{told}");
         let quoted = text(&etcd).replace('\'', r"'\''");
-        assert!(told.ends_with(&format!("next: etcdsnap info -w json '{quoted}'\n")), "{told}");
+        assert!(
+            told.ends_with(&format!("next: etcdsnap info '{quoted}' --write-out json\n")),
+            "{told}"
+        );
     }
     let snapshots = k3s.join("snapshots");
     let flag = format!("--data-dir={}", text(&snapshots));
     let (code, told) = said(&etcdsnap(&["save", &flag, text(&dir.path().join("out.db"))]));
     assert_eq!(code, Some(2), "{told}");
     assert!(told.contains("it contains the snapshot or db file"), "{told}");
-    assert!(told.contains("next: etcdsnap save '--data-dir="), "{told}");
-    assert!(told.contains("/snapshots/on-demand' "), "{told}");
+    assert!(
+        told.contains("next: etcdsnap save ") && told.contains("out.db --data-dir '"),
+        "{told}"
+    );
+    assert!(told.contains("/snapshots/on-demand'\n"), "{told}");
     // An empty directory gives no suggestions.
     let empty = dir.path().join("empty");
     fs::create_dir(&empty).unwrap();

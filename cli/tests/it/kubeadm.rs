@@ -277,7 +277,7 @@ fn manifests_of_all_nodes_make_one_cluster() {
     assert!(token.starts_with("restored-2"), "{token}");
     let command = planned["command"].as_str().unwrap();
     let same = format!(
-        "--manifest /etc/kubernetes/manifests/etcd.yaml --initial-cluster {cluster} --initial-cluster-token {token} --compact"
+        "--compact --write-out json --manifest /etc/kubernetes/manifests/etcd.yaml --initial-cluster {cluster} --initial-cluster-token {token}"
     );
     assert!(command.contains(&same), "{command}");
 

@@ -405,3 +405,18 @@ fn a_folder_has_pairs_and_the_tar_is_no_backup() {
     fs::remove_file(site.at(path(0))).unwrap();
     has(&site.verify("shelf", 0), "node files without their backup");
 }
+
+#[test]
+fn verify_says_what_would_keep_the_node_from_coming_back() {
+    for (name, code, words) in [
+        ("plain-secrets-closed", 1, "lacks the provider `identity`"),
+        ("node-files-without-etcd", 0, "0 manifests of etcd"),
+    ] {
+        let told = shown(
+            crate::facts::case(name).path(),
+            "verify backup.db --node-files --identity key.txt",
+            code,
+        );
+        assert!(told.contains(words), "{told}");
+    }
+}

@@ -105,7 +105,13 @@ fn too_wide(text: &str, columns: usize) -> Vec<&str> {
         let file = word.split_once("B  ").is_some_and(|(size, _)| size.len() < 8);
         command || member || change || file
     };
-    text.lines().filter(|line| !is_whole(line) && line.chars().count() > columns).collect()
+    let own = text
+        .lines()
+        .zip([""].into_iter().chain(text.lines()))
+        .filter(|(_, before)| !before.ends_with('\\'));
+    own.map(|(line, _)| line)
+        .filter(|line| !is_whole(line) && line.chars().count() > columns)
+        .collect()
 }
 
 /// Removes everything from `said` that depends on the machine.

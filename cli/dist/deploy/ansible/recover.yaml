@@ -185,7 +185,11 @@
       ansible.builtin.command:
         argv: "{{ etcdsnap_command + ['doctor', '-w', 'json'] + node_flags }}"
       register: checked
-      until: checked.rc == 0 and (checked.stdout | from_json).clusterId == running[0].clusterId
+      # Waiting does not help a node that needs a person, or that is cut off from the others.
+      until: >-
+        not checked.failed or (checked.rc == 1 and checked.attempts > 1
+        and ((checked.stdout | from_json).state == 'no-majority' or (checked.stdout | from_json).command is none))
+      failed_when: checked.rc != 0 or (checked.stdout | from_json).clusterId != running[0].clusterId
       retries: 30
       delay: 5
       changed_when: false

@@ -11,11 +11,12 @@ use etcdsnap_engine::{
     jobs::{
         Words,
         doctor::{self, Options, Server, Task, doctor_with, release_of},
+        node,
     },
     shell,
 };
 
-pub use self::render::{cause, render, settle, steps};
+pub use self::render::{render, settle, steps};
 use super::{Context, deletion::opening};
 use crate::{
     args::{self, Format, Reading},
@@ -37,12 +38,36 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     };
     options.manifest.clone_from(&args.manifest);
     let words = ForNode { told: Told(context), args, release: options.release };
-    let judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
+    let mut judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
+    let acts_on_node = |line: &str| {
+        line == "etcdsnap doctor" || line.starts_with("etcdsnap node ") || line.contains(" --apply")
+    };
+    // The JSON has both lists.
+    if context.global.format == Format::Simple
+        && judged.next_short.iter().any(|step| acts_on_node(&step.command))
+        && !is_managed(args)
+    {
+        judged.next_short.clone_from(&judged.next);
+    }
     let mut text = render(context.global.format, &judged, args.evidence.verbose)?;
     if judged.sound && context.global.format == Format::Simple {
         text.extend(objects_check(context, &judged, &options));
     }
     Ok(Answer::new(text, if judged.sound { Exit::Sound } else { Exit::Damage }))
+}
+
+/// Whether something shows that the node commands manage this member. For the volume of a container, they would act on another etcd.
+fn is_managed(args: &args::Doctor) -> bool {
+    let may_be_own = |path: &&PathBuf| {
+        path.canonicalize().is_ok_and(|it| it.to_string_lossy().starts_with("/var/lib/etcd"))
+    };
+    args.manifest.is_some()
+        || args
+            .evidence
+            .paths
+            .iter()
+            .filter(may_be_own)
+            .any(|path| node::find(None, None).is_ok_and(|it| it.is_own(path)))
 }
 
 /// Sound files can hold an object that breaks the API server.

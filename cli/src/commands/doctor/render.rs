@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 use super::fold::{folded, wrapped};
 use crate::{
     args::Format,
-    output::{self, Table, Tone, escape},
+    output::{self, Table, Tone, cause, escape},
 };
 
 /// Formats the answer in `format`.
@@ -303,20 +303,6 @@ fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
         text += &found("  ", &if has_ledger { cause(finding) } else { finding.clone() }, verbose);
     }
     text
-}
-
-/// A finding without the entries that one damaged log lacks. Another input may have them, and otherwise the ledger names them.
-pub fn cause(finding: &Finding) -> Finding {
-    let mut cause = finding.clone();
-    if finding.code == Code::WalDamaged {
-        let clauses = finding.message.split("; ");
-        let clauses = clauses.map(|it| {
-            it.split_once(" are good, ")
-                .map_or(it.to_owned(), |(good, _)| format!("{good} are good"))
-        });
-        cause.message = Vec::from_iter(clauses).join("; ");
-    }
-    cause
 }
 
 fn found(indent: &str, finding: &Finding, verbose: bool) -> String {

@@ -1,55 +1,93 @@
-//! The commands that work on this node's own etcd: `node`, `--apply`, and `doctor` without a path.
+//! The commands that work on this node's own etcd: `node`, `--apply`, and `doctor` without a path. Each observes, plans and runs.
 
 mod apply;
-mod callers;
 mod doctor;
+mod going_back;
 mod machine;
 mod next_data;
-mod rejoin;
-mod start;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use etcdsnap_engine::{Error, Hint, jobs::node::Managed};
 
 pub use self::{apply::apply, doctor::doctor, next_data::Source};
 use super::Context;
 use crate::{
-    again::Next,
     args::{Connection, Node, Rejoin, Start},
     exit::Answer,
-    node::{Console, Host, Run},
+    node::{
+        Console, Host, Run, Staging, observe,
+        plan::{Guard, Plan, plan, undo},
+    },
+    suggest::Next,
 };
 
 /// Runs a `node` command.
 pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result<Answer> {
     let (Node::Stop(on) | Node::Start(Start { on, .. }) | Node::Rejoin(Rejoin { on, .. })) =
         command;
-    let host = &Host::find(
-        context,
-        connection,
-        (on.manifest.as_deref(), on.unit.as_deref()),
-        !on.dry_run,
-    )?;
-    let console = Console::new(context, on.yes, on.dry_run)?;
-    host.require_control()?;
+    let host =
+        Host::find(context, connection, (on.manifest.as_deref(), on.unit.as_deref()), !on.dry_run);
+    let host = &host
+        .map_err(|error| managed(&error).map_or(error, |it| by_manager(&it, command).into()))?;
+    let (console, request) = (Console::new(context, on.yes, on.dry_run)?, &host.request);
     console.say("node: ", &host.describe());
-    match command {
-        Node::Stop(_) => stop(host, console),
-        Node::Start(args) => start::start(host, console, args),
-        Node::Rejoin(args) => rejoin::rejoin(host, console, args),
+    let (seen, from, wal_dir) =
+        (observe(host, None)?, request.path("--from"), request.path("--from-wal"));
+    let planned = plan(&seen, request);
+    if let (Err(refusal), Some(from)) = (&planned, &from)
+        && refusal.guard == Guard::NoData
+    {
+        // Damage has its own exit code, which only the engine's error has.
+        host.examine(from)?;
     }
+    let mut run = Run::new(host, console, planned?);
+    let mut staging = None;
+    if let Some(from) = from.filter(|_| !run.plan.is_resumed && !on.dry_run) {
+        staging = Some(Staging::begin(
+            &host.node,
+            &Vec::from_iter(wal_dir.iter().chain([&from]).cloned()),
+        )?);
+        if seen.inputs.must_copy {
+            Staging::copy(&host.node, &from, wal_dir.as_deref())?;
+        }
+    }
+    run.undo = run.plan.journal.as_ref().map(|journal| undo(&seen, journal)).unwrap_or_default();
+    run.ask()?;
+    if matches!(command, Node::Rejoin(_)) && !on.yes && !on.dry_run {
+        run.plan.actions = plan_again(host, &run.plan)?.actions;
+    }
+    staging.into_iter().for_each(Staging::keep);
+    if run.begin()? {
+        let outcome = plan_again(host, &run.plan);
+        run.go_on(outcome.map(|_| "the plan holds".to_owned()))?;
+    }
+    run.finish()
 }
 
-fn stop<'h>(host: &'h Host<'h>, console: Console<'h>) -> Result<Answer> {
-    let is_deleted = host.data().is_ok_and(|data| !data.has_db);
-    if let Some(own) = is_deleted.then(|| host.own().ok()).flatten() {
-        let loss = "etcd serves from a db that was deleted, so a stop ends this copy of the data";
-        if own.voters().is_some_and(|all| all.len() == 1) {
-            let message = format!(
-                "{loss}, and no other member has one. Save it, and restore that with --apply"
-            );
-            return Err(Next { message, command: host.command(["doctor"]) }.into());
-        }
-        console.say("warning: ", &format!("{loss}; `etcdsnap save --endpoints` still gets it"));
+/// Plans the same request now, and checks that the user has agreed to all of it.
+fn plan_again(host: &Host<'_>, agreed: &Plan) -> Result<Plan> {
+    let now = plan(&observe(host, None)?, &host.request)?;
+    let [was, is] = [agreed, &now].map(|it| {
+        (it.journal.as_ref().map(|it| it.cluster_id), it.is_resumed, it.removals.clone())
+    });
+    ensure!(was == is, "the cluster has changed since the plan was made");
+    Ok(now)
+}
+
+/// The distribution because of which the search for this node's etcd has failed.
+fn managed(error: &anyhow::Error) -> Option<Managed> {
+    (error.downcast_ref().and_then(Error::next) == Some(Hint::SnapshotForManager))
+        .then(Managed::find)?
+}
+
+fn by_manager(Managed { program, unit, rejoin, .. }: &Managed, command: &Node) -> Next {
+    let message = format!("{program} manages this etcd");
+    match command {
+        Node::Stop(_) => Next { message, command: format!("systemctl stop {unit}") },
+        Node::Start(_) => Next { message, command: format!("systemctl start {unit}") },
+        Node::Rejoin(_) => Next {
+            message: format!("{message}. If the other servers have a majority, {}", rejoin.why),
+            command: rejoin.command.clone(),
+        },
     }
-    Run::plain(host, console, host.node.stop()).agreed()?.finish()
 }

@@ -15,32 +15,16 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    again::{self, Next},
     args::{Apply, Recover, Restore},
-    commands::{
-        doctor::{Told, cause},
-        recover, restore,
+    commands::{doctor::Told, recover, restore},
+    node::{
+        Host,
+        plan::staged::{Facts, Loss, LossKind},
+        retry,
     },
-    node::{Host, patiently},
+    output::cause,
+    suggest::Next,
 };
-
-/// The flags that say which part of the inputs a node gets: those with a value, and those without.
-const SELECTING: [&str; 12] = [
-    "--rev",
-    "--at",
-    "--before",
-    "--to",
-    "--commit",
-    "--entry",
-    "--keep-prefix",
-    "--drop-prefix",
-    "--orphan-leases",
-    "--for-etcd",
-    "--bump-revision",
-    "--restored-with-bump",
-];
-const SELECTING_SWITCHES: [&str; 6] =
-    ["--node-files", "--salvage", "--no-wal", "--from-wal", "--disable-auth", "--cancel-downgrade"];
 
 /// The command with `--apply`.
 #[derive(Clone, Copy)]
@@ -54,11 +38,8 @@ pub(super) struct NextData {
     pub staged: Staged,
     /// Where it comes from, in words.
     pub origin: String,
-    /// What it lacks or may lack.
-    pub losses: Vec<String>,
-    /// The inputs and kinds of these losses, without the numbers that grow while etcd runs.
-    pub kinds: BTreeSet<String>,
-    pub warnings: Vec<Finding>,
+    pub facts: Facts,
+    pub warnings: Vec<String>,
     /// Whether it leaves out the node's own data, which etcd changes too fast.
     pub is_partial: bool,
 }
@@ -87,53 +68,49 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The words that make two commands the same, in any directory and with the flags in any order.
-    pub(super) fn request(self) -> Result<Vec<String>> {
-        let mut words =
-            vec![if matches!(self, Self::Restore(_)) { "restore" } else { "recover" }.to_owned()];
-        for path in self.inputs() {
-            let given = path.display().to_string();
-            let is_file = given != "-" && !given.contains("://");
-            words.push(if is_file {
-                PathBuf::from_iter(std::path::absolute(path)?.components()).display().to_string()
-            } else {
-                given
-            });
-        }
-        words.push("--apply".to_owned());
-        Ok([words, again::given(&SELECTING, &SELECTING_SWITCHES)].concat())
-    }
-
-    /// Whether the node's own data is an input.
-    pub(super) fn reads_own(self, host: &Host<'_>) -> bool {
-        match self {
-            Self::Restore(args) => host.node.is_own(&args.path),
-            Self::Recover(_) => true,
-        }
-    }
-
     /// Writes the next data, or measures it if `order` is a dry run. Returns `None` if the only input is changing too fast.
-    pub(super) fn stage(self, host: &Host<'_>, order: &Order) -> Result<Option<NextData>> {
-        let Some(mut next) = self.write(host, order)? else { return Ok(None) };
-        let fit = &next.staged.fit;
-        let misfits = misfits(fit, self.with_node_files().is_some())?;
-        next.losses.extend(misfits.iter().map(|it| it.message.clone()));
-        next.kinds.extend(misfits.iter().map(|it| it.code.to_string()));
-        next.warnings.extend(fit.iter().filter(|it| it.severity != Severity::Damage).cloned());
+    pub(super) fn stage(
+        self,
+        host: &Host<'_>,
+        order: &Order,
+        with_own: bool,
+    ) -> Result<Option<NextData>> {
+        let Some(mut next) = self.write(host, order, with_own)? else { return Ok(None) };
+        let NextData { staged, facts, warnings, .. } = &mut next;
+        let misfits = misfits(&staged.fit, self.with_node_files().is_some())?;
+        facts.losses.extend(
+            misfits.iter().map(|it| Loss { kind: LossKind::Misfit, text: it.message.clone() }),
+        );
+        facts.voters = host
+            .node
+            .others(staged.voters.clone(), host.data()?.member)
+            .into_iter()
+            .map(|it| it.name)
+            .collect();
+        facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
+        facts.replaces_kubernetes =
+            staged.going_back.iter().any(|it| it.vanishing.counts.contains_key("namespaces"));
+        (facts.revision, facts.v2, facts.release) =
+            (staged.restored.source_revision, staged.restored.v2.content(), staged.release);
+        let findings = staged.fit.iter().chain(&staged.restored.findings);
+        warnings.extend(
+            findings
+                .filter(|it| it.severity == Severity::Warning && it.code != Code::Running)
+                .map(|it| it.message.clone()),
+        );
         Ok(Some(next))
     }
 
-    fn write(self, host: &Host<'_>, order: &Order) -> Result<Option<NextData>> {
+    fn write(self, host: &Host<'_>, order: &Order, with_own: bool) -> Result<Option<NextData>> {
         let args = match self {
             Self::Restore(args) => return restored(host, args, order.clone()).map(Some),
             Self::Recover(args) => args,
         };
-        let data = host.data()?;
-        let read = || recovered(host, args, order.clone(), data.has_db || data.has_log);
+        let read = || recovered(host, args, order.clone(), with_own);
         let is_disturbed = |error: &anyhow::Error| {
             error.downcast_ref().is_some_and(Error::has_moved) && !host.is_held()
         };
-        match patiently(read, is_disturbed) {
+        match retry(read, is_disturbed) {
             Err(error) if is_disturbed(&error) => {
                 host.node
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
@@ -189,8 +166,13 @@ fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextDat
     Ok(NextData {
         staged,
         origin,
-        losses: kinds.iter().cloned().collect(),
-        kinds,
+        facts: Facts {
+            losses: kinds
+                .into_iter()
+                .map(|text| Loss { kind: LossKind::Input(text.clone()), text })
+                .collect(),
+            ..Facts::default()
+        },
         warnings: Vec::new(),
         is_partial: false,
     })
@@ -223,18 +205,28 @@ fn recovered(
     let staged =
         host.node.recover(&found, &order, &context.ui).inspect_err(restore::list_orphans)?;
 
-    let open = || recovery.ledger.iter().filter(|line| line.is_open());
-    let doubts = || recovery.holes.iter().chain(&recovery.unsettled);
-    let kinds = open().map(|line| format!("{:?} {}", line.status, line.path));
+    let open = recovery
+        .ledger
+        .iter()
+        .filter(|line| line.is_open())
+        .map(|line| (format!("{:?} {}", line.status, line.path), line.in_words()));
+    let doubts = recovery
+        .holes
+        .iter()
+        .chain(&recovery.unsettled)
+        .map(|it| (it.code.to_string(), it.message.clone()));
+    let losses =
+        open.chain(doubts).map(|(kind, text)| Loss { kind: LossKind::Input(kind), text }).collect();
     Ok(Some(NextData {
         staged,
         origin: recover::origin(recovery),
-        losses: open()
-            .map(|line| line.in_words())
-            .chain(doubts().map(|it| it.message.clone()))
+        facts: Facts { losses, ..Facts::default() },
+        warnings: found
+            .warnings(false)
+            .iter()
+            .filter(|it| it.code != Code::Running)
+            .map(|it| cause(it).message)
             .collect(),
-        kinds: kinds.chain(doubts().map(|it| it.code.to_string())).collect(),
-        warnings: found.warnings(false).iter().map(cause).collect(),
         is_partial: false,
     }))
 }
@@ -246,9 +238,24 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
     let opening = Vec::from_iter(
         host.context.global.opening().iter().map(|word| word.to_string_lossy().into_owned()),
     );
-    let command = |verb: &str, paths: &[String], flags: &[&str]| {
-        let words = paths.iter().chain(&opening).map(String::as_str);
-        host.command([verb].into_iter().chain(words).chain(flags.iter().copied()))
+    let command = |verb: &str, paths: &[String], switch: Option<&str>| {
+        // The user has not agreed to this one.
+        let mut next = host.request.clone().without(&["--yes", "--accept-loss"]);
+        (next.command, next.operands) =
+            (verb.to_owned(), paths.iter().map(PathBuf::from).collect());
+        if verb == "restore" {
+            next.flags
+                .iter_mut()
+                .filter(|it| it.name == "--wal-dir")
+                .for_each(|it| it.name = "--source-wal-dir".to_owned());
+            next.flags =
+                next.flags.iter().filter(|it| next.argument(&it.name).is_some()).cloned().collect();
+        }
+        switch
+            .into_iter()
+            .fold(next, |next, flag| next.switched(flag))
+            .switched("--apply")
+            .to_string()
     };
     let choices = answer
         .choices
@@ -258,19 +265,18 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         ([], []) if answer.salvage.is_some() => (
             "Name a backup too. If you have none, --salvage --dry-run shows what you would lose"
                 .to_owned(),
-            command("recover", &["BACKUP".to_owned()], &["--apply"]),
+            command("recover", &["BACKUP".to_owned()], None),
         ),
         ([], _) if answer.salvage.is_some() => (
             "Without another backup, only a state with holes is left".to_owned(),
-            command("recover", &given, &["--apply", "--salvage"]),
+            command("recover", &given, Some("--salvage")),
         ),
-        ([], []) => (
-            "Name a backup too".to_owned(),
-            command("recover", &["BACKUP".to_owned()], &["--apply"]),
-        ),
+        ([], []) => {
+            ("Name a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
+        }
         (choices @ [_, ..], [_]) => (
             format!("Choose {}; restore sets this node's data aside", choices.join(" or ")),
-            command("restore", &given, &["--apply"]),
+            command("restore", &given, None),
         ),
         _ => {
             let own =

@@ -13,10 +13,10 @@ use serde::Serialize;
 
 use super::{Context, answer, list_orphans, unraised};
 use crate::{
-    again,
     args::{self, Format},
     exit::Answer,
     output::{self, escape, wrapped},
+    suggest,
 };
 
 /// Path of a static pod's manifest on a kubeadm node.
@@ -126,11 +126,11 @@ fn given(args: &args::Restore) -> Given {
 /// Returns this command line, changed so that it restores one of `nodes` when it runs there.
 fn on_node(args: &args::Restore, nodes: &Nodes) -> String {
     let manifest = manifest(nodes);
-    let mut flags = vec!["--manifest", &manifest, "--initial-cluster", &nodes.initial_cluster];
+    let mut flags = vec![("--manifest", &manifest), ("--initial-cluster", &nodes.initial_cluster)];
     if args.membership.initial_cluster_token.is_none() {
-        flags.extend(["--initial-cluster-token", &nodes.initial_cluster_token]);
+        flags.push(("--initial-cluster-token", &nodes.initial_cluster_token));
     }
-    again::on_node(&args.plan_from, &flags)
+    suggest::on_node(&flags)
 }
 
 /// Lists the steps, with the `command` that does `what` on each node.

@@ -8,13 +8,16 @@ use std::{
 
 use etcdsnap_engine::ids::ClusterId;
 
-use crate::node::{Host, Serving, host_of};
+use crate::node::{
+    Host,
+    observation::{MemberStatus, host_of, overlap},
+};
 
 /// Whether the cluster of a `caller` has to do with this node, whose data is of the cluster `own`. A machine that monitors the peer
 /// port may run an etcd too. Returns `None` if only a user who signs in could tell.
 pub(super) fn is_related(
     host: &Host<'_>,
-    caller: &Serving<'_>,
+    caller: &MemberStatus,
     own: Option<ClusterId>,
     log: &str,
 ) -> Option<bool> {
@@ -22,7 +25,9 @@ pub(super) fn is_related(
         return Some(true);
     }
     match &caller.members {
-        Some(members) => Some(members.iter().any(|member| host.has_address_of(member))),
+        Some(members) => {
+            Some(members.iter().any(|member| overlap(&member.peer_urls, &host.node.peer_urls)))
+        }
         // etcd logs the id of each other cluster that sends it messages of raft.
         None => log.contains(&caller.cluster.to_string()).then_some(true),
     }

@@ -1,0 +1,256 @@
+//! `doctor` without a path: examines this node, and names the cause and one next step. It changes nothing.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use etcdsnap_engine::{
+    finding::{Code, Severity, counted},
+    jobs::doctor::Options,
+    progress::Progress as _,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    args::{self, Connection, Format},
+    commands::doctor::{self as of_paths, Told, render},
+    context::Context,
+    exit::{Answer, Exit},
+    node::{
+        Diagnosis, Host, Observation,
+        observation::{FaultKind, Probed},
+        observe,
+        plan::{Advice, Standing, State, Step, advise},
+    },
+    output::{self, Table, Tone, for_terminal, wrapped},
+};
+
+/// How long a usual start takes to find a leader.
+const START: Duration = Duration::from_secs(15);
+const BY_HAND: [&str; 3] = [
+    "1. on every node: etcdsnap node stop",
+    "2. copy their data dirs to one node, and there: etcdsnap recover COPY… BACKUP --apply --others-stopped",
+    "3. on each other node, one at a time: etcdsnap node rejoin",
+];
+
+struct Report<'r> {
+    host: &'r Host<'r>,
+    seen: Observation,
+    diagnosis: Diagnosis,
+    advice: Advice,
+}
+
+/// The exit code is 0 only if the node is healthy.
+pub fn doctor(
+    context: &Context,
+    connection: &Connection,
+    mut args: args::Doctor,
+) -> Result<Answer> {
+    ensure!(
+        args.evidence.wal_dir.is_empty(),
+        "--wal-dir needs a path; without one, the node's settings name it"
+    );
+    let host = &match Host::find(
+        context,
+        connection,
+        (args.manifest.as_deref(), args.unit.as_deref()),
+        false,
+    ) {
+        Ok(host) => host,
+        Err(error) => {
+            let managed = super::managed(&error)
+                .ok_or_else(|| error.context("without a path, doctor examines this node"))?;
+            ensure!(
+                managed.data_dir.join("member").exists(),
+                "{} has no data of etcd in {}. It may use another datastore; if that data is lost and other servers run, see `etcdsnap node rejoin`",
+                managed.program,
+                managed.data_dir.display()
+            );
+            (args.evidence.paths, args.manifest) = (vec![managed.data_dir], None);
+            return of_paths::run(context, &args);
+        }
+    };
+    let mut options = Options::default();
+    (options.release, options.quota_bytes) = (args.for_etcd, args.evidence.quota_backend_bytes);
+    let began = Instant::now();
+    let report = loop {
+        let diagnosis = Diagnosis::new(host, options.clone(), &Told(context))?;
+        let seen = observe(host, Some(&diagnosis))?;
+        let advice = advise(&seen, &host.request);
+        if advice.state != State::Starting || began.elapsed() > START || context.ui.interrupted() {
+            break Report { host, seen, diagnosis, advice };
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    };
+    let Advice { state, cause, step } = &report.advice;
+    let fields = [
+        ("State", state.name()),
+        ("Cause", short(cause)),
+        ("Command", step.command().unwrap_or_default()),
+    ];
+    let text = match (context.global.format, &report.diagnosis.0) {
+        (Format::Json, _) => output::json(&report.json())?,
+        (Format::Fields, _) => output::fields(&fields),
+        (Format::Table, _) => Table::of_fields(fields).render(),
+        (Format::Simple, Ok(files)) if args.evidence.verbose => {
+            report.text() + "\n" + &render(Format::Simple, files, true)?
+        }
+        (Format::Simple, _) => report.text(),
+    };
+    Ok(Answer::new(text, if *state == State::Healthy { Exit::Sound } else { Exit::Damage }))
+}
+
+impl Report<'_> {
+    fn text(&self) -> String {
+        const MOST_WARNINGS: usize = 3;
+        let Self { seen, advice, .. } = self;
+        let tone = if advice.state == State::Healthy { Tone::Good } else { Tone::Bad };
+        let mut text = wrapped(
+            &format!("{}: ", output::coloured(&advice.state.name().to_uppercase(), tone)),
+            &short(&advice.cause),
+        );
+        let safe = |text: &str| for_terminal(text.as_bytes());
+        text += &match (&advice.step, self.silent().join(", ")) {
+            (Step::Person(task), _) => {
+                wrapped("to do: ", &format!("only a person can help: {}", safe(task)))
+            }
+            (Step::Nothing, silent) if !silent.is_empty() => wrapped(
+                "to do: ",
+                &format!(
+                    "run `etcdsnap doctor` on {}, or on the machine that replaces it",
+                    safe(&silent)
+                ),
+            ),
+            (step, _) => {
+                format!("next: {}\n", safe(step.command().as_deref().unwrap_or("nothing")))
+            }
+        };
+        if matches!(advice.step, Step::Playbook(_)) {
+            text += &wrapped(
+                "where: ",
+                "on a machine that has Ansible and etcdsnap's package, and reaches every node by ssh",
+            );
+            text.extend(
+                BY_HAND
+                    .iter()
+                    .filter(|_| !seen.client.has_playbook)
+                    .map(|step| wrapped("by hand: ", step)),
+            );
+        }
+        let etcd = match seen.local.status() {
+            Some(own) => format!(
+                "cluster {}, revision {}, {} leader",
+                own.cluster,
+                own.revision,
+                if own.has_leader { "with a" } else { "no" }
+            ),
+            None if seen.local.is_closed() => "does not listen".to_owned(),
+            None => "listens, but gives no answer".to_owned(),
+        };
+        let files = self.diagnosis.0.as_ref().map_or_else(String::clone, |files| {
+            let own = files.members.first();
+            let keys = own
+                .and_then(|it| it.keys)
+                .map(|keys| format!(", {}", counted(keys, "key", "keys")));
+            let verdict = match own.map_or(files.verdict, |it| it.verdict) {
+                "salvage-only" => "damaged, and incomplete without a backup or another member",
+                other => other,
+            };
+            verdict.to_owned() + &keys.unwrap_or_default()
+        });
+        let others = match seen.peers.len() {
+            0 => "none known".to_owned(),
+            asked => {
+                format!("{} of {asked} answer with a leader", seen.members_with_leader().count())
+            }
+        };
+        let mut facts = vec![
+            ("node: ", self.host.describe()),
+            ("etcd: ", etcd),
+            ("files: ", files),
+            ("others: ", others),
+        ];
+        match &seen.log {
+            _ if seen.local.with_leader().is_some() || seen.is_held => {}
+            Probed::Known(log) => facts.push(("etcd's output: ", log.reason.clone())),
+            Probed::Unknown(why) => facts.push(("etcd's output: ", format!("unknown: {why}"))),
+            Probed::Skipped => {}
+        }
+        facts.extend(self.warnings().into_iter().take(MOST_WARNINGS).map(|it| ("warning: ", it)));
+        text + &String::from_iter(facts.iter().map(|(lead, fact)| wrapped(lead, &short(fact))))
+    }
+
+    fn silent(&self) -> Vec<String> {
+        self.seen.silent_voters().unwrap_or_default().0
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
+        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --endpoints {url}")));
+        if is_healthy {
+            let latent = seen
+                .faults
+                .iter()
+                .filter(|it| matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest));
+            all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
+            all.extend(
+                seen.unasked().into_iter().map(|(_, why)| format!("a member was not asked: {why}")),
+            );
+            let rivals = seen
+                .members_with_leader()
+                .filter(|(_, it)| seen.local.status().is_some_and(|local| !local.is_with(it)));
+            all.extend(
+                rivals.map(|(peer, it)| format!("{} serves another {}", peer.name, it.describe())),
+            );
+        }
+        let found = self
+            .diagnosis
+            .findings()
+            .filter(|it| it.severity == Severity::Warning && it.code != Code::Running);
+        all.extend(
+            found
+                .filter(|it| is_healthy || it.code == Code::StrayData)
+                .map(|it| it.message.clone()),
+        );
+        all
+    }
+
+    fn json(&self) -> Value {
+        let Self { seen, advice, .. } = self;
+        let journal = match Standing::of(seen) {
+            Standing::Ended(last, why) => Some(last.ended(why)),
+            Standing::Open(_) | Standing::None => seen.journal.clone(),
+        };
+        json!({
+            "state": advice.state,
+            "cause": advice.cause,
+            "command": advice.step.command(),
+            "task": if let Step::Person(task) = &advice.step { Some(task) } else { None },
+            "warnings": self.warnings(),
+            "name": seen.settings.name,
+            "dataDir": seen.settings.data_dir,
+            "walDir": seen.settings.log_dir,
+            "clientUrl": self.host.advertised_url(),
+            "hasData": seen.data.has_db || seen.data.has_log,
+            "hasLeader": seen.local.with_leader().is_some(),
+            "clusterId": seen.cluster(),
+            "revision": seen.revision(),
+            "voters": seen.voters(),
+            "silentVoters": self.silent(),
+            "unasked": Vec::from_iter(seen.unasked().iter().map(|(url, why)| json!({ "url": url, "why": why }))),
+            "unidentifiedCallers": seen.unidentified,
+            "oldDirs": Vec::from_iter(seen.old_dirs.iter().filter(|_| seen.has_lost_data()).map(|it| it.path.to_string_lossy())),
+            "lastExchange": journal,
+            "files": self.diagnosis.0.as_ref().ok(),
+        })
+    }
+}
+
+/// The beginning of a text, for a line of at most 200 characters. The JSON has all of it.
+fn short(text: &str) -> String {
+    const LONGEST: usize = 180;
+    let text = for_terminal(text.as_bytes());
+    match text.char_indices().nth(LONGEST) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}

@@ -1,0 +1,147 @@
+//! Says in a few lines what an earlier state means for the cluster.
+
+use std::time::Duration;
+
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::node::{NewerWrites, Objects, Staged},
+    time::Time,
+};
+
+use crate::{
+    node::{Console, Host, Observation, Run},
+    output::for_terminal,
+    request::Request,
+};
+
+const NAMED: usize = 5;
+
+/// Whether the user asks for anything but the newest state. For that, the ledger of a recovery says what it lacks.
+pub(super) fn is_chosen(request: &Request, seen: &Observation) -> bool {
+    (request.verb() == "restore" && !seen.inputs.has_own)
+        || ["--rev", "--at", "--before", "--to", "--keep-prefix", "--drop-prefix"]
+            .iter()
+            .any(|flag| request.has(flag))
+}
+
+/// Also gives `run` what its answer needs.
+pub(super) fn show(
+    host: &Host<'_>,
+    console: Console<'_>,
+    seen: &Observation,
+    next: &Staged,
+    run: &mut Run<'_>,
+) {
+    let ago = |seconds: i64| {
+        let age = (seen.now - seconds).max(0).unsigned_abs();
+        let age = humantime::format_duration(Duration::from_secs(if age < 3600 {
+            age
+        } else {
+            age / 60 * 60
+        }));
+        format!("{}, {age} ago", Time::from_seconds(seconds))
+    };
+    console.say(
+        "goes back to: ",
+        &match (next.time, seen.inputs.modified) {
+            (Some(time), _) => ago(time.seconds()),
+            (None, Some(modified)) => {
+                format!("an unknown time; the input was last written at {}", ago(modified))
+            }
+            (None, None) => "an unknown time".to_owned(),
+        },
+    );
+    run.going_back = next.going_back.clone().filter(|_| !seen.has_lost_data());
+    let listed = || {
+        host.local_member()
+            .ok()
+            .filter(|_| !seen.has_lost_data())?
+            .landmarks(host.node.prefix())
+            .ok()
+    };
+    let sides = match &run.going_back {
+        Some(found) => {
+            for (lead, objects) in [("vanish: ", &found.vanishing), ("return: ", &found.returning), ("change back: ", &found.changing)] {
+                let mut counts = Vec::from_iter(&objects.counts);
+                // Controllers make these again.
+                counts.sort_by_key(|(kind, count)| (matches!(kind.as_str(), "pods" | "replicasets" | "endpoints" | "endpointslices"), std::cmp::Reverse(**count)));
+                say_some(console, lead, &Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}"))), 2 * NAMED);
+            }
+            Some((found.vanishing.clone(), found.returning.clone()))
+        }
+        None => listed().map(|present| {
+            console.say("not counted: ", "the other objects, because etcd keeps writing; `etcdsnap kube diff` compares a new backup with this one");
+            (only(&present, &next.landmarks), only(&next.landmarks, &present))
+        }),
+    };
+    if let Some((vanishing, returning)) = sides {
+        say_some(console, "Nodes that vanish: ", &vanishing.nodes, NAMED);
+        say_some(console, "Nodes that return: ", &returning.nodes, NAMED);
+        say_some(console, "volumes that vanish: ", &vanishing.volumes, NAMED);
+        say_some(console, "volumes that return: ", &returning.volumes, NAMED);
+        run.plan
+            .journal
+            .iter_mut()
+            .for_each(|journal| journal.vanishing_nodes.clone_from(&vanishing.nodes));
+    } else {
+        say_some(
+            console,
+            "afterwards, restart the kubelet of each node that is not one of these: ",
+            &next.landmarks.nodes,
+            4 * NAMED,
+        );
+    }
+    if seen.data.has_db || seen.data.has_log {
+        run.newer_writes = host.node.newer_writes(next.revision, &host.reading, &host.context.ui);
+        console.say(
+            "sets aside: ",
+            &set_aside(run.newer_writes.as_ref(), seen.revision(), next.revision),
+        );
+    }
+}
+
+fn only(one: &Objects, other: &Objects) -> Objects {
+    let mut only = one.clone();
+    only.nodes.retain(|name| !other.nodes.contains(name));
+    only.volumes.retain(|name| !other.volumes.contains(name));
+    only
+}
+
+fn say_some(console: Console<'_>, lead: &str, all: &[String], most: usize) {
+    let (named, more) = all.split_at(most.min(all.len()));
+    if !named.is_empty() {
+        console.say(
+            lead,
+            &(named.join(", ")
+                + &if more.is_empty() {
+                    String::new()
+                } else {
+                    format!(" and {} more", more.len())
+                }),
+        );
+    }
+}
+
+fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String {
+    match (newer, own) {
+        (Some(newer), _) if newer.writes == 0 => format!(
+            "this node's data at revision {}, which shows no write after revision {next}",
+            newer.revision
+        ),
+        (Some(newer), _) => format!(
+            "this node's data at revision {}, with at least {} to {}: {}{}",
+            newer.revision,
+            counted(newer.writes, "newer write", "newer writes"),
+            counted(newer.keys_written, "key", "keys"),
+            Vec::from_iter(newer.keys.iter().take(NAMED).map(|key| for_terminal(&key.0))).join(" "),
+            if newer.keys.len() > NAMED { " …" } else { "" }
+        ),
+        (None, Some(own)) => format!(
+            "this node's data at revision {own} or later; its newer writes could not be counted"
+        ),
+        (None, None) => {
+            "this node's data, which is damaged; `recover --apply` may keep its newer writes"
+                .to_owned()
+        }
+    }
+}

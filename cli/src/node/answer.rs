@@ -1,0 +1,150 @@
+//! The last lines of a run, or its JSON.
+
+use std::path::Path;
+
+use anyhow::Result;
+use etcdsnap_engine::{
+    ids::ClusterId,
+    jobs::node::{Action, Goal, GoingBack, NewerWrites},
+    jobs::node_files::{Placement, Step},
+};
+use serde::Serialize;
+
+use super::{Journal, Run};
+use crate::{
+    output::{for_terminal, wrapped},
+    request::Request,
+};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Json<'j> {
+    dry_run: bool,
+    resumed: bool,
+    name: &'j str,
+    data_dir: &'j Path,
+    actions: &'j [Action],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_files: Option<&'j [Step]>,
+    serving: bool,
+    cluster_id: Option<ClusterId>,
+    revision: Option<i64>,
+    newer_writes: Option<&'j NewerWrites>,
+    going_back: Option<&'j GoingBack>,
+    restart_kubelets: &'j [String],
+    losses: &'j [String],
+    warnings: Vec<&'j String>,
+    set_aside: Option<&'j Path>,
+    back_command: Option<String>,
+}
+
+impl Run<'_> {
+    pub(super) fn aside(&self) -> Option<&Path> {
+        self.plan
+            .journal
+            .as_ref()
+            .map(|it| it.aside.as_path())
+            .filter(|aside| aside.join("member").exists())
+    }
+
+    /// The command that brings the old data back. Clients have seen the raised revision, so that data needs a bump too.
+    pub(super) fn back(&self) -> Option<Request> {
+        let journal = self
+            .plan
+            .journal
+            .as_ref()
+            .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
+        let back = self.host.request.applying("restore", [self.aside()?]);
+        Some(if self.host.request.resuming(journal).has("--others-stopped") {
+            back.switched("--others-stopped").switched("--apply")
+        } else {
+            back
+        })
+    }
+
+    pub(super) fn answer(&self) -> Result<()> {
+        let (host, journal) = (self.host, self.plan.journal.as_ref());
+        let name = for_terminal(host.node.name.as_bytes());
+        let losses = journal.map_or(&[][..], |it| &it.losses);
+        let word = match journal.map(|it| it.goal) {
+            Some(Goal::Rejoin) => "REJOINED: ",
+            Some(_) if losses.is_empty() => "RESTORED: ",
+            Some(_) => "RESTORED WITH LOSS OR DOUBT: ",
+            None => "STARTED: ",
+        };
+        let mut text = match self.served {
+            _ if self.console.is_dry_run => "dry run: nothing was changed\n".to_owned(),
+            Some((cluster, revision)) => {
+                wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
+            }
+            None if self.plan.is_stop => format!(
+                "STOPPED: {name} stays stopped, also after a boot, until:\n{}\n",
+                host.request.sibling("node start")
+            ),
+            None => wrapped(
+                "STARTED: ",
+                &format!("{name} waits for a majority; start the other members"),
+            ),
+        };
+        if let Some(journal) =
+            journal.filter(|it| it.goal == Goal::NewCluster && !self.console.is_dry_run)
+        {
+            text += &self.afterwards(journal);
+        }
+        let accepted =
+            self.plan.notes.iter().filter(|(lead, _)| *lead == "loss: ").map(|(_, loss)| loss);
+        let json = Json {
+            dry_run: self.console.is_dry_run,
+            resumed: self.plan.is_resumed,
+            name: &host.node.name,
+            data_dir: &host.node.data_dir,
+            actions: &self.plan.actions,
+            node_files: self.placement.map(Placement::steps),
+            serving: self.served.is_some(),
+            cluster_id: self.served.map(|(cluster, _)| cluster),
+            revision: self.served.map(|(_, revision)| revision),
+            newer_writes: self.newer_writes.as_ref(),
+            going_back: self.going_back.as_ref(),
+            restart_kubelets: journal.map_or(&[][..], |it| &it.vanishing_nodes),
+            losses,
+            warnings: self.plan.warnings.iter().chain(accepted).collect(),
+            set_aside: self.aside(),
+            back_command: self.back().map(|it| it.to_string()),
+        };
+        self.console.answer(&text, &json)
+    }
+
+    /// What is left to do with a new cluster.
+    fn afterwards(&self, journal: &Journal) -> String {
+        let (request, back, mut text) =
+            (self.host.request.resuming(journal), self.back(), String::new());
+        if request.has("--others-stopped") {
+            text += &format!(
+                "on each other node of etcd, one at a time: {}\n",
+                request.sibling("node rejoin").without(&["--endpoints"])
+            );
+        }
+        if !journal.vanishing_nodes.is_empty() {
+            let nodes = for_terminal(journal.vanishing_nodes.join(" ").as_bytes());
+            text += &wrapped(
+                "",
+                &format!(
+                    "the cluster no longer knows these nodes, so run `systemctl restart kubelet` on each: {nodes}"
+                ),
+            );
+        }
+        if back.is_some() && request.has("--node-files") {
+            text +=
+                "the old data may need the files that were set aside as .NAME.etcdsnap-old-TIME\n";
+        }
+        text += "check that the cluster works, and take a new backup\n";
+        text + &match (back, self.aside()) {
+            (Some(back), _) => format!("to go back:\n{back}\n"),
+            (None, Some(aside)) => format!(
+                "the old data stays in {}\n",
+                for_terminal(aside.as_os_str().as_encoded_bytes())
+            ),
+            (None, None) => "there is no old data to go back to\n".to_owned(),
+        }
+    }
+}

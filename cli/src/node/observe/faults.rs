@@ -1,0 +1,223 @@
+//! Finds what on this machine would fail a command.
+
+use std::{
+    fs, io,
+    net::UdpSocket,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::{Error, datadir::size_bytes, jobs::node::Kubelet, shell};
+
+use super::control_plane;
+use crate::{
+    exit::{engine_sentence, sentence},
+    live::{Credential, outdated_file},
+    node::{
+        Host, Staging,
+        observation::{Fault, FaultKind, Observation},
+        owning,
+        requests::Verb,
+        retry, systemd,
+        waiting::reason,
+    },
+};
+
+/// The most basic fault comes first.
+pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
+    let (node, request, mut all) = (&host.node, &host.request, Vec::new());
+    let mut add = |kind, cause: String, remedy| all.push(Fault { kind, cause, remedy });
+    let at = |error: &Error| shell::quote(error.path().unwrap_or(&node.data_dir));
+    let largest = |error: &Error| {
+        format!(
+            "; `du -xah \"$(findmnt -no TARGET -T {})\" | sort -h | tail` shows the largest files",
+            at(error)
+        )
+    };
+    if request.node_verb() == Verb::Doctor && Host::is_busy() {
+        add(
+            FaultKind::Busy,
+            "another etcdsnap is changing this node; ask again when it has ended".to_owned(),
+            Some(request.sibling("doctor").to_string()),
+        );
+    }
+    if let Err(error) = node.require_mounted() {
+        add(FaultKind::NotMounted, engine_sentence(&error), Some(format!("mount {}", at(&error))));
+    }
+    if let Err(error) = node.require_space(None) {
+        add(FaultKind::DiskFull, error.cause().to_string() + &largest(&error), None);
+    }
+    let received = seen
+        .peers
+        .iter()
+        .filter_map(|it| Some(it.reply.with_leader()?.details.as_ref()?.db_bytes))
+        .max();
+    let copied = request
+        .path("--from")
+        .map(|from| if seen.inputs.must_copy { size_bytes(&from.join("member")) } else { 0 });
+    if let Err(error) = node.require_space(Some(copied.or(received).unwrap_or_default())) {
+        add(FaultKind::NoRoom, engine_sentence(&error), None);
+    }
+    if let Err(error) = require_movable(host) {
+        add(FaultKind::Unmovable, sentence(&error), None);
+    }
+    for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
+        add(FaultKind::Unstartable, sentence(&error), None);
+    }
+    let mut running = Vec::new();
+    if let Some(kubelet) = &node.kubelet {
+        // It may have just been started.
+        match retry(
+            || {
+                host.pods()?
+                    .containers()
+                    .context("the container runtime cannot list its containers")
+            },
+            |_| true,
+        ) {
+            Ok(containers) => {
+                running.extend(containers.iter().filter(|(_, it)| it.runs()).map(|(name, _)| *name))
+            }
+            Err(error) => {
+                let unit = ["crio", "cri-docker"]
+                    .into_iter()
+                    .find(|name| kubelet.runtime.contains(name))
+                    .unwrap_or("containerd");
+                let (cause, remedy) = match failing(unit) {
+                    Some(why) => (format!("{unit}.service fails at each start: {why}"), None),
+                    None => (sentence(&error), Some(format!("systemctl start {unit}"))),
+                };
+                add(FaultKind::Runtime, cause, remedy);
+            }
+        }
+    }
+    // The node files bring other settings.
+    if seen.settings.layout.gets_files || request.node_verb() == Verb::Stop {
+        return all;
+    }
+    let kubeconfigs =
+        node.kubelet.iter().flat_map(|it| &it.clients).filter_map(|pod| pod.kubeconfig.as_deref());
+    let outdated = node.certificates.needed.iter().filter_map(|file| outdated_file(file));
+    if let Some(problem) = outdated.chain(kubeconfigs.filter_map(outdated_kubeconfig)).next() {
+        let can_renew = node.unit.is_none()
+            && Path::new("/etc/kubernetes/pki/ca.key").exists()
+            && node.certificates.needed.iter().all(|it| it.exists());
+        let renew = format!(
+            "kubeadm certs renew all && {} && {}",
+            request.sibling("node stop"),
+            request.sibling("node start").switched("--yes")
+        );
+        add(
+            FaultKind::Certificate,
+            format!("{problem}; renew it first"),
+            can_renew.then_some(renew),
+        );
+    }
+    // This sends nothing.
+    let lacking = node.addresses.iter().find(|it| {
+        UdpSocket::bind((**it, 0))
+            .is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+    });
+    if let Some(address) = lacking {
+        let naming = node.settings_files.iter().rfind(|file| {
+            fs::read_to_string(file).is_ok_and(|it| it.contains(&address.to_string()))
+        });
+        let file = naming.unwrap_or(&node.manifest).display();
+        add(
+            FaultKind::Unstartable,
+            format!(
+                "{file} lets etcd listen on {address}, which this machine no longer has: give it that address back, or replace the address there and in the certificates, as docs/lost-machine.md shows"
+            ),
+            None,
+        );
+    }
+    let Some(kubelet) = &node.kubelet else { return all };
+    if let Some(why) = kubelet_obstacle(kubelet, seen.is_held) {
+        add(
+            FaultKind::Unstartable,
+            format!(
+                "the kubelet cannot start: {why}. Mend that, and run `systemctl restart kubelet`"
+            ),
+            None,
+        );
+    }
+    for (name, trouble) in control_plane::of_manifests(host, kubelet) {
+        if running.contains(&name) {
+            add(FaultKind::Manifest, trouble.cause, trouble.remedy);
+        }
+    }
+    for pod in &kubelet.clients {
+        let mut copies =
+            kubelet.clients.iter().filter(|it| it.name == pod.name && it.file > pod.file);
+        if let Some(copy) = copies.find(|it| fs::read(&it.file).ok() != fs::read(&pod.file).ok()) {
+            let (one, other) = (pod.file.display(), copy.file.display());
+            add(
+                FaultKind::Manifest,
+                format!(
+                    "the kubelet may run {one} or {other}, which differ: move all but one out of that directory"
+                ),
+                None,
+            );
+        }
+    }
+    all
+}
+
+/// Checks that the data can move, and that etcd's user may get the directories.
+fn require_movable(host: &Host<'_>) -> Result<()> {
+    let node = &host.node;
+    node.require_exchangeable()?;
+    for directory in [&node.data_dir].into_iter().chain(&node.wal_dir) {
+        let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
+        owning::open(existing, node.owner).with_context(|| existing.display().to_string())?;
+    }
+    ensure!(
+        host.request.path("--aside").is_none_or(|it| !it.exists()
+            && !it.starts_with(node.member_dir())
+            && Staging::is_near(node, &it)),
+        "--aside must be a new directory on the disk of {}, outside `member`",
+        node.data_dir.display()
+    );
+    Ok(())
+}
+
+fn outdated_kubeconfig(file: &Path) -> Option<String> {
+    Some(format!(
+        "the certificate in {} {}",
+        file.display(),
+        Credential::in_kubeconfig(file)?.outdated()?
+    ))
+}
+
+fn failing(unit: &str) -> Option<String> {
+    systemd::keeps_failing(unit)
+        .ok()?
+        .then(|| systemd::log(unit).map_or_else(|error| sentence(&error), |log| reason(&log)))
+}
+
+fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
+    // It reads all flags before it prints its version.
+    let unknown_flag = || {
+        let (program, flags) = kubelet.start.untried.as_ref().filter(|_| !is_held)?;
+        let ran = Command::new(program)
+            .arg("--version")
+            .args(flags)
+            .stdin(Stdio::null())
+            .output()
+            .ok()?;
+        let said = String::from_utf8_lossy(&ran.stderr);
+        let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
+        Some(format!("unknown flag: {flag}, in a file that `systemctl cat kubelet` names"))
+    };
+    let can_bootstrap = Path::new("/etc/kubernetes/bootstrap-kubelet.conf").exists();
+    let expired =
+        || outdated_kubeconfig("/etc/kubernetes/kubelet.conf".as_ref()).filter(|_| !can_bootstrap);
+    kubelet
+        .start
+        .obstacle
+        .clone()
+        .or_else(unknown_flag)
+        .or_else(expired)
+        .or_else(|| (!is_held).then(|| failing("kubelet"))?)
+}

@@ -1,0 +1,199 @@
+//! Makes the observation. It changes nothing on the node, and decides nothing.
+
+mod callers;
+mod comparison;
+pub(super) mod control_plane;
+mod faults;
+mod peers;
+mod stored;
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use anyhow::{Context as _, Result};
+use etcdsnap_engine::{
+    jobs::node::{Goal, Node, Phase},
+    shell,
+    time::Time,
+};
+
+pub use self::stored::Diagnosis;
+use super::{
+    Host, Journal, failure,
+    members::Member,
+    observation::{Client, ControlPlane, Log, Observation, Probed, Reply, Settings, TroubleKind},
+    plan::{PLAYBOOK, RESCUED},
+    requests::Verb,
+    retry, systemd,
+    waiting::reason,
+};
+
+/// The variable that names a directory for a copy of each observation.
+const RECORDS: &str = "ETCDSNAP_OBSERVATIONS";
+
+/// Looks at all that the request of `host` depends on. The caller may have a `diagnosis` of the files already.
+pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
+    let (node, verb) = (&host.node, host.request.node_verb());
+    let local = host.local_member();
+    let mut seen = Observation {
+        now: Time::from(SystemTime::now()).seconds(),
+        settings: settings(node),
+        is_held: host.is_held(),
+        has_waiting_clients: node.unit.as_deref().is_some_and(systemd::has_stopped_dependents)
+            || node
+                .kubelet
+                .iter()
+                .any(|it| it.clients.iter().any(|pod| pod.file.starts_with(&it.waiting))),
+        last_failure: failure::last(node),
+        local: local
+            .as_ref()
+            .map_or_else(|error| Reply::Silent(error.clone()), |it| it.reply(node.prefix())),
+        client: client(host, local.ok()),
+        ..Observation::default()
+    };
+    match host.data().and_then(|data| Ok((data, Journal::read(node)?))) {
+        Ok(both) => (seen.data, seen.journal) = both,
+        // A stop must work on a failing disk.
+        Err(error) if verb == Verb::Stop => seen.files = Err(error).into(),
+        Err(error) => return Err(error),
+    }
+    if node.kubelet.is_some() {
+        seen.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
+    }
+    let is_resumable =
+        seen.journal.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
+    if let Some(diagnosis) = diagnosis {
+        seen.files = diagnosis.files(&seen.data);
+    } else if verb == Verb::Rejoin
+        || (is_resumable && matches!(verb, Verb::Restore | Verb::Recover))
+    {
+        seen.files = Diagnosis::plain(host)?.files(&seen.data);
+    }
+    stored::add_journal_and_inputs(host, &mut seen);
+    let log = host.log();
+    peers::add(host, &mut seen, log.as_deref().unwrap_or_default());
+    seen.log = log.map(|log| read_log(node, &log)).into();
+    seen.faults = faults::all(host, &seen);
+    if !seen.is_held && verb != Verb::Stop && seen.local.with_leader().is_some() {
+        // It may be starting.
+        let may_pass = |it: &ControlPlane| {
+            verb == Verb::Doctor
+                && seen.kubelet_runs != Probed::Known(false)
+                && it.trouble.iter().any(|it| it.kind == TroubleKind::Down)
+        };
+        let Err(found) =
+            retry::<std::convert::Infallible, _>(|| Err(control_plane::check(host)), may_pass);
+        seen.control_plane = found;
+    }
+    if let Some(directory) = env::var_os(RECORDS) {
+        record(host, &seen, directory.as_ref()).context(RECORDS)?;
+    }
+    Ok(seen)
+}
+
+fn record(host: &Host<'_>, seen: &Observation, directory: &Path) -> Result<()> {
+    let name = format!(
+        "{}-{:?}.json",
+        Time::from(SystemTime::now()).nanos().unwrap_or_default(),
+        host.request.node_verb()
+    );
+    fs::create_dir_all(directory)?;
+    Ok(fs::write(directory.join(name), serde_json::to_vec(seen)?)?)
+}
+
+fn settings(node: &Node) -> Settings {
+    let serves_kubernetes = node.kubernetes_prefix.is_some();
+    Settings {
+        name: node.name.clone(),
+        peer_urls: node.peer_urls.clone(),
+        manifest: node.manifest.clone(),
+        data_dir: node.data_dir.clone(),
+        log_dir: node.log_dir(),
+        staging_dir: node.staging_dir(),
+        aside_dir: node.aside_dir(),
+        layout: node.layout(),
+        release: node.release.map(|it| it.version().to_owned()),
+        quota_bytes: node.quota_bytes,
+        serves_kubernetes,
+        is_kubeadm: serves_kubernetes
+            && fs::read_to_string(&node.manifest)
+                .is_ok_and(|it| it.contains("kubeadm.kubernetes.io/")),
+    }
+}
+
+/// Takes the connection, because an open one would delay a stop.
+fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
+    // A flag would conflict with a variable that the user has exported.
+    let variables = local
+        .into_iter()
+        .flat_map(|it| [("ENDPOINTS", it.status.url.into())].into_iter().chain(it.remote.files));
+    Client {
+        has_user: host.dialer.has_user(),
+        has_exported_certificates: ["CACERT", "CERT", "KEY"]
+            .iter()
+            .any(|name| env::var_os(format!("ETCDCTL_{name}")).is_some()),
+        variables: Vec::from_iter(
+            variables.map(|(name, value)| format!("ETCDCTL_{name}={}", shell::quote(value))),
+        )
+        .join(" "),
+        etcdctl: etcdctl(&host.node),
+        has_rescued: fs::metadata(RESCUED)
+            .and_then(|it| it.modified())
+            .is_ok_and(|it| it.elapsed().is_ok_and(|age| age.as_secs() < 300)),
+        has_playbook: Path::new(PLAYBOOK).exists(),
+    }
+}
+
+/// A kubeadm node has it only in etcd's image, which the process that has the db open shows.
+fn etcdctl(node: &Node) -> Option<PathBuf> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let in_image = || {
+        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+        let db = inode(&node.member_dir().join("snap/db")).filter(|_| node.unit.is_none())?;
+        let has_db = |process: &PathBuf| {
+            fs::read(process.join("comm")).is_ok_and(|name| name == b"etcd\n")
+                && fs::read_dir(process.join("fd"))
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .any(|it| inode(&it.path()) == Some(db))
+        };
+        Some(
+            fs::read_dir("/proc")
+                .ok()?
+                .flatten()
+                .map(|it| it.path())
+                .find(has_db)?
+                .join("root/usr/local/bin/etcdctl"),
+        )
+    };
+    let installed =
+        ["/usr/local/bin/etcdctl", "/usr/bin/etcdctl", "/opt/bin/etcdctl"].map(PathBuf::from);
+    let beside = node.program.iter().map(|program| program.with_file_name("etcdctl"));
+    in_image().into_iter().chain(beside).chain(installed).find(|file| file.is_file())
+}
+
+fn read_log(node: &Node, log: &str) -> Log {
+    let reason = reason(log);
+    let word = ["flag provided but not defined: ", "invalid value \""]
+        .iter()
+        .find_map(|sign| reason.split_once(sign)?.1.split('"').next());
+    let refused = word.filter(|word| !word.is_empty()).and_then(|word| {
+        let has_word = |text: String| {
+            text.split(|it: char| it.is_whitespace() || "=\"'".contains(it))
+                .any(|it| it.trim_start_matches('-') == word.trim_start_matches('-'))
+        };
+        Some((
+            node.settings_files
+                .iter()
+                .find(|file| fs::read_to_string(file).is_ok_and(has_word))?
+                .clone(),
+            word.to_owned(),
+        ))
+    });
+    Log { lacks_entries: log.contains("is out of range [lastIndex"), refused, reason }
+}

@@ -1,0 +1,183 @@
+//! Asks the other members. It calls only addresses that the user, the node's own files or a member have named, and the node's callers.
+
+use std::slice;
+
+use etcdsnap_engine::jobs::node::{Goal, Phase, Voter};
+
+use super::{
+    callers::{callers, is_related},
+    comparison::compare,
+};
+use crate::{
+    live::Whose,
+    node::{
+        Host,
+        observation::{Listed, Observation, Peer, Probed, Reply, Source, host_of, overlap},
+        requests::Verb,
+    },
+};
+
+pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
+    let (node, verb, local) = (&host.node, host.request.node_verb(), seen.local.status().cloned());
+    if verb == Verb::Stop && seen.local.with_leader().is_none() {
+        return;
+    }
+    let voter = |it: &Listed| {
+        Voter::new(Some(it.id), it.name.clone(), it.peer_urls.clone(), it.client_urls.clone())
+    };
+    let at = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
+    let served = local.iter().filter_map(|it| it.voters()).flatten().map(voter);
+    let moved = seen.old_dirs.iter().take(usize::from(seen.has_lost_data())).map(|it| &it.others);
+    let stored = seen.data.others.iter().chain(moved).chain([&node.listed]).flatten().cloned();
+    let voters = node.others(
+        served.chain(stored).collect(),
+        local.as_ref().map(|it| it.member).or(seen.data.member),
+    );
+    ask(host, seen, Source::Voter, voters);
+    if let Some(last) = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished) {
+        let of_peer = |url: &String| Voter::new(None, url.clone(), vec![url.clone()], Vec::new());
+        let others = last
+            .others
+            .iter()
+            .map(|url| if last.goal == Goal::Rejoin { at(url) } else { of_peer(url) })
+            .collect();
+        ask(host, seen, Source::Journal, others);
+    }
+    let is_other = |url: &&String| !host.dialer.is_among(url, &node.client_urls);
+    let named = host.dialer.endpoints.iter().filter(is_other);
+    ask(host, seen, Source::Flag, named.map(at).collect());
+    let is_alone = seen.members_with_leader().next().is_none()
+        && seen.data.others.as_ref().is_none_or(Vec::is_empty);
+    if is_alone && matches!(verb, Verb::Doctor | Verb::Restore | Verb::Recover) {
+        ask(
+            host,
+            seen,
+            Source::Caller,
+            callers(host, log).iter().filter(is_other).map(at).collect(),
+        );
+        let cluster = local.as_ref().map(|it| it.cluster).or(seen.data.cluster);
+        seen.peers.retain(|peer| {
+            // A member without a leader answers nothing.
+            let Some(caller) = peer.reply.status().filter(|_| peer.source == Source::Caller) else {
+                return true;
+            };
+            let related = is_related(host, caller, cluster, log);
+            seen.unidentified.extend(related.is_none().then(|| peer.url.clone()));
+            related == Some(true)
+        });
+    }
+    if !matches!(verb, Verb::Doctor | Verb::Rejoin) {
+        return;
+    }
+    // A caller may list any address, so those are not asked.
+    let lists = seen
+        .members_with_leader()
+        .filter(|(peer, _)| peer.source != Source::Caller)
+        .filter_map(|(_, it)| it.members.as_ref());
+    let listed = node.others(lists.flatten().map(voter).collect(), None);
+    ask(host, seen, Source::Cluster, listed);
+    add_comparisons(host, seen);
+}
+
+/// Adds those of `voters` that are new. They are asked at once, because each silent one takes seconds.
+fn ask(host: &Host<'_>, seen: &mut Observation, source: Source, mut voters: Vec<Voter>) {
+    voters.retain(|it| {
+        !seen.peers.iter().any(|peer| {
+            overlap(&peer.peer_urls, &it.peer_urls)
+                || (it.peer_urls.is_empty() && it.client_urls.contains(&peer.url))
+        })
+    });
+    std::thread::scope(|scope| {
+        let asking = Vec::from_iter(
+            voters.into_iter().map(|voter| scope.spawn(move || probe(host, source, voter))),
+        );
+        seen.peers.extend(
+            asking
+                .into_iter()
+                .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
+        );
+    });
+}
+
+fn probe(
+    host: &Host<'_>,
+    source: Source,
+    Voter { name, peer_urls, mut client_urls, .. }: Voter,
+) -> Peer {
+    // Some members advertise localhost, and settings have no client URLs. Such a member is taken to listen as this node does.
+    client_urls.retain(|url| !host.node.client_urls.contains(url));
+    if client_urls.is_empty() {
+        client_urls.extend(
+            peer_urls
+                .iter()
+                .filter_map(|url| host.client_url_at(host_of(url)?))
+                .filter(|url| !is_loopback(url)),
+        );
+    }
+    let listens = || peer_urls.iter().any(|url| host.dialer.is_listening(url));
+    let whose = if source == Source::Caller { Whose::Guessed } else { Whose::Named };
+    let (was_listening, reply) = std::thread::scope(|scope| {
+        let listening = scope.spawn(listens);
+        let reply = host
+            .member(&client_urls, whose)
+            .map_or_else(Reply::Silent, |it| it.reply(host.node.prefix()));
+        (listening.join().unwrap_or(true), reply)
+    });
+    Peer {
+        url: reply
+            .status()
+            .map(|it| &it.url)
+            .or(client_urls.first())
+            .or(peer_urls.first())
+            .cloned()
+            .unwrap_or_default(),
+        // One that fails at its start listens for a moment.
+        is_listening: was_listening && (reply.status().is_some() || listens()),
+        name,
+        source,
+        peer_urls,
+        reply,
+        comparison: Probed::Skipped,
+    }
+}
+
+/// This node's own etcd may listen there.
+fn is_loopback(url: &str) -> bool {
+    matches!(host_of(url), Some("localhost" | "127.0.0.1" | "[::1]"))
+}
+
+/// Asks each cluster once what a rejoin depends on.
+fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
+    let mut open = Vec::from_iter(
+        seen.members_with_leader()
+            .filter(|(peer, _)| peer.source != Source::Caller)
+            .map(|(_, it)| it.clone()),
+    );
+    while let Some(cluster) = open.pop() {
+        open.retain(|it| !it.is_with(&cluster));
+        let local = seen.local.with_leader().filter(|it| it.is_with(&cluster));
+        let is_well = local
+            .is_some_and(|it| it.details.iter().all(|it| it.corrupt.is_empty() && !it.is_learner))
+            && seen.damage().is_none()
+            && seen.data.has_db;
+        if is_well && host.request.node_verb() == Verb::Doctor {
+            continue;
+        }
+        // This comes first, so that a member that is catching up is not ahead of the answer of the others.
+        let history = local.is_none().then(|| host.node.history(&host.reading, &host.context.ui));
+        let (comparison, denial) = match host.member(slice::from_ref(&cluster.url), Whose::Named) {
+            Ok(member) => (
+                history.map_or(Probed::Skipped, |it| Probed::Known(compare(seen, it, &member))),
+                member.denial(),
+            ),
+            Err(_) => (Probed::Unknown(format!("{} no longer answers", cluster.url)), None),
+        };
+        for peer in &mut seen.peers {
+            if let Reply::Status(status) = &mut peer.reply
+                && (status.is_with(&cluster) || status.url == cluster.url)
+            {
+                (peer.comparison, status.denial) = (comparison.clone(), denial.clone());
+            }
+        }
+    }
+}

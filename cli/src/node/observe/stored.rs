@@ -1,0 +1,123 @@
+//! Looks at the node's files, at those that an earlier command has left, and at the inputs.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use etcdsnap_engine::{
+    Error,
+    archive::is_url,
+    datadir::raft_identity,
+    finding::{Code, Finding, Severity},
+    jobs::{
+        PlainWords, Words,
+        doctor::{Answer, Options, doctor_with},
+        node::{Data, Phase, content_of},
+    },
+    time::Time,
+};
+
+use crate::{
+    exit::engine_sentence,
+    node::{
+        Host, Staging,
+        observation::{Files, Inputs, Leftovers, Observation, Probed},
+        requests::Verb,
+        retry,
+    },
+};
+
+/// The diagnosis of the node's files, or why there is none.
+pub struct Diagnosis(pub Result<Answer, String>);
+
+impl Diagnosis {
+    pub fn new(host: &Host<'_>, mut options: Options, words: &dyn Words) -> Result<Self> {
+        let (node, data) = (&host.node, host.data()?);
+        options.reading = host.reading.clone();
+        (options.release, options.quota_bytes) =
+            (options.release.or(node.release), options.quota_bytes.or(Some(node.quota_bytes)));
+        // Without `member`, a snapshot in the data dir would pass for the node's data.
+        let paths =
+            [if node.member_dir().exists() { node.data_dir.clone() } else { node.member_dir() }];
+        Ok(Self(
+            match retry(|| doctor_with(&paths, &options, &host.context.ui, words), Error::has_moved)
+            {
+                Err(_) if !data.has_db && !data.has_log => Err("there are none".to_owned()),
+                Err(error) if error.has_moved() => {
+                    Err("not checked, because etcd keeps writing".to_owned())
+                }
+                answer => answer.map_err(|error| engine_sentence(&error)),
+            },
+        ))
+    }
+
+    pub(super) fn plain(host: &Host<'_>) -> Result<Self> {
+        Self::new(host, Options::default(), &PlainWords)
+    }
+
+    pub fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.0.iter().flat_map(|files| &files.members).flat_map(|member| &member.findings)
+    }
+
+    pub(super) fn files(&self, data: &Data) -> Probed<Files> {
+        const HINDERING: [Code; 4] =
+            [Code::SnapshotAhead, Code::FileOwner, Code::RefusingRelease, Code::NextSegmentMissing];
+        let hinders = |it: &Finding| {
+            !data.is_running && it.severity == Severity::Warning && HINDERING.contains(&it.code)
+        };
+        let damage = self.findings().find(|it| it.severity == Severity::Damage || hinders(it));
+        match &self.0 {
+            Err(why) => Probed::Unknown(why.clone()),
+            Ok(answer) => Probed::Known(Files {
+                damage: damage.map(|it| crate::output::cause(it).message),
+                are_enough: answer.recovery.as_ref().is_some_and(|it| it.is_whole()),
+                revision: answer.members.first().and_then(|it| it.revision),
+                keys: answer.members.first().and_then(|it| it.keys),
+            }),
+        }
+    }
+}
+
+pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
+    let (node, request, verb) = (&host.node, &host.request, host.request.node_verb());
+    if let Some(last) = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished) {
+        let now = request.resuming(last).operands.into_iter().map(|path| content(host, &path));
+        seen.leftovers = Leftovers {
+            staged: raft_identity(&node.staging_dir().join("member/wal")).map(|it| it.cluster),
+            has_set_aside: ["member", "wal"]
+                .iter()
+                .any(|part| last.aside.join(part).try_exists().unwrap_or(true)),
+            has_other_input: now
+                .zip(&last.contents)
+                .any(|(is, was)| is.is_some() && was.is_some() && is != *was),
+        };
+    }
+    if verb == Verb::Stop {
+        return;
+    }
+    seen.old_dirs = node.old_dirs(&host.reading);
+    if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover) || !seen.old_dirs.is_empty() {
+        seen.founding = node.founding(&seen.old_dirs, &host.reading, &host.context.ui);
+    }
+    let modified =
+        |path: &PathBuf| Some(Time::from(path.metadata().ok()?.modified().ok()?).seconds());
+    seen.inputs = Inputs {
+        contents: request.operands.iter().map(|path| content(host, path)).collect(),
+        has_own: request.operands.iter().any(|path| node.is_own(path)),
+        modified: request.operands.iter().filter_map(modified).max(),
+        ..Inputs::default()
+    };
+    if let Some(from) = request.path("--from") {
+        let is_in_place = node.is_own(&from)
+            || from.starts_with(node.member_dir())
+            || request.path("--from-wal") == Some(node.log_dir());
+        seen.inputs.from = host.examine(&from).into();
+        seen.inputs.has_member = from.join("member").exists();
+        seen.inputs.must_copy = is_in_place || !Staging::is_near(node, &from);
+    }
+}
+
+/// The node's own data changes by the exchange itself. A store is only asked if the user has named it now.
+fn content(host: &Host<'_>, path: &Path) -> Option<String> {
+    let is_asked = !is_url(path) || host.request.operands.iter().any(|it| it == path);
+    (is_asked && !host.node.is_own(path)).then(|| content_of(path, &host.context.unpacking))?
+}

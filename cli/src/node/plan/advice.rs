@@ -1,0 +1,528 @@
+//! Finds the cause, and the one step that `doctor` prints. It offers a command for the node only if [`plan`] accepts that.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use etcdsnap_engine::{
+    jobs::node::{Goal, Phase},
+    shell,
+};
+use serde::Serialize;
+
+use super::{
+    Guard, Refusal, Standing, names, plan,
+    rejoin::require_asked,
+    standing::{continuation, lacks_only_answer},
+};
+use crate::{
+    node::{
+        Observation,
+        observation::{Fault, FaultKind, MemberStatus, Peer, Probed, Source, TroubleKind, host_of},
+        requests::Verb,
+    },
+    request::Request,
+};
+
+/// Where the Debian package has the playbook.
+pub const PLAYBOOK: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml";
+
+/// The snapshot of an etcd that serves from deleted files.
+pub const RESCUED: &str = "rescued.db";
+
+/// The playbook of 0.1.4 rejoins a node in any state that it does not list, so none may be added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    Healthy,
+    Stopped,
+    Down,
+    Starting,
+    Busy,
+    Unfinished,
+    DiskFull,
+    NotMounted,
+    Runtime,
+    Certificate,
+    NoData,
+    Damaged,
+    LeftBehind,
+    Learner,
+    TwoClusters,
+    NoMajority,
+    Alarm,
+    ApiServer,
+}
+
+#[derive(Clone, Debug)]
+pub enum Step {
+    Nothing,
+    Run(Request),
+    Shell(String),
+    /// A line for the machine that has Ansible.
+    Playbook(String),
+    /// What only a person can do.
+    Person(String),
+}
+
+/// What is wrong, and what to do.
+#[derive(Debug)]
+pub struct Advice {
+    pub state: State,
+    pub cause: String,
+    pub step: Step,
+}
+
+impl State {
+    pub fn name(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().to_owned()
+    }
+}
+
+impl Step {
+    pub fn command(&self) -> Option<String> {
+        match self {
+            Self::Run(request) => Some(request.to_string()),
+            Self::Shell(line) | Self::Playbook(line) => Some(line.clone()),
+            Self::Nothing | Self::Person(_) => None,
+        }
+    }
+}
+
+impl Advice {
+    pub(super) fn new(state: State, cause: impl Into<String>, step: Step) -> Self {
+        Self { state, cause: cause.into(), step }
+    }
+
+    fn of_fault(state: State, Fault { cause, remedy, .. }: &Fault) -> Self {
+        Self::new(state, cause, remedy.clone().map_or(Step::Person(cause.clone()), Step::Shell))
+    }
+}
+
+pub fn advise(seen: &Observation, request: &Request) -> Advice {
+    let adviser = Adviser { seen, request };
+    let known = adviser
+        .of_machine()
+        .or_else(|| adviser.of_journal())
+        .or_else(|| adviser.of_other_cluster());
+    known.unwrap_or_else(|| match seen.local.with_leader() {
+        _ if seen.local.is_learner() && adviser.clusters().next().is_some() => {
+            adviser.rejoin(State::Learner, "this member is a learner, which nobody has promoted")
+        }
+        Some(local) if !seen.local.is_learner() => adviser.with_leader(local),
+        _ => adviser.without_leader(),
+    })
+}
+
+pub(super) struct Adviser<'a> {
+    pub seen: &'a Observation,
+    pub request: &'a Request,
+}
+
+impl Adviser<'_> {
+    /// Advises `request`, or else what its refusal asks for.
+    fn offer(&self, state: State, cause: &str, request: Request) -> Advice {
+        let plan = match plan(self.seen, &request) {
+            Ok(plan) => plan,
+            Err(refusal) => return self.instead(state, cause, &request, refusal),
+        };
+        let repeats = plan.is_resumed
+            || request.node_verb() == Verb::Start
+            || (plan.obstacle.is_some() && plan.removals.is_empty());
+        let step = match self.seen.last_failure.as_ref().filter(|_| repeats) {
+            Some(why) => Step::Person(format!(
+                "the last attempt failed: {why}. Mend that, and then run `{request}`"
+            )),
+            None => Step::Run(request),
+        };
+        Advice::new(state, cause, step)
+    }
+
+    fn instead(
+        &self,
+        state: State,
+        cause: &str,
+        refused: &Request,
+        Refusal { guard, message, next }: Refusal,
+    ) -> Advice {
+        let state = match guard {
+            Guard::Loss => State::TwoClusters,
+            Guard::Fault(FaultKind::Certificate) => State::Certificate,
+            _ => state,
+        };
+        let again = refused.sibling("doctor");
+        match next {
+            Some(Step::Shell(line)) => {
+                Advice::new(state, format!("{message}; {cause}"), Step::Shell(line))
+            }
+            Some(Step::Run(next)) if guard == Guard::NeedsUser => Advice::new(
+                state,
+                format!("{cause}; the cluster has passwords"),
+                Step::Run(next.sibling("doctor")),
+            ),
+            // A caller gets the password only once the user has named it.
+            _ if guard == Guard::NeedsUser && again != self.request.sibling("doctor") => {
+                Advice::new(state, cause, Step::Run(again))
+            }
+            _ => Advice::new(state, cause, Step::Person(message)),
+        }
+    }
+
+    fn start(&self, state: State, cause: &str) -> Advice {
+        self.offer(state, cause, self.request.sibling("node start"))
+    }
+
+    /// What would fail every other command too.
+    fn of_machine(&self) -> Option<Advice> {
+        let states = [
+            (FaultKind::Busy, State::Busy),
+            (FaultKind::NotMounted, State::NotMounted),
+            (FaultKind::DiskFull, State::DiskFull),
+            (FaultKind::Runtime, State::Runtime),
+            (FaultKind::Certificate, State::Certificate),
+        ];
+        states.into_iter().find_map(|(kind, state)| Some(Advice::of_fault(state, self.seen.fault(kind)?))).or_else(|| {
+            let why = self.seen.local.refused_certificates()?;
+            let step = match self.seen.client.has_exported_certificates {
+                true => Step::Shell(format!("unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY; {}", self.request.sibling("doctor"))),
+                false => Step::Person("give doctor a --cacert, --cert and --key that work. If you have renewed etcd's certificates, restart it".to_owned()),
+            };
+            Some(Advice::new(State::Certificate, format!("etcd cannot be asked: {why}"), step))
+        })
+    }
+
+    fn of_journal(&self) -> Option<Advice> {
+        let Standing::Open(last) = Standing::of(self.seen) else { return None };
+        let has_no_cluster = last.goal == Goal::Rejoin && self.clusters().next().is_none();
+        // The others may have been recovered without this node.
+        let is_overtaken = last.goal == Goal::NewCluster
+            && self.clusters().any(|(_, it)| Some(it.cluster) != last.cluster_id);
+        let is_void = last.phase == Phase::Planned
+            && (self.seen.leftovers.has_other_input || last.goal == Goal::GivenData);
+        if !last.is_half_moved()
+            && (lacks_only_answer(self.seen, last) || has_no_cluster || is_overtaken || is_void)
+        {
+            return None;
+        }
+        Some(self.offer(
+            State::Unfinished,
+            &format!("a command of {} has not finished", last.began),
+            continuation(self.seen, last, self.request),
+        ))
+    }
+
+    /// The other members with a leader. A lone one that has just founded an empty cluster is none to join.
+    fn clusters(&self) -> impl Iterator<Item = (&Peer, &MemberStatus)> {
+        let is_blank = |it: &MemberStatus| {
+            it.revision <= 1 || (self.seen.settings.is_kubeadm && it.lacks_kubeadm_config)
+        };
+        self.seen.members_with_leader().filter(move |(_, it)| {
+            !(is_blank(it) && it.members.as_ref().is_some_and(|all| all.len() == 1))
+        })
+    }
+
+    /// If the others have a leader, and this node is not with them.
+    fn of_other_cluster(&self) -> Option<Advice> {
+        let seen = self.seen;
+        let is_with = |other: &MemberStatus| match seen.local.status() {
+            Some(local) => local.is_with(other),
+            None => other.has_member(seen.data.cluster, seen.data.member) && !seen.is_alone(),
+        };
+        // Members that have lost their data found a cluster with the old ids.
+        let is_rival = |peer: &Peer| peer.comparison.known().is_some_and(|it| it.lacking > 0);
+        let (_, other) = self
+            .clusters()
+            .next()
+            .filter(|_| !self.clusters().any(|(peer, it)| is_with(it) && !is_rival(peer)))?;
+        let (state, what) = match seen.data.has_log {
+            false => (State::NoData, "this node has lost its data"),
+            true if seen.is_alone() => (State::LeftBehind, "this node has a cluster of its own"),
+            true => {
+                (State::LeftBehind, "this node's member was removed, or belongs to another cluster")
+            }
+        };
+        Some(
+            self.rejoin(
+                state,
+                &format!("{what}, and the others go on at revision {}", other.revision),
+            ),
+        )
+    }
+
+    fn rejoin(&self, state: State, cause: &str) -> Advice {
+        let (seen, mut request) = (self.seen, self.request.sibling("node rejoin"));
+        let mut all = Vec::from_iter(self.clusters());
+        // Of several clusters, only one that lists this node can be meant.
+        let lists_node =
+            |it: &MemberStatus| it.members.iter().flatten().any(|one| seen.has_address_of(one));
+        if all.iter().any(|(_, it)| lists_node(it)) && seen.local.with_leader().is_some() {
+            all.retain(|(_, it)| lists_node(it));
+        }
+        if let Some((peer, cluster)) =
+            all.first().filter(|(_, first)| all.iter().all(|(_, it)| it.is_with(first)))
+        {
+            if peer.source != Source::Voter
+                || request.has("--endpoints")
+                || seen.members_with_leader().count() > all.len()
+            {
+                request = request.with("--endpoints", &cluster.url);
+            }
+            let namesakes = Vec::from_iter(
+                cluster.members.iter().flatten().filter(|it| it.name == seen.settings.name),
+            );
+            if let [old] = namesakes[..]
+                && !lists_node(cluster)
+                && seen.data.member != Some(old.id)
+            {
+                request = request.with("--replace", &old.name);
+            }
+        }
+        self.offer(state, cause, request)
+    }
+
+    /// For a member that serves, but must not go on with its data.
+    pub(super) fn replace(&self, state: State, cause: &str) -> Advice {
+        if self.seen.is_alone() {
+            self.recover(state, cause, Vec::new())
+        } else {
+            self.rejoin(state, cause)
+        }
+    }
+
+    fn recover(&self, state: State, cause: &str, inputs: Vec<PathBuf>) -> Advice {
+        self.offer(state, cause, self.request.applying("recover", inputs))
+    }
+
+    fn with_leader(&self, local: &MemberStatus) -> Advice {
+        let (seen, data) = (self.seen, &self.seen.data);
+        if !data.has_db || !data.has_log {
+            return self.of_vanished_files();
+        }
+        if data.cluster.is_some_and(|it| it != local.cluster) {
+            let task = "another etcd has the port, or this one still runs with earlier settings: stop that process if you do not need its data";
+            return Advice::new(
+                State::Down,
+                format!(
+                    "the etcd that answers does not serve {}",
+                    seen.settings.data_dir.display()
+                ),
+                Step::Person(task.to_owned()),
+            );
+        }
+        if let Some(advice) = seen
+            .damage()
+            .map(|it| self.replace(State::Damaged, it))
+            .or_else(|| self.of_alarms(local))
+        {
+            return advice;
+        }
+        if seen.has_founded_by_itself() {
+            return self.of_lost_data("etcd found no data, and has founded an empty cluster");
+        }
+        if seen.is_held || seen.has_waiting_clients {
+            return self.start(
+                State::Stopped,
+                "etcd serves, but a stop or a start of this node has not finished",
+            );
+        }
+        self.of_control_plane().unwrap_or_else(|| self.healthy(local))
+    }
+
+    fn of_vanished_files(&self) -> Advice {
+        let (seen, cause) = (self.seen, "etcd still serves, but its files are gone");
+        if !seen.is_alone() {
+            self.rejoin(State::NoData, cause)
+        } else if let Some(dir) = seen.old_dirs.iter().find(|it| it.is_running) {
+            let cause = format!(
+                "etcd still serves from {}, where its next start will not look; stop it, and run doctor again",
+                dir.path.display()
+            );
+            self.offer(State::NoData, &cause, self.request.sibling("node stop"))
+        } else if seen.client.has_rescued {
+            self.offer(State::NoData, cause, self.request.applying("restore", [RESCUED]))
+        } else {
+            let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
+            Advice::new(
+                State::NoData,
+                format!("{cause}; save its data before anything stops it"),
+                save,
+            )
+        }
+    }
+
+    fn of_control_plane(&self) -> Option<Advice> {
+        let seen = self.seen;
+        if seen.lacks_kubelet() {
+            let stopped = Advice::new(
+                State::Down,
+                "etcd serves, but the kubelet does not run",
+                Step::Shell("systemctl start kubelet".to_owned()),
+            );
+            return Some(
+                seen.fault(FaultKind::Unstartable)
+                    .map_or(stopped, |fault| Advice::of_fault(State::ApiServer, fault)),
+            );
+        }
+        let trouble = seen.control_plane.trouble.as_ref()?;
+        let cause = format!("etcd serves, but {}", trouble.cause);
+        Some(match trouble.kind {
+            TroubleKind::Manifest => Advice::new(
+                State::ApiServer,
+                cause,
+                trouble.remedy.clone().map_or(Step::Person(trouble.cause.clone()), Step::Shell),
+            ),
+            // A bump makes every client list again, also on the other nodes.
+            TroubleKind::Ahead if seen.is_alone() => {
+                self.recover(State::ApiServer, &cause, Vec::new())
+            }
+            TroubleKind::Ahead => self.start(
+                State::ApiServer,
+                &format!("{cause}. Restart the kubelets of the workers too"),
+            ),
+            TroubleKind::Down => self.start(State::ApiServer, &cause),
+        })
+    }
+
+    fn healthy(&self, local: &MemberStatus) -> Advice {
+        let mut cause = "etcd serves, and has a leader".to_owned();
+        if let Some((silent, spare)) =
+            self.seen.silent_voters().filter(|(silent, _)| !silent.is_empty())
+        {
+            let (verb, more) = (
+                if silent.len() == 1 { "is" } else { "are" },
+                if spare == 0 { "no".to_owned() } else { spare.to_string() },
+            );
+            cause = format!("{} {verb} silent, and {more} more may fail; {cause}", names(&silent));
+        }
+        if matches!(self.seen.files, Probed::Unknown(_)) {
+            cause += "; doctor could not check its files";
+        }
+        if local.details.is_none() {
+            cause += "; doctor could not read its alarms, which may need --user root";
+        }
+        Advice::new(State::Healthy, cause, Step::Nothing)
+    }
+
+    fn without_leader(&self) -> Advice {
+        let seen = self.seen;
+        let log = seen.log.known();
+        if let Some((file, word)) =
+            log.and_then(|it| it.refused.as_ref()).filter(|_| !seen.data.is_running)
+        {
+            let cause = format!("etcd refuses {word} in {}", file.display());
+            return Advice::new(
+                State::Down,
+                cause,
+                Step::Person(format!(
+                    "correct or remove {word} in {}, and run doctor again",
+                    file.display()
+                )),
+            );
+        }
+        let lacks_entries = log.is_some_and(|it| it.lacks_entries);
+        let broken = match seen.damage() {
+            _ if seen.has_lost_data() => Some((State::NoData, "this node has lost its data")),
+            Some(damage) => Some((State::Damaged, damage.as_str())),
+            None if !seen.data.has_log => Some((State::Damaged, "this member has lost its WAL")),
+            None => lacks_entries
+                .then_some((State::Damaged, "this member lacks entries that it has acknowledged")),
+        };
+        let has_leader = self.clusters().next().is_some();
+        let has_others = !seen.peers.is_empty() && (!seen.is_alone() || lacks_entries);
+        match broken {
+            Some((state, cause)) if has_leader => self.rejoin(state, cause),
+            Some((state, cause)) if has_others => self.of_others(state, cause),
+            Some((State::NoData, cause)) => self.of_lost_data(cause),
+            Some((state, cause)) => self.recover(
+                state,
+                cause,
+                (!seen.files.known().is_some_and(|it| it.are_enough))
+                    .then(|| "BACKUP".into())
+                    .into_iter()
+                    .collect(),
+            ),
+            None if has_others && !has_leader && seen.members_with_leader().next().is_some() => {
+                self.of_others(State::Down, "one has founded an empty cluster")
+            }
+            None if seen.is_held => {
+                self.start(State::Stopped, "`node stop` keeps this node stopped")
+            }
+            None if !seen.data.is_running => self.start(State::Down, "etcd does not run"),
+            None if seen.lacks_kubelet() => self.start(State::Down, "the kubelet does not run"),
+            None if has_others && !has_leader => {
+                self.of_others(State::Starting, "etcd runs on this node")
+            }
+            None => {
+                let task = format!(
+                    "a large db takes minutes to load. Otherwise check the way between {} and the other members, and their peer certificates",
+                    names(&seen.settings.peer_urls)
+                );
+                Advice::new(State::Starting, "etcd runs, and has no leader yet", Step::Person(task))
+            }
+        }
+    }
+
+    /// No other member has shown a leader. Only the data of all nodes shows whether a majority can start.
+    fn of_others(&self, own_state: State, cause: &str) -> Advice {
+        let seen = self.seen;
+        if let Err(refusal) = require_asked(seen.peers.iter()) {
+            return self.instead(
+                own_state,
+                &format!("another member could not be asked, and {cause}"),
+                self.request,
+                refusal,
+            );
+        }
+        let urls =
+            seen.settings.peer_urls.first().into_iter().chain(seen.peers.iter().map(|it| &it.url));
+        let hosts = String::from_iter(BTreeSet::from_iter(
+            urls.map(|url| format!("{},", host_of(url).unwrap_or(url).trim_matches(['[', ']']))),
+        ));
+        let line = shell::line([
+            "ansible-playbook",
+            &format!("--inventory={hosts}"),
+            "-e",
+            "etcd_hosts=all",
+            PLAYBOOK,
+        ]);
+        Advice::new(
+            State::NoMajority,
+            format!("the others have no leader, and {cause}"),
+            Step::Playbook(line),
+        )
+    }
+
+    /// For a node that has lost its data, and knows no member that serves it.
+    fn of_lost_data(&self, cause: &str) -> Advice {
+        let seen = self.seen;
+        // A restore beside this node's running cluster would give two.
+        if let Some(url) = seen.unidentified.first() {
+            let cause = format!(
+                "{cause}; go on only if {url} is a member of its cluster, and otherwise restore your newest backup"
+            );
+            return Advice::new(
+                State::NoData,
+                cause,
+                Step::Run(self.request.sibling("doctor").with("--endpoints", url)),
+            );
+        }
+        if self.clusters().next().is_some() {
+            let task = "the other members serve that empty cluster too: run `etcdsnap node stop` on all, and recover from their old data dirs and your newest backup";
+            return Advice::new(State::TwoClusters, cause, Step::Person(task.to_owned()));
+        }
+        if seen.peers.iter().any(|it| it.source == Source::Voter) {
+            return self.of_others(State::NoData, cause);
+        }
+        if seen.old_dirs.is_empty() {
+            let cause = format!(
+                "{cause}; name your newest backup. If other members still run, give one to `doctor --endpoints` instead"
+            );
+            return self.offer(State::NoData, &cause, self.request.applying("restore", ["BACKUP"]));
+        }
+        let dirs = seen.old_dirs.iter().map(|it| {
+            it.path.parent().filter(|_| it.path.ends_with("member")).unwrap_or(&it.path).to_owned()
+        });
+        let cause = format!(
+            "{cause}, but its old data is still here; name your newest backup too, or leave BACKUP out"
+        );
+        self.recover(State::NoData, &cause, ["BACKUP".into()].into_iter().chain(dirs).collect())
+    }
+}

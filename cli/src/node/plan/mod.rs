@@ -1,0 +1,206 @@
+//! Decides what a request may do on a node. These functions read an observation and nothing else, so tests need no machine.
+//!
+//! Start at [`plan`]. `standing` judges the last journal, `staged` the next data of `--apply`, and `advice` finds what `doctor` prints.
+
+mod advice;
+mod alarms;
+mod apply;
+mod facts;
+mod rejoin;
+pub mod staged;
+mod standing;
+mod start;
+#[cfg(test)]
+mod tests;
+
+use etcdsnap_engine::{
+    ids::MemberId,
+    jobs::node::{Action, Goal, Phase},
+};
+
+pub use self::{
+    advice::{Advice, PLAYBOOK, RESCUED, State, Step, advise},
+    apply::confirm,
+    standing::Standing,
+    start::undo,
+};
+use super::{
+    Journal, Observation,
+    observation::{FaultKind, TroubleKind},
+    requests::Verb,
+};
+use crate::{request::Request, suggest::Next};
+
+/// What to do.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    pub actions: Vec<Action>,
+    /// `None` for a plain stop or start.
+    pub journal: Option<Journal>,
+    pub is_resumed: bool,
+    /// Whether it only stops the node. That goes on even if the hold cannot be written.
+    pub is_stop: bool,
+    /// The last journal, if it ends here.
+    pub ended: Option<Journal>,
+    /// What the user must read first: lines with their leads, and warnings.
+    pub notes: Vec<(&'static str, String)>,
+    pub warnings: Vec<String>,
+    /// The members of [`Action::RemoveMember`], with their names.
+    pub removals: Vec<(MemberId, String)>,
+    /// Why [`Action::AddLearner`] may have to wait.
+    pub obstacle: Option<String>,
+}
+
+/// Why a request must not run.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    pub guard: Guard,
+    pub message: String,
+    pub next: Option<Step>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guard {
+    Fault(FaultKind),
+    HalfMoved,
+    SecondCluster,
+    /// Only the user can say that silent voters are stopped.
+    Unvouched,
+    Loss,
+    NoData,
+    NotStopped,
+    NoMajority,
+    /// A member runs, but could not be asked.
+    Unasked,
+    NeedsUser,
+    /// The cluster would not add this node.
+    Obstacle,
+    Release,
+}
+
+impl Refusal {
+    fn new(guard: Guard, message: impl Into<String>) -> Self {
+        Self { guard, message: message.into(), next: None }
+    }
+
+    fn then(self, next: Request) -> Self {
+        Self { next: Some(Step::Run(next)), ..self }
+    }
+}
+
+impl From<Refusal> for anyhow::Error {
+    fn from(Refusal { message, next, .. }: Refusal) -> Self {
+        match next.and_then(|it| it.command()) {
+            Some(command) => Next { message, command }.into(),
+            None => Self::msg(message),
+        }
+    }
+}
+
+/// The actions for `request`. For a new `--apply`, [`staged::judge`] completes the plan.
+pub fn plan(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+    let (standing, verb) = (Standing::of(seen), request.node_verb());
+    let mut plan = match (verb, standing.resumed_by(seen, request)?) {
+        (_, Some(journal)) => resume(seen, journal)?,
+        (Verb::Doctor, _) => return Ok(Plan::default()),
+        (Verb::Stop, _) => start::stop(seen, request)?,
+        (Verb::Start, _) => start::start(seen, request)?,
+        (Verb::StartFrom, _) => start::start_from(seen, request)?,
+        (Verb::Rejoin, _) => rejoin::rejoin(seen, request)?,
+        (Verb::Restore | Verb::Recover, _) => apply::apply(seen, request)?,
+    };
+    plan.ended = match standing {
+        Standing::Ended(last, why) => Some(last.ended(why)),
+        Standing::Open(last) if !plan.is_resumed && !plan.is_stop => {
+            Some(last.ended("another command took its place"))
+        }
+        Standing::Open(_) | Standing::None => None,
+    };
+    require_machine(seen, &plan)?;
+    // Whoever only starts a node may have put manifests away on purpose.
+    let is_restore = plan.journal.iter().any(|it| it.goal != Goal::Rejoin);
+    let is_incomplete = !seen.settings.layout.has_api_server
+        || seen.control_plane.trouble.iter().any(|it| it.kind == TroubleKind::Manifest);
+    if !plan.is_stop
+        && (seen.settings.serves_kubernetes || seen.settings.layout.has_api_server)
+        && (is_restore || !is_incomplete)
+    {
+        plan.actions.push(Action::CheckControlPlane);
+    }
+    Ok(plan)
+}
+
+fn exchange(seen: &Observation, journal: Journal) -> Plan {
+    let actions = seen.settings.layout.exchange(journal.goal, journal.phase, seen.is_serving());
+    Plan { actions, journal: Some(journal), ..Plan::default() }
+}
+
+/// The rest of an exchange that an earlier command began.
+fn resume(seen: &Observation, journal: &Journal) -> Result<Plan, Refusal> {
+    let is_exchanged = journal.phase >= Phase::Exchanged;
+    match journal.goal {
+        _ if is_exchanged && seen.is_serving() => {}
+        Goal::NewCluster => apply::require_silence(seen, is_exchanged)?,
+        Goal::GivenData => start::require_no_other_cluster(seen, journal.cluster_id)?,
+        _ => {}
+    }
+    let mut plan = Plan { is_resumed: true, ..exchange(seen, journal.clone()) };
+    let what = if is_exchanged {
+        "has put the new data in place. That stays, with all writes since"
+    } else {
+        "has written the new data. No input is read again"
+    };
+    plan.notes.extend(journal.losses.iter().map(|loss| ("accepted: ", loss.clone())));
+    plan.notes.push(("resuming: ", format!("the command of {} {what}", journal.began)));
+    if let Some(local) =
+        seen.local.status().filter(|it| !is_exchanged && Some(it.cluster) != journal.cluster_id)
+    {
+        plan.warnings.push(format!(
+            "etcd serves revision {} meanwhile, and that data is set aside",
+            local.revision
+        ));
+    }
+    Ok(plan)
+}
+
+/// Refuses a plan that is known to fail, before it stops anything.
+fn require_machine(seen: &Observation, plan: &Plan) -> Result<(), Refusal> {
+    let has = |action| plan.actions.contains(&action);
+    let begun = plan.journal.as_ref().filter(|_| !plan.is_resumed).map(|it| it.goal);
+    let hinders = |kind| match kind {
+        FaultKind::Runtime => true,
+        _ if plan.is_stop => false,
+        FaultKind::Busy | FaultKind::DiskFull => false,
+        FaultKind::NotMounted => true,
+        // `--apply` measures its next data itself.
+        FaultKind::NoRoom => begun.is_some_and(|goal| goal != Goal::NewCluster),
+        FaultKind::Certificate => begun.is_some_and(|goal| goal != Goal::GivenData),
+        FaultKind::Unmovable => begun.is_some() || has(Action::Confirm),
+        FaultKind::Unstartable => {
+            plan.actions.iter().any(|it| matches!(it, Action::Start(_) | Action::RestartClients))
+        }
+        FaultKind::Manifest => {
+            (has(Action::StopContainers) || has(Action::RestartClients))
+                && (begun.is_some() || !seen.is_held)
+        }
+    };
+    match seen.faults.iter().find(|fault| hinders(fault.kind)) {
+        Some(fault) => Err(Refusal {
+            guard: Guard::Fault(fault.kind),
+            message: fault.cause.clone(),
+            next: fault.remedy.clone().map(Step::Shell),
+        }),
+        None => Ok(()),
+    }
+}
+
+fn refused_certificates(why: &str) -> Refusal {
+    Refusal::new(
+        Guard::Fault(FaultKind::Certificate),
+        format!("{why}; give --cacert, --cert and --key that work, or --insecure-skip-tls-verify"),
+    )
+}
+
+fn names<'n>(all: impl IntoIterator<Item = &'n String>) -> String {
+    Vec::from_iter(all.into_iter().map(String::as_str)).join(", ")
+}

@@ -1,0 +1,318 @@
+//! Plans `node rejoin`: checks that a cluster can do without this node's data, and that it would take the node back.
+
+use etcdsnap_engine::{
+    finding::counted,
+    jobs::{
+        doctor::Server,
+        node::{Action, Goal},
+    },
+};
+
+use super::{Guard, Plan, Refusal, exchange, names, refused_certificates, start::taken_majority};
+use crate::{
+    node::{
+        Journal, Observation,
+        observation::{Comparison, Listed, MemberStatus, Origin, Peer, Probed, Source},
+    },
+    request::Request,
+};
+
+pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+    if let Some(why) = seen.local.refused_certificates() {
+        return Err(refused_certificates(why));
+    }
+    let (peer, cluster) = running_cluster(seen, request)?;
+    let members = listed_members(seen, cluster, request)?;
+    let mut journal = Journal::new(seen, Goal::Rejoin, request);
+    (journal.cluster_id, journal.revision) = (Some(cluster.cluster), cluster.revision);
+    journal.others = seen
+        .members_with_leader()
+        .filter(|(_, it)| it.is_with(cluster))
+        .map(|(_, it)| it.url.clone())
+        .collect();
+    let mut plan = exchange(seen, journal);
+    plan.notes.extend([("joins: ", cluster.describe()), ("sets aside: ", seen.describe())]);
+    let serves = seen.local.with_leader().is_some_and(|it| it.is_with(cluster));
+    if !serves {
+        judge_loss(seen, request, (peer, cluster), &mut plan)?;
+    }
+    let removed = removals(seen, request, cluster, members)?;
+    plan.removals = removed.iter().map(|it| (it.id, it.name.clone())).collect();
+    let staying =
+        Vec::from_iter(members.iter().filter(|it| removed.iter().all(|gone| gone.id != it.id)));
+    // The command will name this caller, and then ask the members that it lists.
+    if peer.source == Source::Caller {
+        plan.removals.clear();
+        return Ok(plan);
+    }
+    let (answering, absent): (Vec<&Listed>, _) =
+        staying.iter().partition(|it| !it.is_learner && seen.answers(cluster, it));
+    let voters = members.iter().filter(|it| !it.is_learner).count();
+    if 2 * answering.len() <= voters {
+        require_asked(seen.peers.iter())?;
+        let message = format!(
+            "the others have no majority without this node: {} of {} would be left. Bring another one back first",
+            answering.len(),
+            counted(voters as u64, "voter", "voters")
+        );
+        return Err(Refusal::new(Guard::NoMajority, message));
+    }
+    require_release(seen, cluster)?;
+    plan.obstacle = (!absent.is_empty()).then(|| {
+        format!(
+            "etcd adds no member beside a silent one or a learner, and the cluster lists {}: run `etcdsnap doctor` there first, or, for a machine that is gone for good, `{}`",
+            names(absent.iter().map(|it| &it.name)),
+            request.clone().without(&["--yes"]).with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
+        )
+    });
+    // A broken member may go at once, so that two of them do not block each other.
+    let is_hopeless = removed.is_empty()
+        && (2 * answering.len() <= voters + 1
+            || absent.iter().any(|it| it.name == seen.settings.name));
+    if let Some(obstacle) =
+        plan.obstacle.as_ref().filter(|_| is_hopeless || (serves && !seen.local.is_learner()))
+    {
+        return Err(Refusal::new(Guard::Obstacle, obstacle));
+    }
+    plan.warnings.extend(plan.obstacle.clone());
+    let stopped = seen.settings.layout.stop().len();
+    if serves {
+        // Only etcd itself can guard its majority against another node that does the same.
+        plan.actions.retain(|it| *it != Action::RemoveMember);
+        plan.actions.insert(0, Action::RemoveMember);
+    } else if seen.local.with_leader().is_some() {
+        // It takes writes until its stop.
+        plan.actions.insert(stopped, Action::Confirm);
+        plan.warnings.extend(taken_majority(seen));
+    }
+    Ok(plan)
+}
+
+/// The one cluster with a leader among the members that the user or this node names.
+fn running_cluster<'o>(
+    seen: &'o Observation,
+    request: &Request,
+) -> Result<(&'o Peer, &'o MemberStatus), Refusal> {
+    let named = request.values("--endpoints").join(",");
+    let mut asked = Vec::from_iter(
+        seen.peers.iter().filter(|peer| named.split(',').any(|url| url.trim() == peer.url)),
+    );
+    if asked.is_empty() {
+        asked.extend(
+            seen.peers.iter().filter(|peer| {
+                matches!(peer.source, Source::Voter | Source::Journal | Source::Flag)
+            }),
+        );
+    }
+    if asked.is_empty() {
+        let message = "this node's data and settings list no other member: name one on another node with --endpoints URL. Without one, use `etcdsnap recover --apply`";
+        return Err(Refusal::new(Guard::NoMajority, message));
+    }
+    let mut led =
+        seen.members_with_leader().filter(|(peer, _)| asked.iter().any(|it| it.url == peer.url));
+    let Some((peer, cluster)) = led.next() else {
+        require_asked(asked.iter().copied())?;
+        let message = format!(
+            "the others have no majority: no member at {} has a leader",
+            names(asked.iter().map(|it| &it.url))
+        );
+        return Err(Refusal::new(Guard::NoMajority, message).then(request.sibling("doctor")));
+    };
+    if let Some((_, other)) = led.find(|(_, other)| !other.is_with(cluster)) {
+        let message = format!(
+            "the others serve different clusters, {}, and {}: choose one with --endpoints",
+            cluster.describe(),
+            other.describe()
+        );
+        return Err(Refusal::new(Guard::SecondCluster, message));
+    }
+    Ok((peer, cluster))
+}
+
+/// A member that could not be asked may well have a leader.
+pub(super) fn require_asked<'p>(mut peers: impl Iterator<Item = &'p Peer>) -> Result<(), Refusal> {
+    if let Some((peer, why)) = peers.find_map(|peer| Some((peer, peer.unasked()?))) {
+        let unlisted =
+            || Refusal::new(Guard::Unasked, format!("{why}: name its client URL with --endpoints"));
+        return Err(peer.reply.refused_certificates().map_or_else(unlisted, refused_certificates));
+    }
+    Ok(())
+}
+
+fn listed_members<'c>(
+    seen: &Observation,
+    cluster: &'c MemberStatus,
+    request: &Request,
+) -> Result<&'c [Listed], Refusal> {
+    cluster.members.as_deref().filter(|_| cluster.denial.is_none()).ok_or_else(|| {
+        let refusal = Refusal::new(
+            Guard::NeedsUser,
+            cluster
+                .denial
+                .as_deref()
+                .unwrap_or("the cluster lists its members only for a user with the role root"),
+        );
+        if seen.client.has_user {
+            refusal
+        } else {
+            refusal.then(request.clone().with("--user", "root"))
+        }
+    })
+}
+
+/// This node's own member, and the silent ones that the request names.
+fn removals<'m>(
+    seen: &Observation,
+    request: &Request,
+    cluster: &MemberStatus,
+    members: &'m [Listed],
+) -> Result<Vec<&'m Listed>, Refusal> {
+    let is_silent = |it: &Listed| {
+        !seen.answers(cluster, it) && seen.peer_of(it).is_some_and(|peer| !peer.runs())
+    };
+    // A copy of another node's data has that node's id.
+    let has_moved = |it: &Listed| {
+        seen.data.cluster == Some(cluster.cluster)
+            && seen.data.member == Some(it.id)
+            && it.name == seen.settings.name
+            && is_silent(it)
+    };
+    let mut removed =
+        Vec::from_iter(members.iter().filter(|it| seen.has_address_of(it) || has_moved(it)));
+    for name in request.values("--replace") {
+        let is_named = |it: &&Listed| it.name == name || name.parse() == Ok(it.id);
+        let was_named =
+            seen.journal.iter().any(|last| last.flags.contains(&format!("--replace={name}")));
+        let problem = match Vec::from_iter(
+            members
+                .iter()
+                .filter(is_named)
+                .filter(|it| removed.iter().all(|gone| gone.id != it.id)),
+        )[..]
+        {
+            [] if was_named || removed.iter().any(is_named) => continue,
+            [only] if is_silent(only) => {
+                removed.push(only);
+                continue;
+            }
+            [] => format!("the cluster lists only {}", names(members.iter().map(|it| &it.name))),
+            [_] => "that member still runs: stop it, or rejoin on its own node".to_owned(),
+            _ => "several members have that name: give the id".to_owned(),
+        };
+        return Err(Refusal::new(Guard::Obstacle, format!("--replace {name}: {problem}")));
+    }
+    Ok(removed)
+}
+
+fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Refusal> {
+    let versions = seen
+        .members_with_leader()
+        .filter(|(_, it)| it.is_with(cluster))
+        .filter_map(|(_, it)| Some(&it.details.as_ref()?.version));
+    let Some(oldest) = versions.min() else { return Ok(()) };
+    if ["3.1.", "3.2.", "3.3."].iter().any(|line| oldest.starts_with(line)) {
+        return Err(Refusal::new(
+            Guard::Release,
+            format!(
+                "the others run etcd {oldest}, which has no learners: use etcdctl's `member remove` and `member add`"
+            ),
+        ));
+    }
+    if seen
+        .settings
+        .release
+        .as_deref()
+        .and_then(Server::of_version)
+        .is_some_and(|own| Some(own) < Server::of_version(oldest))
+    {
+        return Err(Refusal::new(
+            Guard::Release,
+            format!(
+                "the others run etcd {oldest}, and this node an earlier release: upgrade it first"
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// Names the writes that only this node has. They need the user's word, unless somebody may have chosen to drop them.
+fn judge_loss(
+    seen: &Observation,
+    request: &Request,
+    (peer, cluster): (&Peer, &MemberStatus),
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
+        return Ok(());
+    }
+    let found = match &peer.comparison {
+        Probed::Known(found) => found.clone(),
+        Probed::Unknown(why) => {
+            return Err(Refusal::new(Guard::Unasked, why).then(request.sibling("doctor")));
+        }
+        Probed::Skipped => Comparison { revision: seen.revision(), ..Comparison::default() },
+    };
+    let is_intended = match found.origin {
+        Origin::Same | Origin::Recovered | Origin::RestoredBefore => false,
+        Origin::Restored => true,
+        // A restore keeps some writes.
+        Origin::Unmarked => found.shares_writes || found.hidden > 0,
+    };
+    let mut losses = Vec::new();
+    if found.lacking > 0 {
+        let text = format!(
+            "only this node has the last write to at least {}: {}",
+            counted(found.lacking, "key", "keys"),
+            found.keys.join(" ")
+        );
+        if is_intended {
+            plan.warnings.push(text + "; a restore may have dropped them on purpose")
+        } else {
+            losses.push(text)
+        }
+    }
+    if let Some(founding) = seen
+        .founding
+        .as_ref()
+        .filter(|_| seen.has_founded_by_itself() && !found.shares_writes && losses.is_empty())
+    {
+        losses.push(format!(
+            "clients have written to the cluster that etcd founded on this node: {}",
+            founding.keys.join(" ")
+        ));
+    }
+    if let Some(own) = found.revision.filter(|own| *own > cluster.revision) {
+        losses.push(format!(
+            "this node has revision {own}, and the cluster only {}",
+            cluster.revision
+        ));
+    }
+    if let Some(why) = &found.unread {
+        let is_doubtful =
+            found.is_ahead || matches!(found.origin, Origin::Recovered | Origin::RestoredBefore);
+        if is_doubtful { &mut losses } else { &mut plan.warnings }
+            .push(format!("this node's writes could not be compared with the cluster's: {why}"));
+    }
+    if found.hidden > 0 {
+        plan.notes.push((
+            "note: ",
+            format!(
+                "a compaction hides whether the cluster ever had this node's last write to {}",
+                counted(found.hidden, "key", "keys")
+            ),
+        ));
+    }
+    if !losses.is_empty() && !request.has("--accept-loss") {
+        let message = format!(
+            "{}; so this node may have the better data. It has {}; the others serve {}. To keep this node's data, stop the others, and recover here. \
+             To keep theirs, run `{}`",
+            losses.join("; "),
+            seen.describe(),
+            cluster.describe(),
+            request.clone().without(&["--yes"]).switched("--accept-loss")
+        );
+        return Err(Refusal::new(Guard::Loss, message));
+    }
+    plan.notes.extend(losses.into_iter().map(|loss| ("loss: ", loss)));
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! Plans `node stop` and `node start`.
+
+use etcdsnap_engine::{
+    ids::ClusterId,
+    jobs::node::{Action, Goal, Phase},
+};
+
+use super::{Guard, Plan, Refusal, exchange, names};
+use crate::{
+    node::{
+        Journal, Observation,
+        observation::{FaultKind, Probed, Source, TroubleKind, overlap},
+    },
+    request::Request,
+};
+
+pub(super) fn stop(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+    let mut plan = Plan { actions: seen.settings.layout.stop(), is_stop: true, ..Plan::default() };
+    if !seen.data.has_db
+        && !seen.old_dirs.iter().any(|it| it.is_running)
+        && seen.local.status().is_some()
+        && !matches!(seen.files, Probed::Unknown(_))
+    {
+        let loss = "etcd serves from a db that was deleted, so a stop ends this copy of the data";
+        if seen.is_alone() {
+            let message = format!(
+                "{loss}, and no other member has one. Save it, and restore that with --apply"
+            );
+            return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
+        }
+        plan.warnings.push(format!("{loss}; `etcdsnap save --endpoints` still gets it"));
+    }
+    plan.warnings.extend(taken_majority(seen));
+    Ok(plan)
+}
+
+/// Says so if the others cannot go on without this member.
+pub(super) fn taken_majority(seen: &Observation) -> Option<String> {
+    let (silent, _) = seen
+        .silent_voters()
+        .filter(|(_, spare)| *spare == 0 && !seen.is_alone() && !seen.local.is_learner())?;
+    let why = if silent.is_empty() {
+        "needs every voter".to_owned()
+    } else {
+        format!("already lacks {}", names(&silent))
+    };
+    Some(format!(
+        "this takes the majority: this member's cluster {why}, so all of it stops serving"
+    ))
+}
+
+pub(super) fn start(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+    let (data, layout) = (&seen.data, &seen.settings.layout);
+    if !data.has_log {
+        let message = format!(
+            "{} has no WAL, so etcd would start as an empty member",
+            seen.settings.log_dir.display()
+        );
+        return Err(Refusal::new(Guard::NoData, message).then(request.sibling("doctor")));
+    }
+    let runs = !seen.is_held && (seen.local.status().is_some() || seen.local.is_learner());
+    // The settings may still list the members of an earlier cluster.
+    let is_known = |urls: &[String]| {
+        !runs && data.others.iter().flatten().any(|it| overlap(&it.peer_urls, urls))
+    };
+    let led = Vec::from_iter(
+        seen.members_with_leader()
+            .filter(|(peer, _)| peer.source == Source::Flag || is_known(&peer.peer_urls)),
+    );
+    if let Some((_, other)) =
+        led.first().filter(|_| !led.iter().any(|(_, it)| it.has_member(data.cluster, data.member)))
+    {
+        let message = format!(
+            "{} serves a cluster without this member, and a start could give you two. If that one has the wrong data, stop it first",
+            other.url
+        );
+        return Err(
+            Refusal::new(Guard::SecondCluster, message).then(request.sibling("node rejoin"))
+        );
+    }
+    let trouble = seen.control_plane.trouble.as_ref().map(|it| it.kind);
+    let mut actions = Vec::new();
+    if runs && trouble == Some(TroubleKind::Ahead) {
+        actions.push(Action::RestartClients);
+    } else if runs
+        && (seen.lacks_kubelet()
+            || (trouble == Some(TroubleKind::Down) && !seen.has_waiting_clients))
+    {
+        // This also ends the back-off of a container.
+        actions.extend([Action::Hold, Action::Start].map(|action| action("kubelet".to_owned())));
+    }
+    actions.extend(layout.exchange(Goal::GivenData, Phase::Exchanged, runs));
+    let warnings = seen.fault(FaultKind::DiskFull).map(|it| it.cause.clone()).into_iter().collect();
+    Ok(Plan { actions, warnings, ..Plan::default() })
+}
+
+pub(super) fn start_from(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+    if !seen.is_held {
+        let message =
+            "this node is not stopped: stop every node of the cluster before any gets other data";
+        return Err(Refusal::new(Guard::NotStopped, message).then(request.sibling("node stop")));
+    }
+    let from = request.path("--from").unwrap_or_default();
+    let (cluster, revision) = match &seen.inputs.from {
+        Probed::Known(known) => *known,
+        Probed::Unknown(why) => return Err(Refusal::new(Guard::NoData, why)),
+        Probed::Skipped => {
+            return Err(Refusal::new(
+                Guard::NoData,
+                format!("run `{request}` again, or `node start` for the old data"),
+            ));
+        }
+    };
+    require_no_other_cluster(seen, Some(cluster))?;
+    let mut journal = Journal::new(seen, Goal::GivenData, request);
+    (journal.cluster_id, journal.revision) = (Some(cluster), revision);
+    journal.aside = request.path("--aside").unwrap_or(journal.aside);
+    if !seen.inputs.must_copy {
+        (journal.source, journal.source_wal) = (from.clone(), request.path("--from-wal"));
+    }
+    let mut plan = exchange(seen, journal);
+    plan.notes.push(("new data: ", format!("{}, cluster {cluster}", from.display())));
+    if let Some(own) = seen.data.revision.filter(|own| *own > revision) {
+        plan.warnings.push(format!("the revision falls from {own} to {revision}, so restart every client, also each kubelet"));
+    }
+    Ok(plan)
+}
+
+pub(super) fn require_no_other_cluster(
+    seen: &Observation,
+    own: Option<ClusterId>,
+) -> Result<(), Refusal> {
+    if let Some((_, other)) = seen.members_with_leader().find(|(_, it)| Some(it.cluster) != own) {
+        let message = format!(
+            "{} still serves cluster {}: run `etcdsnap node stop` on every node first",
+            other.url, other.cluster
+        );
+        return Err(Refusal::new(Guard::SecondCluster, message));
+    }
+    Ok(())
+}
+
+/// Starts what an exchange has stopped before it changed anything. `before` is the observation from before its stop.
+pub fn undo(before: &Observation, journal: &Journal) -> Vec<Action> {
+    let layout = &before.settings.layout;
+    if journal.was_stopped || !before.data.has_log {
+        return Vec::new();
+    }
+    let mut actions =
+        layout.exchange(Goal::GivenData, Phase::Exchanged, false).split_off(layout.stop().len());
+    // An etcd that did not serve would not pass the check now.
+    actions.retain(|it| {
+        before.local.with_leader().is_some()
+            || matches!(it, Action::Start(_) | Action::StartDependents)
+    });
+    actions
+}

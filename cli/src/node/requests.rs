@@ -1,0 +1,177 @@
+//! What the parts of a request mean on a node.
+
+use std::path::{PathBuf, absolute};
+
+use super::Journal;
+use crate::{
+    args::Connection,
+    request::{Flag, Request},
+};
+
+/// The commands for a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    Doctor,
+    Stop,
+    Start,
+    StartFrom,
+    Rejoin,
+    Restore,
+    Recover,
+}
+
+#[derive(PartialEq, Eq)]
+enum Role {
+    /// It says which data the node gets.
+    Selects,
+    /// It names the etcd, or how to ask it. Every next command needs it.
+    Reaches,
+    /// It is meant for this run alone.
+    Once,
+    /// The same work needs it again.
+    Repeats,
+}
+
+fn role(flag: &Flag) -> Role {
+    match flag.name.trim_start_matches('-') {
+        "apply" | "rev" | "at" | "before" | "to" | "commit" | "entry" | "keep-prefix"
+        | "drop-prefix" | "orphan-leases" | "for-etcd" | "bump-revision" | "restored-with-bump"
+        | "node-files" | "salvage" | "no-wal" | "from-wal" | "disable-auth"
+        | "cancel-downgrade" | "from" | "aside" => Role::Selects,
+        "manifest" | "unit" => Role::Reaches,
+        _ if Connection::has_flag(&flag.name) => Role::Reaches,
+        "yes" | "dry-run" | "write-out" | "quiet" | "progress" | "verbose" => Role::Once,
+        _ => Role::Repeats,
+    }
+}
+
+impl Request {
+    pub fn node_verb(&self) -> Verb {
+        match self.verb() {
+            "node stop" => Verb::Stop,
+            "node start" if self.has("--from") => Verb::StartFrom,
+            "node start" => Verb::Start,
+            "node rejoin" => Verb::Rejoin,
+            "restore" => Verb::Restore,
+            "recover" => Verb::Recover,
+            _ => Verb::Doctor,
+        }
+    }
+
+    pub fn values(&self, flag: &str) -> Vec<String> {
+        self.flags
+            .iter()
+            .filter(|it| it.name == flag)
+            .filter_map(|it| Some(it.value.as_ref()?.to_string_lossy().into_owned()))
+            .collect()
+    }
+
+    pub fn path(&self, flag: &str) -> Option<PathBuf> {
+        self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref().map(PathBuf::from)
+    }
+
+    pub fn switched(self, flag: &str) -> Self {
+        let mut changed = self.without(&[flag]);
+        changed.flags.insert(0, Flag { name: flag.to_owned(), value: None });
+        changed
+    }
+
+    /// The same request in any directory.
+    pub(super) fn absolute(mut self) -> std::io::Result<Self> {
+        const PATHS: [&str; 7] = [
+            "--manifest",
+            "--from",
+            "--from-wal",
+            "--aside",
+            "--identity",
+            "--wal-dir",
+            "--source-wal-dir",
+        ];
+        for path in self
+            .operands
+            .iter_mut()
+            .filter(|it| it.as_os_str() != "-" && !it.to_string_lossy().contains("://"))
+        {
+            *path = absolute(&*path)?.components().collect();
+        }
+        for value in self
+            .flags
+            .iter_mut()
+            .filter(|it| PATHS.contains(&it.name.as_str()))
+            .filter_map(|it| it.value.as_mut())
+        {
+            *value = absolute(&*value)?.into();
+        }
+        Ok(self)
+    }
+
+    /// Another `command` for the same etcd, with the same connection.
+    pub fn sibling(&self, command: &str) -> Self {
+        let flags = self.flags.iter().filter(|it| role(it) == Role::Reaches).cloned().collect();
+        Self { command: command.to_owned(), operands: Vec::new(), flags }
+    }
+
+    /// The sibling that applies `inputs`.
+    pub fn applying(
+        &self,
+        command: &str,
+        inputs: impl IntoIterator<Item = impl Into<PathBuf>>,
+    ) -> Self {
+        Self { operands: inputs.into_iter().map(Into::into).collect(), ..self.sibling(command) }
+            .switched("--apply")
+    }
+
+    /// The words that make two commands the same, as journals store them.
+    pub(super) fn identity(&self) -> Vec<String> {
+        let mut words = Vec::from_iter(self.verb().split(' ').map(str::to_owned));
+        words.extend(self.operands.iter().map(|path| path.display().to_string()));
+        if self.node_verb() == Verb::StartFrom {
+            for flag in ["--from", "--from-wal", "--aside"] {
+                words.extend(
+                    self.values(flag).into_iter().flat_map(|value| [flag.to_owned(), value]),
+                );
+            }
+        } else {
+            words.extend(self.joined(&Role::Selects));
+        }
+        words
+    }
+
+    /// The other words that a journal stores.
+    pub(super) fn repeated(&self) -> Vec<String> {
+        self.joined(&Role::Repeats)
+    }
+
+    fn joined(&self, wanted: &Role) -> Vec<String> {
+        let mut flags = Vec::from_iter(self.flags.iter().filter(|it| role(it) == *wanted));
+        // The values of a repeated flag keep their order.
+        flags.sort_by_key(|it| &it.name);
+        flags
+            .iter()
+            .map(|Flag { name, value }| {
+                value.as_ref().map_or(name.clone(), |value| format!("{name}={}", value.display()))
+            })
+            .collect()
+    }
+
+    /// The sibling that began the exchange in `journal`.
+    pub fn resuming(&self, journal: &Journal) -> Self {
+        let is_of_node = journal.request.first().is_some_and(|word| word == "node");
+        let mut words = journal.request.iter().chain(&journal.flags).map(String::as_str);
+        let mut request = self
+            .sibling(&Vec::from_iter(words.by_ref().take(1 + usize::from(is_of_node))).join(" "));
+        let mut flags: Vec<Flag> = Vec::new();
+        for word in words {
+            let (name, value) = word
+                .split_once('=')
+                .map_or((word, None), |(name, value)| (name, Some(value.into())));
+            match flags.last_mut() {
+                _ if word.starts_with("--") => flags.push(Flag { name: name.to_owned(), value }),
+                Some(flag) => flag.value = Some(word.into()),
+                None => request.operands.push(word.into()),
+            }
+        }
+        request.flags.splice(0..0, flags);
+        request
+    }
+}

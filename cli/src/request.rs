@@ -1,0 +1,222 @@
+//! A parsed command line. A suggestion changes one part of it, and so keeps all others.
+
+use std::{
+    ffi::{OsStr, OsString},
+    fmt,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
+
+use clap::{Arg, CommandFactory as _, parser::ValueSource};
+use etcdsnap_engine::shell;
+
+use crate::{
+    args::{self, Arguments},
+    secret,
+};
+
+static PROGRAM: LazyLock<clap::Command> = LazyLock::new(|| {
+    let mut program = Arguments::command();
+    program.build();
+    program
+});
+
+/// What the user has asked for, or could.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Request {
+    /// The names of the subcommands, such as `node start`.
+    pub command: String,
+    pub operands: Vec<PathBuf>,
+    pub flags: Vec<Flag>,
+}
+
+/// One use of a flag.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flag {
+    /// Its long name, with the dashes.
+    pub name: String,
+    pub value: Option<OsString>,
+}
+
+impl Request {
+    pub fn of_process() -> Self {
+        Self::parse(args::accepted_words().into_iter().skip(1)).unwrap_or_default()
+    }
+
+    /// Reads the `words` after the name of the program.
+    pub fn parse(
+        words: impl IntoIterator<Item = impl Into<OsString>>,
+    ) -> Result<Self, clap::Error> {
+        let words = ["etcdsnap".into()].into_iter().chain(words.into_iter().map(Into::into));
+        let all = Arguments::command().try_get_matches_from::<_, OsString>(words)?;
+        let (mut matches, mut names) = (&all, Vec::new());
+        while let Some((name, inner)) = matches.subcommand() {
+            names.push(name);
+            matches = inner;
+        }
+        let mut request = Self { command: names.join(" "), ..Self::default() };
+        let is_given = |id: &str| {
+            matches.try_contains_id(id).is_ok()
+                && matches.value_source(id) == Some(ValueSource::CommandLine)
+        };
+        let mut given =
+            Vec::from_iter(request.arguments().filter(|it| is_given(it.get_id().as_str())));
+        given.sort_by_key(|argument| matches.index_of(argument.get_id().as_str()));
+        for argument in given {
+            let values =
+                Vec::from_iter(matches.get_raw(argument.get_id().as_str()).into_iter().flatten());
+            let Some(name) = name_of(argument) else {
+                request.operands.extend(values.iter().map(PathBuf::from));
+                continue;
+            };
+            let is_switch = !argument.get_action().takes_values()
+                || values.is_empty()
+                || (argument.is_require_equals_set() && values == ["true"]);
+            let values = if is_switch {
+                vec![None]
+            } else {
+                values.into_iter().map(|it| Some(it.to_owned())).collect()
+            };
+            request
+                .flags
+                .extend(values.into_iter().map(|value| Flag { name: name.clone(), value }));
+        }
+        Ok(request)
+    }
+
+    fn arguments(&self) -> impl Iterator<Item = &'static Arg> + use<> {
+        let command =
+            self.command.split(' ').try_fold(&*PROGRAM, |above, name| above.find_subcommand(name));
+        command.into_iter().flat_map(clap::Command::get_arguments)
+    }
+
+    /// The definition of `flag`, if the command has one.
+    pub fn argument(&self, flag: &str) -> Option<&'static Arg> {
+        self.arguments().find(|it| it.get_long() == flag.strip_prefix("--"))
+    }
+
+    /// The command without etcdctl's `snapshot` before it.
+    pub fn verb(&self) -> &str {
+        self.command.trim_start_matches("snapshot ")
+    }
+
+    pub fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|it| it.name == flag)
+    }
+
+    pub fn without(mut self, flags: &[&str]) -> Self {
+        self.flags.retain(|it| !flags.contains(&it.name.as_str()));
+        self
+    }
+
+    /// Gives `flag` this value, in place of any other.
+    pub fn with(self, flag: &str, value: impl AsRef<OsStr>) -> Self {
+        let mut changed = self.without(&[flag]);
+        changed.flags.push(Flag { name: flag.to_owned(), value: Some(value.as_ref().to_owned()) });
+        changed
+    }
+
+    /// Puts `new` wherever the path `old` stands. Returns `None` if it stands nowhere.
+    pub fn with_path(&self, old: &Path, new: &Path) -> Option<Self> {
+        let mut changed = self.clone();
+        let values = changed.flags.iter_mut().filter_map(|flag| flag.value.as_mut());
+        let all = values.chain(changed.operands.iter_mut().map(PathBuf::as_mut_os_string));
+        all.filter(|word| Path::new(word) == old).for_each(|word| *word = new.into());
+        (changed != *self).then_some(changed)
+    }
+
+    /// The words after the name of the program. They have no password, so the command asks for it.
+    pub fn words(&self) -> Vec<OsString> {
+        let is_dashed = |word: &OsStr| word != "-" && word.as_encoded_bytes().starts_with(b"-");
+        let mut flags: Vec<OsString> = Vec::new();
+        for Flag { name, value } in &self.flags {
+            match (name.as_str(), value) {
+                ("--password" | "--auth-jwt-token", _) => {}
+                (_, None) => flags.push(name.into()),
+                ("--user", Some(user)) if !self.has("--password") => {
+                    flags.extend([
+                        name.into(),
+                        user.to_string_lossy().split(':').next().unwrap_or_default().into(),
+                    ]);
+                }
+                (_, Some(value))
+                    if is_dashed(value)
+                        || self.argument(name).is_some_and(Arg::is_require_equals_set) =>
+                {
+                    flags.push([name.as_ref(), value.as_os_str()].join("=".as_ref()));
+                }
+                (_, Some(value)) => flags.extend([name.into(), value.clone()]),
+            }
+        }
+        let command = Vec::from_iter(self.command.split(' ').map(OsString::from));
+        let operands = Vec::from_iter(self.operands.iter().map(OsString::from));
+        if operands.iter().any(|it| is_dashed(it)) {
+            [command, flags, vec!["--".into()], operands].concat()
+        } else {
+            [command, operands, flags].concat()
+        }
+    }
+}
+
+/// The line for a shell.
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "etcdsnap {}", without_secrets(self.words()))
+    }
+}
+
+fn name_of(argument: &Arg) -> Option<String> {
+    argument
+        .get_long()
+        .map(|long| format!("--{long}"))
+        .or(argument.get_short().map(|short| format!("-{short}")))
+}
+
+/// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
+pub fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
+    shell::line(words.into_iter().map(|word| {
+        let hidden = secret::hidden(&word.to_string_lossy());
+        // A path need not be UTF-8.
+        if hidden == word.to_string_lossy() { word } else { hidden.into() }
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_line_means_the_same_and_has_no_password() {
+        for (typed, printed) in [
+            (
+                "restore --plan-from a b --compact x.db",
+                "restore x.db --plan-from a --plan-from b --compact",
+            ),
+            (
+                "snapshot restore x --skip-hash-check --mark-compacted=false",
+                "snapshot restore x --skip-hash-check --mark-compacted=false",
+            ),
+            ("-w json info -- -x", "info --write-out json -- -x"),
+            ("recover --apply -y --drop-prefix=-a", "recover --apply --yes --drop-prefix=-a"),
+            ("node rejoin --user root:word", "node rejoin --user root"),
+            ("doctor --user a:b --password word --auth-jwt-token word", "doctor --user a:b"),
+        ] {
+            let request = Request::parse(typed.split(' ')).unwrap();
+            assert_eq!(request.to_string(), format!("etcdsnap {printed}"));
+            assert_eq!(
+                Request::parse(request.words()).unwrap() == request,
+                !typed.contains("word")
+            );
+        }
+    }
+
+    #[test]
+    fn a_path_is_replaced_where_it_stands_and_nowhere_else() {
+        let request = Request::parse(["diff", "/a/", "/a/c", "--identity=/a"]).unwrap();
+        assert_eq!(
+            request.with_path("/a".as_ref(), "/b".as_ref()).unwrap().to_string(),
+            "etcdsnap diff /b /a/c --identity /b"
+        );
+        assert_eq!(request.with_path("/c".as_ref(), "/b".as_ref()), None);
+    }
+}

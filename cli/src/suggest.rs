@@ -1,0 +1,167 @@
+//! Suggests a corrected command line: the same one with another path or an additional flag.
+
+use std::path::Path;
+
+use clap::Arg;
+use etcdsnap_engine::{Cause, Error, Hint, datadir, shell};
+
+use crate::request::Request;
+
+/// An error that brings its own command.
+#[derive(Debug)]
+pub struct Next {
+    /// What failed.
+    pub message: String,
+    /// What to try instead.
+    pub command: String,
+}
+
+impl std::fmt::Display for Next {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Next {}
+
+/// Returns the command to try after `error`, if there is one. It corrects a path that is one level off, stops at the intact
+/// part of a WAL, recovers the input, or comes from a [`Next`].
+pub fn command(error: &anyhow::Error) -> Option<String> {
+    let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
+    let Some(hint @ (Hint::GoOnTo(_) | Hint::PiecesTo(_) | Hint::DeltasTo(_) | Hint::Recover)) =
+        engine.and_then(Error::next)
+    else {
+        return elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone()));
+    };
+    let request = Request::of_process();
+    let makes_a_copy = matches!(request.verb(), "save" | "restore");
+    let next = match hint {
+        Hint::GoOnTo(to) if !makes_a_copy => request.with("--to", to.to_string()),
+        Hint::PiecesTo(to) => request.with("--to", to.to_string()),
+        Hint::DeltasTo(to) => makes_a_copy.then(|| request.with("--to", to.to_string()))?,
+        _ => recover(&request, engine?.path()?),
+    };
+    // The user has not agreed to this one.
+    Some(next.without(&["--yes", "--accept-loss"]).to_string())
+}
+
+/// The `recover` for the input at `path`, with every flag of `request` that means the same there.
+fn recover(request: &Request, path: &Path) -> Request {
+    const OF_SNAPSHOTS: [&str; 8] = [
+        "--wal-dir",
+        "--dry-run",
+        "--rev",
+        "--at",
+        "--before",
+        "--compress",
+        "--encrypt",
+        "--passphrase",
+    ];
+    let restores = request.verb() == "restore";
+    let mut next = Request {
+        command: "recover".to_owned(),
+        operands: vec![shell::operand(path).into_owned().into()],
+        flags: Vec::new(),
+    };
+    for mut flag in request.flags.iter().cloned() {
+        match flag.name.as_str() {
+            "--wal-dir" if restores => flag.name = "--new-wal-dir".to_owned(),
+            "--source-wal-dir" => flag.name = "--wal-dir".to_owned(),
+            // `recover` always does so, and `compact` means another thing by a revision.
+            "--mark-compacted" => continue,
+            "--rev" | "--at" if request.verb() == "compact" => continue,
+            _ => {}
+        }
+        // The hidden ones are those of a connection.
+        let is_kept = |it: &Arg| {
+            (restores || it.is_global_set() || OF_SNAPSHOTS.contains(&flag.name.as_str()))
+                && (!it.is_hide_set() || request.has("--apply"))
+        };
+        if next.argument(&flag.name).is_some_and(is_kept) {
+            next.flags.push(flag);
+        }
+    }
+    let has_any = |flags: &[&str]| flags.iter().any(|flag| request.has(flag));
+    if !restores {
+        next.with("--output", "recovered.db")
+    } else if has_any(&["--apply", "--data-dir", "--all-members", "--manifest", "--plan-from"]) {
+        next
+    } else if has_any(&["--name", "--initial-advertise-peer-urls"]) {
+        next.with("--data-dir", "recovered")
+    } else {
+        next.with("--all-members", "recovered")
+    }
+}
+
+/// This command line with `flags` instead of `--plan-from`.
+pub fn on_node(flags: &[(&str, &String)]) -> String {
+    let request = Request::of_process().without(&["--plan-from"]);
+    flags.iter().fold(request, |request, (flag, value)| request.with(flag, value)).to_string()
+}
+
+fn elsewhere(error: &anyhow::Error) -> Option<String> {
+    let located = error.chain().find_map(|cause| match cause.downcast_ref::<Error>() {
+        Some(error) => match error.cause() {
+            Cause::Locate(error) => Some(error),
+            _ => None,
+        },
+        None => cause.downcast_ref(),
+    });
+    let Some(datadir::Error::NoDatabase { path, nearby }) = located else { return None };
+    Some(Request::of_process().with_path(path, nearby.meant()?)?.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::{args::Arguments, request::Flag};
+
+    #[test]
+    fn a_suggested_recovery_parses_and_keeps_the_request() {
+        for (typed, expected) in [
+            (
+                "restore d --rev 20 --dry-run --drop-prefix /x --data-dir o",
+                "--rev 20 --dry-run --drop-prefix /x --data-dir o",
+            ),
+            (
+                "restore d --wal-dir n --source-wal-dir o --name a",
+                "--new-wal-dir n --wal-dir o --name a --data-dir recovered",
+            ),
+            (
+                "snapshot restore d --cacert c --disable-auth",
+                "--disable-auth --all-members recovered",
+            ),
+            (
+                "restore d --apply --unit u --others-stopped --cacert c",
+                "--apply --unit u --others-stopped --cacert c",
+            ),
+            ("save --data-dir d out --encrypt r", "--encrypt r --output recovered.db"),
+        ] {
+            let next = recover(&Request::parse(typed.split(' ')).unwrap(), "d".as_ref());
+            assert_eq!(next.to_string(), format!("etcdsnap recover d {expected}"));
+            assert_eq!(Request::parse(next.words()).unwrap(), next);
+        }
+    }
+
+    #[test]
+    fn only_these_flags_of_restore_are_dropped() {
+        let program = Arguments::command();
+        let names =
+            program.find_subcommand("restore").unwrap().get_arguments().filter_map(Arg::get_long);
+        let dropped = names.filter(|name| {
+            let flags = vec![Flag { name: format!("--{name}"), value: Some("given".into()) }];
+            !recover(
+                &Request { command: "restore".to_owned(), flags, ..Request::default() },
+                "d".as_ref(),
+            )
+            .to_string()
+            .contains("given")
+        });
+        assert_eq!(
+            Vec::from_iter(dropped).join(" "),
+            "skip-hash-check mark-compacted initial-memory-map-size no-wal commit to from-wal node-files node-files-sha256 allow-path files-only"
+        );
+    }
+}
