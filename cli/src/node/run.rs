@@ -137,6 +137,7 @@ impl<'h> Run<'h> {
             journal.enter(node, journal.phase)?;
         }
         failure::note(node, None);
+        self.note_containers()?;
         self.execute().map_err(|error| self.failure(error))?;
         Ok(self.done < self.plan.actions.len())
     }
@@ -302,11 +303,16 @@ impl<'h> Run<'h> {
         })
     }
 
-    fn start(&mut self, unit: &str) -> Result<()> {
-        if unit == "kubelet" {
+    fn note_containers(&mut self) -> Result<()> {
+        if self.host.node.kubelet.is_some() {
             self.old_containers =
                 self.host.pods()?.containers()?.into_iter().map(|(_, it)| it.id).collect();
         }
+        Ok(())
+    }
+
+    fn start(&mut self, unit: &str) -> Result<()> {
+        self.note_containers()?;
         systemd::start(unit)
     }
 
