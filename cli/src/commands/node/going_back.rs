@@ -44,6 +44,12 @@ pub(super) fn show(
     console.say(
         "goes back to: ",
         &match (next.time, seen.inputs.modified) {
+            // The control plane may have been down before the backup.
+            (Some(time), Some(modified)) if modified - time.seconds() > 60 => format!(
+                "{} or later; the input was last written at {}",
+                ago(time.seconds()),
+                ago(modified)
+            ),
             (Some(time), _) => ago(time.seconds()),
             (None, Some(modified)) => {
                 format!("an unknown time; the input was last written at {}", ago(modified))
