@@ -88,10 +88,23 @@ impl Journal {
         Ok(Some(journal))
     }
 
+    /// The highest revision in any journal of this machine.
+    pub fn highest_of_all() -> Option<i64> {
+        let files = fs::read_dir(DIRECTORY)
+            .ok()?
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.extension() == Some("json".as_ref()));
+        let all =
+            files.filter_map(|path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok());
+        all.map(|it| it.highest_revision.max(it.revision)).max()
+    }
+
     /// Plans an exchange.
     pub fn new(seen: &Observation, goal: Goal, request: &Request) -> Self {
         let (last, data) = (seen.journal.as_ref(), &seen.data);
-        let earlier = last.map(|last| last.highest_revision.max(last.revision));
+        let earlier =
+            last.map(|last| last.highest_revision.max(last.revision)).or(seen.earlier_revision);
         let known = [
             earlier,
             data.revision,

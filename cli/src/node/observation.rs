@@ -40,6 +40,8 @@ pub struct Observation {
     pub founding: Option<Founding>,
     pub log: Probed<Log>,
     pub journal: Option<Journal>,
+    /// Without one, the highest revision in those of other data dirs. The settings may have named one of them before.
+    pub earlier_revision: Option<i64>,
     pub leftovers: Leftovers,
     /// Why the last command could not start something, if the settings are still the same.
     pub last_failure: Option<String>,
@@ -92,6 +94,8 @@ pub enum FaultKind {
     Unmovable,
     /// etcd or the kubelet would not start.
     Unstartable,
+    /// etcd's user cannot open the present data.
+    Owner,
     /// A client of etcd would not come back after a stop.
     Manifest,
 }

@@ -110,7 +110,8 @@ fn the_ledger_may_use_neither_the_rules_nor_their_matchers() {
 }
 
 /// Modules whose texts may contain flags of other programs, such as etcd.
-const WITH_FLAGS: [&str; 16] = [
+const WITH_FLAGS: [&str; 17] = [
+    "backup::node_files::files",
     "backup::node_files::settings",
     "datadir::foreign",
     "diagnose::cluster::distribution",

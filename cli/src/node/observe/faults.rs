@@ -3,7 +3,8 @@
 use std::{
     fs, io,
     net::UdpSocket,
-    path::Path,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -61,6 +62,21 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     }
     if let Err(error) = require_movable(host) {
         add(FaultKind::Unmovable, sentence(&error), None);
+    } else if let Some((user, owner)) =
+        node.user.as_ref().zip(node.owner).filter(|(_, it)| it.uid != 0)
+    {
+        let is_closed = |path: &PathBuf| {
+            path.symlink_metadata().is_ok_and(|it| it.uid() != owner.uid && it.mode() & 0o022 == 0)
+        };
+        if let Some(closed) = [node.data_dir.clone(), node.member_dir()].into_iter().find(is_closed)
+        {
+            let cause = format!("etcd's user does not own {}", closed.display());
+            add(
+                FaultKind::Owner,
+                cause,
+                Some(format!("chown -Rh {} {}", shell::quote(user), shell::quote(closed))),
+            );
+        }
     }
     for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
         add(FaultKind::Unstartable, sentence(&error), None);

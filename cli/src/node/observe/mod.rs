@@ -47,6 +47,7 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
                 .kubelet
                 .iter()
                 .any(|it| it.clients.iter().any(|pod| pod.file.starts_with(&it.waiting))),
+        earlier_revision: Journal::highest_of_all(),
         last_failure: failure::last(node),
         local: local
             .as_ref()

@@ -517,7 +517,9 @@ impl Adviser<'_> {
             );
             return self.offer(State::NoData, &cause, self.request.applying("restore", ["BACKUP"]));
         }
-        let dirs = seen.old_dirs.iter().map(|it| {
+        // An older dir may have another history, so it only serves if the later dbs are unreadable.
+        let needed = seen.old_dirs.iter().take_while(|it| it.revision.is_none()).count() + 1;
+        let dirs = seen.old_dirs.iter().take(needed).map(|it| {
             it.path.parent().filter(|_| it.path.ends_with("member")).unwrap_or(&it.path).to_owned()
         });
         let cause = format!(

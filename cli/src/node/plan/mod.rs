@@ -172,6 +172,7 @@ fn require_machine(seen: &Observation, plan: &Plan) -> Result<(), Refusal> {
         _ if plan.is_stop => false,
         FaultKind::Busy | FaultKind::DiskFull => false,
         FaultKind::NotMounted => true,
+        FaultKind::Owner => plan.journal.is_none() && seen.local.is_closed(),
         // `--apply` measures its next data itself.
         FaultKind::NoRoom => begun.is_some_and(|goal| goal != Goal::NewCluster),
         FaultKind::Certificate => begun.is_some_and(|goal| goal != Goal::GivenData),

@@ -1,6 +1,6 @@
 //! Judges the next data of `--apply`.
 
-use etcdsnap_engine::jobs::doctor::Server;
+use etcdsnap_engine::jobs::{doctor::Server, node::OldDir};
 
 use super::{Guard, Refusal, apply::require_word};
 use crate::{
@@ -109,9 +109,13 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
             ),
         );
     }
-    for dir in seen.old_dirs.iter().filter(|dir| {
-        seen.has_lost_data() && !request.operands.iter().any(|it| dir.path.starts_with(it))
-    }) {
+    let is_named = |dir: &OldDir| request.operands.iter().any(|it| dir.path.starts_with(it));
+    let is_passed = |dir: &OldDir| {
+        seen.old_dirs.first().is_some_and(is_named) && dir.revision <= Some(next.revision)
+    };
+    for dir in
+        seen.old_dirs.iter().filter(|dir| seen.has_lost_data() && !is_named(dir) && !is_passed(dir))
+    {
         let text = format!(
             "{} is an old data dir of this member, and may have later writes: give it to `recover` too",
             dir.path.display()
