@@ -133,6 +133,8 @@ pub enum TroubleKind {
 pub struct Files {
     /// What keeps etcd from starting on them, or from serving them rightly.
     pub damage: Option<String>,
+    /// Whether their content is right, even if an owner or a release keeps etcd from starting.
+    pub are_sound: bool,
     /// Whether they give a complete state without a backup.
     pub are_enough: bool,
     pub revision: Option<i64>,

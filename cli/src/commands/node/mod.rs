@@ -33,7 +33,8 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     console.say("node: ", &host.describe());
     let (seen, from, wal_dir) =
         (observe(host, None)?, request.path("--from"), request.path("--from-wal"));
-    let planned = plan(&seen, request);
+    let planned = plan(&seen, request)
+        .inspect_err(|it| it.notes.iter().for_each(|(lead, note)| console.say(lead, note)));
     if let (Err(refusal), Some(from)) = (&planned, &from)
         && refusal.guard == Guard::NoData
     {

@@ -28,7 +28,8 @@ pub(super) fn compare(
     let status = &cluster.status;
     let position = (history.committed.0, history.committed.1.max(history.applied));
     // A damaged db may show writes that never were. If the log is the damaged part, the db may have gone further.
-    if seen.damage().is_some() && history.committed.1 >= history.applied {
+    if seen.files.known().is_some_and(|it| !it.are_sound) && history.committed.1 >= history.applied
+    {
         (history.revision, history.first, history.stored) = (None, None, Vec::new());
     }
     if seen.founding.as_ref().is_some_and(|it| it.lacks_kubeadm_config) {
@@ -70,7 +71,12 @@ pub(super) fn compare(
             .is_some_and(|(_, index)| history.applied > index.max(history.committed.1))
             && history.logged.iter().all(|it| it.is_committed),
         floor: 0,
-        found: Comparison { origin, revision: history.revision, is_ahead, ..Comparison::default() },
+        found: Comparison {
+            origin,
+            revision: history.revision.or(seen.data.revision),
+            is_ahead,
+            ..Comparison::default()
+        },
     };
     if let Err(error) = search.run(&history) {
         search.found.unread = Some(format!("{error:#}"));

@@ -69,6 +69,7 @@ impl Diagnosis {
             Err(why) => Probed::Unknown(why.clone()),
             Ok(answer) => Probed::Known(Files {
                 damage: damage.map(|it| crate::output::cause(it).message),
+                are_sound: self.findings().all(|it| it.severity != Severity::Damage),
                 are_enough: answer.recovery.as_ref().is_some_and(|it| it.is_whole()),
                 revision: answer.members.first().and_then(|it| it.revision),
                 keys: answer.members.first().and_then(|it| it.keys),

@@ -141,7 +141,7 @@ impl Adviser<'_> {
         state: State,
         cause: &str,
         refused: &Request,
-        Refusal { guard, message, next }: Refusal,
+        Refusal { guard, message, next, .. }: Refusal,
     ) -> Advice {
         let state = match guard {
             Guard::Loss => State::TwoClusters,

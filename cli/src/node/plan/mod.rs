@@ -57,6 +57,8 @@ pub struct Refusal {
     pub guard: Guard,
     pub message: String,
     pub next: Option<Step>,
+    /// What the plan had found until then.
+    pub notes: Box<[(&'static str, String)]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +82,7 @@ pub enum Guard {
 
 impl Refusal {
     fn new(guard: Guard, message: impl Into<String>) -> Self {
-        Self { guard, message: message.into(), next: None }
+        Self { guard, message: message.into(), next: None, notes: Box::default() }
     }
 
     fn then(self, next: Request) -> Self {
@@ -190,6 +192,7 @@ fn require_machine(seen: &Observation, plan: &Plan) -> Result<(), Refusal> {
             guard: Guard::Fault(fault.kind),
             message: fault.cause.clone(),
             next: fault.remedy.clone().map(Step::Shell),
+            notes: Box::default(),
         }),
         None => Ok(()),
     }

@@ -311,7 +311,10 @@ fn judge_loss(
             cluster.describe(),
             request.clone().without(&["--yes"]).switched("--accept-loss")
         );
-        return Err(Refusal::new(Guard::Loss, message));
+        return Err(Refusal {
+            notes: plan.notes.clone().into(),
+            ..Refusal::new(Guard::Loss, message)
+        });
     }
     plan.notes.extend(losses.into_iter().map(|loss| ("loss: ", loss)));
     Ok(())
