@@ -92,7 +92,7 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
                 .any(|(is, was)| is.is_some() && was.is_some() && is != *was),
         };
     }
-    if verb == Verb::Stop {
+    if verb == Verb::Stop && (seen.data.has_db || seen.local.is_closed()) {
         return;
     }
     seen.old_dirs = node.old_dirs(&host.reading);
