@@ -287,6 +287,8 @@ pub struct Comparison {
     pub keys: Vec<String>,
     /// The number of keys for which a compaction hides that.
     pub hidden: u64,
+    /// Whether neither the db nor the log of this node shows a write.
+    pub lacks_history: bool,
     /// Why the cluster's keys could not be read.
     pub unread: Option<String>,
 }

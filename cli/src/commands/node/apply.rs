@@ -153,6 +153,12 @@ impl Applying<'_> {
             if losses.is_none() || !matches!(is_worse, Ok(false)) {
                 self.show(&next, &verdict);
             }
+            for warning in next.warnings.iter().chain(&verdict.warnings) {
+                if !self.run.plan.warnings.contains(warning) {
+                    self.console.say("warning: ", warning);
+                    self.run.plan.warnings.push(warning.clone());
+                }
+            }
             if is_worse? {
                 self.console.ask()?;
             }

@@ -75,6 +75,7 @@ pub(super) fn compare(
             origin,
             revision: history.revision.or(seen.data.revision),
             is_ahead,
+            lacks_history: history.revision.is_none() && history.logged.is_empty(),
             ..Comparison::default()
         },
     };

@@ -55,12 +55,15 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
         client: client(host, local.ok()),
         ..Observation::default()
     };
-    match host.data().and_then(|data| Ok((data, Journal::read(node)?))) {
-        Ok(both) => (seen.data, seen.journal) = both,
-        // A stop must work on a failing disk.
+    // A stop must work on a failing disk.
+    match host.data() {
         Err(error) if verb == Verb::Stop => seen.files = Err(error).into(),
-        Err(error) => return Err(error),
+        data => seen.data = data?,
     }
+    seen.journal = match Journal::read(node) {
+        Err(_) if verb == Verb::Stop => None,
+        journal => journal?,
+    };
     if node.kubelet.is_some() {
         seen.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
     }

@@ -242,6 +242,11 @@ fn judge_loss(
     (peer, cluster): (&Peer, &MemberStatus),
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
+    if (seen.data.has_db || seen.data.has_log)
+        && peer.comparison.known().is_some_and(|it| it.lacks_history)
+    {
+        plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster lacks any".to_owned());
+    }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
         return Ok(());
     }

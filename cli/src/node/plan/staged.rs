@@ -110,9 +110,8 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
         );
     }
     let is_named = |dir: &OldDir| request.operands.iter().any(|it| dir.path.starts_with(it));
-    let is_passed = |dir: &OldDir| {
-        seen.old_dirs.first().is_some_and(is_named) && dir.revision <= Some(next.revision)
-    };
+    let has_newest = seen.old_dirs.first().is_some_and(is_named);
+    let is_passed = |dir: &OldDir| has_newest && dir.revision.is_some_and(|it| it <= next.revision);
     for dir in
         seen.old_dirs.iter().filter(|dir| seen.has_lost_data() && !is_named(dir) && !is_passed(dir))
     {
@@ -120,7 +119,9 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
             "{} is an old data dir of this member, and may have later writes: give it to `recover` too",
             dir.path.display()
         );
+        // An older dir with an unreadable db only gets a warning.
         if recovers
+            && !(has_newest && dir.revision.is_none())
             && (dir.revision.is_none_or(|it| it > next.revision)
                 || Some(dir.modified) >= seen.inputs.modified)
         {
