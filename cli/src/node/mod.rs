@@ -29,7 +29,7 @@ pub use files::{Staging, fingerprint};
 pub use host::Host;
 pub use journal::Journal;
 pub use observation::Observation;
-pub use observe::{Diagnosis, observe};
+pub use observe::{Diagnosis, lacks_address, observe};
 pub use placing::place_only;
 pub use run::Run;
 pub use waiting::retry;

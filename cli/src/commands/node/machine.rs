@@ -1,6 +1,6 @@
 //! `restore --node-files`: reads the node files of a backup, and checks that this machine can take them.
 
-use std::{io, net::UdpSocket, path::Path, sync::Arc, time::SystemTime};
+use std::{path::Path, sync::Arc, time::SystemTime};
 
 use anyhow::{Result, bail, ensure};
 use etcdsnap_engine::jobs::node_files::NodeFiles;
@@ -40,10 +40,8 @@ pub(super) fn require_usable(files: &NodeFiles) -> Result<()> {
         );
     }
     for address in files.addresses() {
-        // This sends nothing.
-        let bound = UdpSocket::bind((address, 0));
         ensure!(
-            !bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable),
+            !node::lacks_address(address),
             "the node had the address {address}, which this machine lacks: add it if you can. {RECIPE} \"Another name or address\""
         );
     }

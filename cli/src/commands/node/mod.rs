@@ -75,7 +75,7 @@ fn plan_again(host: &Host<'_>, agreed: &Plan) -> Result<Plan> {
     Ok(now)
 }
 
-/// The distribution because of which the search for this node's etcd has failed.
+/// The server of k3s or RKE2, if `error` says that a distribution manages this etcd.
 fn managed(error: &anyhow::Error) -> Option<Managed> {
     (error.downcast_ref().and_then(Error::next) == Some(Hint::SnapshotForManager))
         .then(Managed::find)?

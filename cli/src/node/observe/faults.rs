@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    net::UdpSocket,
+    net::{IpAddr, UdpSocket},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -130,12 +130,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             can_renew.then_some(renew),
         );
     }
-    // This sends nothing.
-    let lacking = node.addresses.iter().find(|it| {
-        UdpSocket::bind((**it, 0))
-            .is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
-    });
-    if let Some(address) = lacking {
+    if let Some(address) = node.addresses.iter().find(|it| lacks_address(**it)) {
         let naming = node.settings_files.iter().rfind(|file| {
             fs::read_to_string(file).is_ok_and(|it| it.contains(&address.to_string()))
         });
@@ -178,6 +173,12 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         }
     }
     all
+}
+
+/// Whether this machine lacks `address`. The test sends nothing.
+pub fn lacks_address(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0))
+        .is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
 /// Checks that the data can move, and that etcd's user may get the directories.

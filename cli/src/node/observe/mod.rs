@@ -20,11 +20,11 @@ use etcdsnap_engine::{
     time::Time,
 };
 
-pub use self::stored::Diagnosis;
+pub use self::{faults::lacks_address, stored::Diagnosis};
 use super::{
     Host, Journal, failure,
     members::Member,
-    observation::{Client, ControlPlane, Log, Observation, Probed, Reply, Settings, TroubleKind},
+    observation::{Client, ControlPlane, Log, Observation, Reply, Settings, TroubleKind},
     plan::{PLAYBOOK, RESCUED},
     requests::Verb,
     retry, systemd,
@@ -47,7 +47,7 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
                 .kubelet
                 .iter()
                 .any(|it| it.clients.iter().any(|pod| pod.file.starts_with(&it.waiting))),
-        earlier_revision: Journal::highest_of_all(),
+
         last_failure: failure::last(node),
         local: local
             .as_ref()
@@ -64,6 +64,9 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
         Err(_) if verb == Verb::Stop => None,
         journal => journal?,
     };
+    if seen.journal.is_none() {
+        seen.earlier_revision = Journal::highest_of_all();
+    }
     if node.kubelet.is_some() {
         seen.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
     }
@@ -82,10 +85,10 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
     seen.log = log.map(|log| read_log(node, &log)).into();
     seen.faults = faults::all(host, &seen);
     if !seen.is_held && verb != Verb::Stop && seen.local.with_leader().is_some() {
-        // It may be starting.
+        // The control plane may be starting.
         let may_pass = |it: &ControlPlane| {
             verb == Verb::Doctor
-                && seen.kubelet_runs != Probed::Known(false)
+                && !seen.lacks_kubelet()
                 && it.trouble.iter().any(|it| it.kind == TroubleKind::Down)
         };
         let Err(found) =
@@ -151,7 +154,7 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
     }
 }
 
-/// A kubeadm node has it only in etcd's image, which the process that has the db open shows.
+/// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.
 fn etcdctl(node: &Node) -> Option<PathBuf> {
     use std::os::unix::fs::MetadataExt as _;
 

@@ -34,7 +34,7 @@ pub struct Loss {
     pub text: String,
 }
 
-/// It has none of the numbers that grow while etcd runs.
+/// The kind of a loss, without the numbers that grow while etcd runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LossKind {
     Input(String),
@@ -159,7 +159,7 @@ impl Verdict {
         Ok(())
     }
 
-    /// Whether the user must agree again, who has seen the losses `shown`, if there was a preview.
+    /// Whether the user must agree again. `shown` has the losses of the preview, if there was one.
     pub fn is_worse(&self, shown: Option<&[Loss]>, request: &Request) -> Result<bool, Refusal> {
         let is_worse = self.losses.iter().any(|loss| !shown.unwrap_or_default().contains(loss));
         let is_alike = |shown: &[Loss]| {
