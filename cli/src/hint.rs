@@ -48,6 +48,7 @@ pub fn said(hint: Hint) -> String {
         Hint::BumpAndMark => "give both --bump-revision and --mark-compacted, or neither".to_owned(),
         Hint::OtherDataDir => "choose another directory: --data-dir for restore, --output for salvage".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
+        Hint::RecoverFolder => "`etcdsnap recover` compares all that the folder holds".to_owned(),
         Hint::Recover => "`etcdsnap recover` takes the right values from the log".to_owned(),
         Hint::Entry => "choose one with --entry NAME".to_owned(),
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),

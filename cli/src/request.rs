@@ -39,8 +39,16 @@ pub struct Flag {
 }
 
 impl Request {
+    pub fn new<'p>(command: &str, operands: impl IntoIterator<Item = &'p PathBuf>) -> Self {
+        let operands = operands.into_iter().map(|path| shell::operand(path).into_owned().into());
+        Self { command: command.to_owned(), operands: operands.collect(), flags: Vec::new() }
+    }
+
     pub fn of_process() -> Self {
-        Self::parse(args::accepted_words().into_iter().skip(1)).unwrap_or_default()
+        static TYPED: LazyLock<Request> = LazyLock::new(|| {
+            Request::parse(args::accepted_words().into_iter().skip(1)).unwrap_or_default()
+        });
+        TYPED.clone()
     }
 
     /// Reads the `words` after the name of the program.
@@ -116,6 +124,48 @@ impl Request {
         changed
     }
 
+    pub fn with_some(self, flag: &str, value: Option<impl AsRef<OsStr>>) -> Self {
+        value.into_iter().fold(self, |request, value| request.with(flag, value))
+    }
+
+    /// Adds `flag` once for each of the `paths`.
+    pub fn with_paths<'p>(
+        mut self,
+        flag: &str,
+        paths: impl IntoIterator<Item = &'p PathBuf>,
+    ) -> Self {
+        let values = paths.into_iter().map(|path| Some(shell::operand(path).into_owned()));
+        self.flags.extend(values.map(|value| Flag { name: flag.to_owned(), value }));
+        self
+    }
+
+    pub fn with_switch(mut self, flag: &str, is_wanted: bool) -> Self {
+        if is_wanted && !self.has(flag) {
+            self.flags.push(Flag { name: flag.to_owned(), value: None });
+        }
+        self
+    }
+
+    /// Takes over these `flags` of `typed`, and those that open its inputs. How it shows its answer is no part of the request.
+    pub fn keeping(mut self, typed: &Self, flags: &[&str]) -> Self {
+        let is_kept = |name: &str| {
+            let opens = |it: &Arg| {
+                it.is_global_set()
+                    && !["--write-out", "--quiet", "--progress", "--threads"].contains(&name)
+            };
+            !self.has(name)
+                && self.argument(name).is_some_and(|it| opens(it) || flags.contains(&name))
+        };
+        let kept = Vec::from_iter(typed.flags.iter().filter(|it| is_kept(&it.name)).cloned());
+        self.flags.extend(kept);
+        self
+    }
+
+    /// The user's consent holds only for what was typed.
+    pub fn unconfirmed(self) -> Self {
+        self.without(&["--yes", "--accept-loss"])
+    }
+
     /// Puts `new` wherever the path `old` stands. Returns `None` if it stands nowhere.
     pub fn with_path(&self, old: &Path, new: &Path) -> Option<Self> {
         let mut changed = self.clone();
@@ -152,6 +202,9 @@ impl Request {
         let operands = Vec::from_iter(self.operands.iter().map(OsString::from));
         if operands.iter().any(|it| is_dashed(it)) {
             [command, flags, vec!["--".into()], operands].concat()
+        } else if self.verb() == "save" && self.operands.len() == 1 && self.has("--endpoints") {
+            // The output follows its source.
+            [command, flags, operands].concat()
         } else {
             [command, operands, flags].concat()
         }

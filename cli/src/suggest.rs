@@ -28,8 +28,13 @@ impl std::error::Error for Next {}
 /// part of a WAL, recovers the input, or comes from a [`Next`].
 pub fn command(error: &anyhow::Error) -> Option<String> {
     let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
-    let Some(hint @ (Hint::GoOnTo(_) | Hint::PiecesTo(_) | Hint::DeltasTo(_) | Hint::Recover)) =
-        engine.and_then(Error::next)
+    let Some(
+        hint @ (Hint::GoOnTo(_)
+        | Hint::PiecesTo(_)
+        | Hint::DeltasTo(_)
+        | Hint::Recover
+        | Hint::RecoverFolder),
+    ) = engine.and_then(Error::next)
     else {
         return elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone()));
     };
@@ -39,10 +44,11 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         Hint::GoOnTo(to) if !makes_a_copy => request.with("--to", to.to_string()),
         Hint::PiecesTo(to) => request.with("--to", to.to_string()),
         Hint::DeltasTo(to) => makes_a_copy.then(|| request.with("--to", to.to_string()))?,
+        Hint::RecoverFolder if makes_a_copy => recover(&request, request.operands.first()?),
+        Hint::RecoverFolder => Request::new("doctor", &request.operands).keeping(&request, &[]),
         _ => recover(&request, engine?.path()?),
     };
-    // The user has not agreed to this one.
-    Some(next.without(&["--yes", "--accept-loss"]).to_string())
+    Some(next.unconfirmed().to_string())
 }
 
 /// The `recover` for the input at `path`, with every flag of `request` that means the same there.
@@ -108,7 +114,7 @@ fn elsewhere(error: &anyhow::Error) -> Option<String> {
         None => cause.downcast_ref(),
     });
     let Some(datadir::Error::NoDatabase { path, nearby }) = located else { return None };
-    Some(Request::of_process().with_path(path, nearby.meant()?)?.to_string())
+    Some(Request::of_process().with_path(path, nearby.meant()?)?.unconfirmed().to_string())
 }
 
 #[cfg(test)]

@@ -1,125 +1,181 @@
-//! Writes the tasks that `doctor` recommends as commands of this program.
+//! Writes the tasks that the engine recommends as commands of this program. Each keeps what the user has asked for.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::{
     jobs::doctor::{NodeAction, Task, Way},
     shell,
 };
 
-/// Returns the command for `task`, quoted for a shell. `opening` are the flags with which the inputs were opened.
-pub fn command(task: &Task, opening: &[OsString]) -> String {
-    let words = |words: &[&str]| -> Vec<OsString> {
-        ["etcdsnap"].iter().chain(words).map(OsString::from).collect()
-    };
+use crate::request::Request;
 
-    let line = match task {
-        Task::Doctor { paths: given, wal_dirs } => {
-            let elsewhere = wal_dirs.iter().flat_map(|wal_dir| flag("--wal-dir", Some(wal_dir)));
-            [words(&["doctor"]), paths(given), elsewhere.collect()].concat()
+/// The flags that choose a part of a state, or only look at it.
+const PARTS: [&str; 9] = [
+    "--rev",
+    "--at",
+    "--before",
+    "--keep-prefix",
+    "--drop-prefix",
+    "--dry-run",
+    "--salvage",
+    "--disable-auth",
+    "--encrypt",
+];
+
+/// The flags that name what `recover` creates.
+const OUTPUTS: [&str; 4] = ["--all-members", "--data-dir", "--output", "--new-wal-dir"];
+
+/// Returns the command for `task`, quoted for a shell. `typed` is the request that led to it.
+pub fn command(task: &Task, typed: &Request) -> String {
+    let next = request(task, typed);
+    match task {
+        Task::ExportV2 { output, .. } => format!("{next} > {}", shell::quote(output)),
+        Task::Save { output, .. } => format!("{next} {}", shell::quote(shell::operand(output))),
+        _ => next.to_string(),
+    }
+}
+
+fn request(task: &Task, typed: &Request) -> Request {
+    let is_recovery = typed.verb() == "recover";
+    let (next, kept): (_, &[&str]) = match task {
+        // `doctor` has no such flags, so the recovery that it prints would lack them.
+        Task::Doctor { paths, wal_dirs } if is_recovery && PARTS.iter().any(|it| typed.has(it)) => {
+            return again(typed, (paths, wal_dirs), true).with_switch("--dry-run", true);
         }
-        Task::Diff(one, other) => [words(&["diff"]), paths([one, other])].concat(),
-        Task::Save { input, is_file, wal_dir, way, output } => {
-            let verb = if *is_file { words(&["save"]) } else { words(&["save", "--data-dir"]) };
-            let elsewhere = match way {
-                // The way already contains a log.
-                Way::NoWal | Way::LogOf { .. } => Vec::new(),
-                _ => flag("--wal-dir", wal_dir.as_ref()),
+        Task::Doctor { paths, wal_dirs } => (
+            Request::new("doctor", paths).with_paths("--wal-dir", wal_dirs),
+            &["--restored-with-bump", "--quota-backend-bytes", "--for-etcd"],
+        ),
+        Task::Diff(one, other) => (Request::new("diff", [one, other]), &[]),
+        Task::Save { input, is_file, wal_dir, way, .. } => {
+            let save = match is_file {
+                true => Request::new("save", [input]),
+                false => Request::new("save", []).with_paths("--data-dir", [input]),
             };
-            [verb, paths([input]), elsewhere, reading(way), paths([output])].concat()
+            (
+                reading(save, way, wal_dir.as_ref()),
+                &[
+                    "--dry-run",
+                    "--rev",
+                    "--at",
+                    "--before",
+                    "--compress",
+                    "--encrypt",
+                    "--passphrase",
+                ],
+            )
         }
         Task::SurveySalvage { input, wal_dir, output } => {
-            let output = [vec!["--output".into()], paths([output]), vec!["--dry-run".into()]];
-            let elsewhere = flag("--source-wal-dir", wal_dir.as_ref());
-            [words(&["salvage"]), paths([input]), elsewhere, output.concat()].concat()
+            let salvage = Request::new("salvage", [input]).with_paths("--source-wal-dir", wal_dir);
+            (salvage.with_paths("--output", [output]).with_switch("--dry-run", true), &[])
         }
-        Task::ExportV2 { input, wal_dir, output } => {
-            let elsewhere = flag("--wal-dir", wal_dir.as_ref());
-            let export =
-                [words(&["export-v2"]), paths([input]), elsewhere, opening.to_vec()].concat();
-            return format!("{} > {}", shell::line(export), shell::quote(output));
+        Task::ExportV2 { input, wal_dir, .. } => {
+            (Request::new("export-v2", [input]).with_paths("--wal-dir", wal_dir), &[])
         }
-        Task::Recover {
-            paths: given,
-            wal_dirs,
-            restored_with_bump,
-            quota_bytes,
-            owner,
-            output,
-            snapshot,
-            salvage,
-            manifest,
-            apply,
-            others_stopped,
-            ..
-        } => {
-            let is_for_node = *apply || manifest.is_some();
-            let mut line = [words(&["recover"]), paths(given)].concat();
-            line.extend(wal_dirs.iter().flat_map(|wal_dir| flag("--wal-dir", Some(wal_dir))));
-            let bump =
-                restored_with_bump.map(|bump| bump.map_or("N".to_owned(), |bump| bump.to_string()));
-            for (name, value) in [
-                ("--restored-with-bump", bump),
-                ("--quota-backend-bytes", quota_bytes.map(|bytes| bytes.to_string())),
-                (
-                    "--owner",
-                    owner.filter(|_| !is_for_node).map(|(uid, gid)| format!("{uid}:{gid}")),
-                ),
-                ("--bump-revision", snapshot.map(|bump| bump.to_string())),
-            ] {
-                line.extend(value.into_iter().flat_map(|value| [name.into(), value.into()]));
-            }
-            line.extend(salvage.then(|| "--salvage".into()));
-            line.extend_from_slice(opening);
-            line.extend(flag(
-                if snapshot.is_some() { "--output" } else { "--all-members" },
-                Some(output).filter(|_| !is_for_node),
-            ));
-            line.extend(flag("--manifest", manifest.as_ref()));
-            line.extend(apply.then(|| "--apply".into()));
-            line.extend(others_stopped.then(|| "--others-stopped".into()));
-            return shell::line(line);
-        }
-        Task::SaveRunning { output, .. } => {
-            return shell::line([words(&["save"]), paths([output])].concat());
-        }
+        Task::Recover { .. } => return recovery(task, typed),
+        Task::SaveRunning { output, .. } => return Request::new("save", [output]),
         Task::Node { action, manifest, .. } => {
-            let verb = match action {
-                NodeAction::Stop => words(&["node", "stop"]),
-                NodeAction::Start => words(&["node", "start", "--yes"]),
-                NodeAction::Rejoin(None) => words(&["node", "rejoin"]),
-                NodeAction::Rejoin(Some(url)) => words(&["node", "rejoin", "--endpoints", url]),
-                _ => words(&["doctor"]),
+            let node = match action {
+                NodeAction::Stop => Request::new("node stop", []),
+                NodeAction::Start => Request::new("node start", []).with_switch("--yes", true),
+                NodeAction::Rejoin(url) => {
+                    Request::new("node rejoin", []).with_some("--endpoints", url.as_ref())
+                }
+                _ => Request::new("doctor", []),
             };
-            return shell::line([verb, flag("--manifest", manifest.as_ref())].concat());
+            return node.with_paths("--manifest", manifest);
         }
-        _ => words(&["help"]),
+        _ => return Request::new("help", []),
     };
-    shell::line([&line, opening].concat())
+    let next = next.keeping(typed, kept);
+    match (task, typed.flags.iter().find(|it| it.name == "--manifest" && !is_recovery)) {
+        (Task::Doctor { .. }, Some(manifest)) => {
+            next.with_some("--manifest", manifest.value.as_ref())
+        }
+        _ => next,
+    }
 }
 
-/// Returns a flag with a path, or nothing without a path.
-fn flag(name: &str, path: Option<&PathBuf>) -> Vec<OsString> {
-    path.into_iter().flat_map(|path| [vec![name.into()], paths([path])].concat()).collect()
+/// The request for a [`Task::Recover`].
+fn recovery(task: &Task, typed: &Request) -> Request {
+    let Task::Recover {
+        paths,
+        wal_dirs,
+        restored_with_bump,
+        quota_bytes,
+        owner,
+        output,
+        snapshot,
+        salvage,
+        manifest,
+        apply,
+        others_stopped,
+        ..
+    } = task
+    else {
+        return Request::new("help", []);
+    };
+    let bump = restored_with_bump.map(|bump| bump.map_or("N".to_owned(), |bump| bump.to_string()));
+    if typed.verb() == "recover" {
+        let has_written = output.to_string_lossy().contains("-settled");
+        return again(typed, (paths, wal_dirs), has_written)
+            .with_some("--restored-with-bump", bump)
+            .with_switch("--salvage", *salvage);
+    }
+    let is_for_node = *apply || manifest.is_some();
+    Request::new("recover", paths)
+        .with_paths("--wal-dir", wal_dirs)
+        .with_some("--restored-with-bump", bump)
+        .with_some("--quota-backend-bytes", quota_bytes.map(|bytes| bytes.to_string()))
+        .with_some(
+            "--owner",
+            owner.filter(|_| !is_for_node).map(|(uid, gid)| format!("{uid}:{gid}")),
+        )
+        .with_some("--bump-revision", snapshot.map(|bump| bump.to_string()))
+        .with_switch("--salvage", *salvage)
+        .keeping(typed, &["--restored-with-bump"])
+        .with_paths(
+            if snapshot.is_some() { "--output" } else { "--all-members" },
+            Some(output).filter(|_| !is_for_node),
+        )
+        .with_paths("--manifest", manifest)
+        .with_switch("--apply", *apply)
+        .with_switch("--others-stopped", *others_stopped)
+        .keeping(typed, if snapshot.is_some() { &[] } else { &["--for-etcd"] })
 }
 
-/// Returns `paths` as words that are not taken for flags.
-fn paths<'p>(paths: impl IntoIterator<Item = &'p PathBuf>) -> Vec<OsString> {
-    paths.into_iter().map(|path| shell::operand(path).into_owned()).collect()
+/// The `typed` recovery of other paths. If it `has_written` its outputs, the next ones get other names.
+fn again(
+    typed: &Request,
+    (paths, wal_dirs): (&[PathBuf], &[PathBuf]),
+    has_written: bool,
+) -> Request {
+    let flags = typed.clone().unconfirmed().without(&["--wal-dir", "--write-out"]).flags;
+    let mut next =
+        Request { flags, ..Request::new("recover", paths) }.with_paths("--wal-dir", wal_dirs);
+    let outputs = next
+        .flags
+        .iter_mut()
+        .filter(|it| OUTPUTS.contains(&it.name.as_str()) && has_written && !typed.has("--dry-run"));
+    for output in outputs.filter_map(|it| it.value.as_mut()).filter(|it| *it != "-") {
+        // The end of a name chooses the packing.
+        let name = ["settled".as_ref(), Path::new(output).file_name().unwrap_or_default()]
+            .join("-".as_ref());
+        *output = Path::new(output).with_file_name(name).into();
+    }
+    next
 }
 
-/// Returns the flags that choose how to read the files.
-fn reading(way: &Way) -> Vec<OsString> {
-    let to = |index: &u64| ["--to".into(), index.to_string().into()];
+/// Adds the flags that choose how to read the files.
+fn reading(save: Request, way: &Way, wal_dir: Option<&PathBuf>) -> Request {
     match way {
         // The path of a db that a leader sent is passed directly.
-        Way::Plain | Way::Received(_) => Vec::new(),
-        Way::NoWal => vec!["--no-wal".into()],
-        Way::FromWal => vec!["--from-wal".into()],
-        Way::To(index) => to(index).into(),
-        Way::LogOf { wal_dir, to: last, .. } => {
-            let last = last.iter().flat_map(to).collect();
-            [vec!["--wal-dir".into()], paths([wal_dir]), last].concat()
+        Way::Plain | Way::Received(_) => save.with_paths("--wal-dir", wal_dir),
+        Way::NoWal => save.with_switch("--no-wal", true),
+        Way::FromWal => save.with_paths("--wal-dir", wal_dir).with_switch("--from-wal", true),
+        Way::To(index) => save.with_paths("--wal-dir", wal_dir).with("--to", index.to_string()),
+        Way::LogOf { wal_dir, to, .. } => {
+            save.with_paths("--wal-dir", [wal_dir]).with_some("--to", to.map(|it| it.to_string()))
         }
     }
 }

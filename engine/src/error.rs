@@ -120,6 +120,8 @@ pub enum Hint {
     FilesOnly,
     /// Name the file that starts etcd, or restore the files of a lost node.
     ManifestOrNodeFiles,
+    /// Recover the folder, which compares all that it holds.
+    RecoverFolder,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

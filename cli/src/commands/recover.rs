@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    finding::{Finding, counted},
+    finding::{Code, Finding, counted},
     jobs::{
         at::At,
         doctor::{self as diagnosis, Recovery},
@@ -76,7 +76,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
         None if manifests.is_empty() => recovering.data_dirs(&cluster)?,
         None => recovering.nodes(&cluster, &manifests)?,
     };
-    let report = recovering.report();
+    let report = recovering.report(cluster.contents.revision);
     let is_stream = args.output.as_deref() == Some(Path::new("-"));
     if context.global.format == Format::Simple && !is_stream {
         answer.text.splice(0..0, report.into_bytes());
@@ -284,8 +284,10 @@ impl Recovering<'_> {
     }
 
     /// Describes the state: first in one line, and then each repair, loss and warning.
-    fn report(&self) -> String {
+    fn report(&self, chosen: Option<i64>) -> String {
         let Recovery { revision, entries_applied, .. } = self.recovery;
+        let revision = chosen.filter(|it| *it > 0).unwrap_or(*revision);
+        let has = |code: Code| self.warnings.iter().any(|it| it.code == code);
         let origin = origin(self.recovery);
         let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev.is_some();
         let parts = &self.args.parts;
@@ -293,8 +295,19 @@ impl Recovering<'_> {
         let (word, what) = match self.recovery.is_whole() {
             true if is_past => ("RECOVERED", "later writes are left out, as asked"),
             true if is_part => ("RECOVERED", "some keys are left out, as asked"),
-            true if self.found.answer.verdict == "recoverable-with-loss" => {
+            true if has(Code::Unaccounted) => {
+                ("RECOVERED", "it has all that the inputs hold, apart from what the notes name")
+            }
+            true if self.found.answer.verdict == "recoverable-with-loss"
+                || has(Code::NoMajority) =>
+            {
                 ("RECOVERED", "it has all that the inputs hold, but later writes may be missing")
+            }
+            true if has(Code::RestoreUnknown)
+                || has(Code::WriteNotInDb)
+                || has(Code::StrayData) =>
+            {
+                ("RECOVERED", "no write is known to be left out, but see below")
             }
             true => ("RECOVERED", "nothing that an input holds is left out"),
             false if !self.recovery.holes.is_empty() => ("RECOVERED WITH HOLES", "see below"),

@@ -33,6 +33,7 @@ use crate::{
     exit::{Answer, Exit, engine_sentence, say},
     input,
     output::{self, Table, for_terminal},
+    request::Request,
     task,
 };
 
@@ -52,7 +53,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
     let options = input::options(context, reading)?;
     let report =
-        html::read(paths, &options, keys, now()?, &context.ui, &Spoken(context.global.opening()))?;
+        html::read(paths, &options, keys, now()?, &context.ui, &Spoken(Request::of_process()))?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
     let exit = if report.is_sound() { Exit::Sound } else { Exit::Damage };
@@ -96,7 +97,7 @@ fn write(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
 }
 
 /// Prints errors about inputs that cannot be read. The page contains them too.
-struct Spoken(Vec<std::ffi::OsString>);
+struct Spoken(Request);
 
 impl Words for Spoken {
     fn sentence(&self, error: &Error) -> String {

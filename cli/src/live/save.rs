@@ -1,6 +1,6 @@
 //! Chooses a member, and receives its snapshot in at most three attempts.
 
-use std::{env, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
@@ -25,6 +25,7 @@ use crate::{
     context::Context,
     exit::Answer,
     output::{self, DRY_RUN, escape},
+    request::Request,
     suggest::Next,
 };
 
@@ -112,7 +113,7 @@ impl Cluster<'_> {
         done.map_err(|error| match error.downcast_ref() {
             Some(Failure::Certificates(address, _)) => {
                 let (sentence, command) =
-                    suggest::command(Path::new("/"), address, env::args_os().skip(1));
+                    suggest::command(Path::new("/"), address, Request::of_process());
                 Next { message: format!("{error:#}; {sentence}, try the next command"), command }
                     .into()
             }

@@ -1,12 +1,11 @@
 //! Suggests the certificate files of the usual distributions. They are never used unless the user names them.
 
 use std::{
-    ffi::OsString,
     fs,
     path::{Path, PathBuf},
 };
 
-use crate::request::without_secrets;
+use crate::request::Request;
 
 /// A distribution, its directory, and in it the CA and the beginning of the path of a client certificate.
 const KNOWN: [[&str; 4]; 5] = [
@@ -20,25 +19,9 @@ const OPENSHIFT: &str = "etc/kubernetes/static-pod-resources/etcd-certs";
 /// The name of a node follows.
 const OPENSHIFT_PEER: &str = "secrets/etcd-all-certs/etcd-peer-";
 
-/// The flags that the suggestion replaces, and the password, for which the command then asks.
-const DROPPED: [&str; 8] = [
-    "--endpoints",
-    "--discovery-srv",
-    "-d",
-    "--discovery-srv-name",
-    "--cacert",
-    "--cert",
-    "--key",
-    "--password",
-];
-
 /// Returns a sentence, and the `typed` command for `address` with the files below `root`. If there are none, the command is
 /// that for kubeadm.
-pub fn command(
-    root: &Path,
-    address: &str,
-    typed: impl Iterator<Item = OsString>,
-) -> (String, String) {
+pub fn command(root: &Path, address: &str, typed: Request) -> (String, String) {
     let found = KNOWN.iter().find_map(|[name, dir, ca, client]| {
         let (ca, client) = (root.join(dir).join(ca), certificate(&root.join(dir).join(client))?);
         ca.is_file().then(|| {
@@ -56,34 +39,19 @@ pub fn command(
     });
     let files =
         [("--cacert", ca), ("--cert", client.clone()), ("--key", client.with_extension("key"))];
-    let mut words = ["etcdsnap", "save", "--endpoints", &format!("https://{address}")]
-        .map(OsString::from)
-        .to_vec();
-    words.extend(files.into_iter().flat_map(|(flag, file)| [flag.into(), file.into()]));
-    words.extend(kept(typed));
-    (sentence, without_secrets(words))
-}
-
-/// The other arguments. A command without them could write a backup that is not encrypted.
-fn kept(mut typed: impl Iterator<Item = OsString>) -> Vec<OsString> {
-    let (mut kept, mut has_verb) = (Vec::new(), false);
-    while let Some(word) = typed.next() {
-        let text = word.to_string_lossy().into_owned();
-        let (flag, joined) =
-            text.split_once('=').map_or((&*text, None), |(flag, value)| (flag, Some(value)));
-        let mut value = || joined.map(OsString::from).or_else(|| typed.next()).unwrap_or_default();
-        match flag {
-            "snapshot" | "save" if !has_verb => has_verb = flag == "save",
-            "--user" => kept.extend(
-                [flag, value().to_string_lossy().split(':').next().unwrap_or_default()]
-                    .map(OsString::from),
-            ),
-            _ if DROPPED.contains(&flag) => drop(value()),
-            "--" => kept.extend([word].into_iter().chain(typed.by_ref())),
-            _ => kept.push(word),
-        }
-    }
-    kept
+    let rest = typed.without(&[
+        "--endpoints",
+        "--discovery-srv",
+        "--discovery-srv-name",
+        "--cacert",
+        "--cert",
+        "--key",
+    ]);
+    let next =
+        Request::new("save", &rest.operands).with("--endpoints", format!("https://{address}"));
+    let mut next = files.into_iter().fold(next, |next, (flag, file)| next.with(flag, file));
+    next.flags.extend(rest.flags);
+    (sentence, next.to_string())
 }
 
 /// Finds the first certificate whose path begins with `beginning`.
@@ -103,8 +71,9 @@ mod tests {
 
     #[test]
     fn the_command_keeps_the_other_flags_but_no_password() {
-        let typed = "--user=root:pw snapshot save --endpoints e --encrypt R --password pw --cert=c --node-files save";
-        let (_, line) = command(Path::new("none"), "h:1", typed.split(' ').map(OsString::from));
+        let typed = "snapshot save --user=root --endpoints e --encrypt R --password pw --cert=c --node-files save";
+        let (_, line) =
+            command(Path::new("none"), "h:1", Request::parse(typed.split(' ')).unwrap());
         assert!(line.ends_with("client.key --user root --encrypt R --node-files save"), "{line}");
     }
 
@@ -113,11 +82,7 @@ mod tests {
         for [name, dir, ca, client] in KNOWN {
             let root = tempfile::tempdir().unwrap();
             let suggested = || {
-                command(
-                    root.path(),
-                    "10.0.0.1:2379",
-                    ["save", "a b.db"].into_iter().map(OsString::from),
-                )
+                command(root.path(), "10.0.0.1:2379", Request::parse(["save", "a b.db"]).unwrap())
             };
             assert!(suggested().0.starts_with("on a control plane node"));
             for file in [ca.to_owned(), format!("{client}n1.example.crt")] {

@@ -267,3 +267,27 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
         "{told}"
     );
 }
+
+#[test]
+fn a_segment_that_ends_before_the_db_shows_its_damage_and_no_step_hides_it() {
+    let dir = case("flipped-value-log-complete");
+    let dir = dir.path();
+    crate::parts::sh(
+        dir,
+        "head -c 20000 cp1/member/wal/*.wal > cp1/old.wal; rm cp1/member/wal/*.wal",
+    );
+    let answer = said(dir, "recover cp1 --output o.db", 1);
+    assert!(
+        answer["recovery"]["ledger"].to_string().contains("contradicts this segment"),
+        "{answer}"
+    );
+    let steps = answer["settle"].as_array().unwrap().iter().map(|it| &it["command"]);
+    assert_eq!(Vec::from_iter(steps), ["etcdsnap doctor cp1 COPY"]);
+}
+
+#[test]
+fn entries_may_be_applied_twice_if_the_previous_commit_is_lost() {
+    let dir = case("stale-root-lost-meta");
+    let answer = said(dir.path(), "recover data --output o.db", 1);
+    assert!(answer["recovery"]["ledger"].to_string().contains("those entries twice"), "{answer}");
+}

@@ -130,3 +130,22 @@ fn a_recovered_cluster_between_two_lives_of_one_id_is_no_stranger() {
     assert_eq!(statuses(&recover(dir, "data all", 1), "2.db.zst"), ["unknown"]);
     assert_eq!(statuses(&recover(dir, "recovered all", 1), "3.db.zst"), ["unknown"]);
 }
+
+#[test]
+fn a_cut_backup_in_a_tar_does_not_spoil_another() {
+    let dir = case("backup-folder-refused");
+    let dir = dir.path();
+    sh(dir, &format!("truncate -s 3000 {OLDEST}; tar cf all.tar backups"));
+    assert_eq!(state(&recover(dir, &format!("all.tar/{NEWEST}"), 0)), (594, 160));
+}
+
+#[test]
+fn the_headline_has_the_written_revision_and_agrees_with_the_warnings() {
+    let dir = case("backup-folder-refused");
+    for (words, headline) in
+        [("cp1 backups --rev 630", "revision 630 from"), ("backups", "later writes may be missing")]
+    {
+        let told = shown(dir.path(), &format!("recover {words} --output o.db"), 0);
+        assert!(told.lines().next().unwrap().contains(headline), "{told}");
+    }
+}

@@ -177,6 +177,9 @@ fn a_segment_that_its_member_repaired_long_ago_is_no_alarm() {
 fn a_doubt_is_not_called_a_loss_and_its_command_settles_it() {
     let dir = case("members-replaced-since-backup");
     let dir = dir.path();
+    // The state lists all members of the backup as removed.
+    assert_eq!(statuses(&said(dir, "doctor cp1 cp2 cp3 last.db", 0), "last.db"), ["contained"]);
+    sh(dir, "truncate -s 9000 last.db");
     let found = said(dir, "doctor cp1 cp2 cp3 last.db", 1);
     assert!(found["verdict"] == "recoverable-with-loss" && found["doubt"] == true, "{found}");
     for command in ["doctor", "recover --all-members new"] {

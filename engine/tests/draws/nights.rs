@@ -58,7 +58,7 @@ fn ordinary_nights_of_kubernetes_exit_with_0_and_the_right_state() {
         Rng::with_seed(seed).shuffle(&mut paths);
         let outcome = Outcome(recover::find(&paths, &options, &Silent, &PlainWords));
         let grade = night.grade(&outcome);
-        if kept.is_some() || !matches!(grade, Grade::Right | Grade::Unconnected(_)) {
+        if kept.is_some() || !matches!(grade, Grade::Right | Grade::Unconnected(0)) {
             let answer = outcome.words().replace(&format!("{}/", root.display()), "");
             println!("{grade:?} seed {seed} {} <= {}", night.words(), answer.replace('\n', " "));
         }
@@ -82,6 +82,8 @@ fn ordinary_nights_of_kubernetes_exit_with_0_and_the_right_state() {
 struct Night<'l> {
     life: &'l Life,
     dirs: Vec<Drawn<'l>>,
+    /// The dir of a member that was removed days ago.
+    dead: Option<Drawn<'l>>,
     with: With,
     /// The newest is last.
     backups: Vec<&'l Input>,
@@ -110,10 +112,24 @@ impl<'l> Night<'l> {
             _ => (With::LastBackup, vec![*last]),
         };
         let dirs = dirs.into_iter().map(Drawn::sound).collect();
-        let mut night = Self { life, dirs, with, backups };
+        let mut night = Self { life, dirs, dead: None, with, backups };
         let spared = usize::from(!night.needs_no_db());
         let count = rng.choice([0, 0, 0, 1, 1, 3]).unwrap();
         night.dirs.iter_mut().skip(spared).take(count).for_each(|dir| damage_db(dir, rng));
+        let now = night.dirs[0].input;
+        let is_dead = |it: &&Input| {
+            it.kind == Kind::Dir
+                && it.log == now.log
+                && it.moment < now.moment
+                && !now.members.contains(&owner(it))
+        };
+        night.dead = rng
+            .choice(Vec::from_iter(life.inputs.iter().filter(is_dead)))
+            .filter(|_| rng.bool())
+            .map(Drawn::sound);
+        if let Some(dead) = night.dead.as_mut().filter(|_| rng.u32(..3) == 0) {
+            damage_db(dead, rng);
+        }
         night
     }
 
@@ -129,12 +145,18 @@ impl<'l> Night<'l> {
         })
     }
 
-    /// Whether anything ties the newest backup to the dirs: a member that has served since, or a log or a db with all
+    /// Whether anything ties the newest backup to the dirs: the members and the removed members, a restore of a later backup, or a log or a db with all
     /// later writes.
     fn is_connected(&self) -> bool {
         let Some(backup) = self.backups.last() else { return true };
         let (life, now) = (self.life, self.dirs[0].input);
-        if backup.log == now.log && backup.members.iter().any(|id| now.members.contains(id)) {
+        let is_later = |it: &Input| {
+            it.kind != Kind::Dir
+                && it.log == backup.log
+                && it.moment > backup.moment
+                && life.contains(now.moment, it.moment)
+        };
+        if backup.log == now.log || life.inputs.iter().any(is_later) {
             return true;
         }
         let shown = Vec::from_iter(self.dirs.iter().map(|dir| Shown::of(life, dir)));
@@ -158,7 +180,8 @@ impl<'l> Night<'l> {
     }
 
     fn write(&self, root: &Path) -> Vec<PathBuf> {
-        let mut paths = Vec::from_iter(self.dirs.iter().map(|dir| dir.write(root)));
+        let mut paths =
+            Vec::from_iter(self.dirs.iter().chain(&self.dead).map(|dir| dir.write(root)));
         if self.with == With::Folder {
             let folder = root.join("backups");
             fs::create_dir(&folder).unwrap();
@@ -173,13 +196,18 @@ impl<'l> Night<'l> {
     }
 
     fn words(&self) -> String {
-        let dirs = Vec::from_iter(self.dirs.iter().map(Drawn::words)).join(", ");
+        let dirs = Vec::from_iter(self.dirs.iter().chain(&self.dead).map(Drawn::words)).join(", ");
         let moment = |input: &Input| self.life.words(&[input.moment]);
         let backup = self.backups.last().map(|it| format!(" h{} {}", it.history, moment(it)));
         let (now, backup) = (moment(self.dirs[0].input), backup.unwrap_or_default());
         let unconnected = if self.is_connected() { "" } else { ", unconnected" };
         format!("[{dirs}] {now} with {:?}{backup}{unconnected}", self.with)
     }
+}
+
+fn owner(dir: &Input) -> u64 {
+    let (_, segment) = dir.files.iter().find(|(path, _)| is_segment(path)).unwrap();
+    etcdsnap_engine::wal::metadata(segment).unwrap().unwrap().node_id()
 }
 
 /// Removes the db, cuts it, or fills a page with zeros.

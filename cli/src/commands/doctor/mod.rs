@@ -23,6 +23,7 @@ use crate::{
     exit::{Answer, Exit, engine_sentence},
     input,
     output::for_terminal,
+    request::Request,
     task,
 };
 
@@ -103,7 +104,7 @@ impl Words for Told<'_> {
     }
 
     fn command(&self, task: &Task) -> String {
-        task::command(task, &self.0.global.opening())
+        task::command(task, &Request::of_process())
     }
 
     fn refused(&self, _: &Path, error: &Error) {
@@ -124,22 +125,21 @@ impl Words for ForNode<'_> {
     }
 
     fn command(&self, task: &Task) -> String {
-        let mut command = self.told.command(task);
         let release = match task {
             Task::Recover { manifest: Some(_), may_be_refused: false, .. } => self.args.for_etcd,
             Task::Doctor { .. } | Task::Recover { snapshot: None, .. } => self.release,
             _ => None,
         };
-        if let Some(release) = release {
-            let (line, _patch) = release.version().rsplit_once('.').unwrap_or_default();
-            command += &format!(" --for-etcd {line}");
-        }
+        let line = release.and_then(|it| it.version().rsplit_once('.')).map(|(line, _patch)| line);
         // An earlier step may leave the current directory.
         let manifest = self.args.manifest.as_ref().filter(|file| file.is_file());
-        if let (Task::Doctor { .. }, Some(Ok(file))) = (task, manifest.map(std::path::absolute)) {
-            command += &format!(" --manifest {}", shell::quote(file));
-        }
-        command
+        let typed = Request::of_process()
+            .without(&["--for-etcd", "--manifest"])
+            .with_some("--for-etcd", line);
+        task::command(
+            task,
+            &typed.with_some("--manifest", manifest.and_then(|it| std::path::absolute(it).ok())),
+        )
     }
 
     fn refused(&self, path: &Path, error: &Error) {

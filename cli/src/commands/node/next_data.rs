@@ -23,6 +23,7 @@ use crate::{
         retry,
     },
     output::cause,
+    request::Request,
     suggest::Next,
 };
 
@@ -235,12 +236,8 @@ fn recovered(
 fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
     let answer = &found.answer;
     let given = Vec::from_iter(args.evidence.paths.iter().map(|path| path.display().to_string()));
-    let opening = Vec::from_iter(
-        host.context.global.opening().iter().map(|word| word.to_string_lossy().into_owned()),
-    );
     let command = |verb: &str, paths: &[String], switch: Option<&str>| {
-        // The user has not agreed to this one.
-        let mut next = host.request.clone().without(&["--yes", "--accept-loss"]);
+        let mut next = host.request.clone().unconfirmed();
         (next.command, next.operands) =
             (verb.to_owned(), paths.iter().map(PathBuf::from).collect());
         if verb == "restore" {
@@ -279,12 +276,13 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
             command("restore", &given, None),
         ),
         _ => {
-            let own =
-                host.node.member_dir().exists().then(|| host.node.data_dir.display().to_string());
-            let words = own.into_iter().chain(given.clone()).chain(opening.clone());
+            let own = Some(&host.node.data_dir).filter(|_| host.node.member_dir().exists());
+            let doctor = Request::new("doctor", own.into_iter().chain(&args.evidence.paths));
             (
                 "doctor says more".to_owned(),
-                format!("etcdsnap doctor {}", etcdsnap_engine::shell::line(words)),
+                doctor
+                    .keeping(&host.request, &["--restored-with-bump", "--for-etcd", "--manifest"])
+                    .to_string(),
             )
         }
     };

@@ -689,8 +689,8 @@ catalogue! {
         "That program skips an object whose tag x-etcd-snapshot-exclude is true. Here, such an object is read like any other.",
         "If an object has that tag, give the last delta or full snapshot before it instead of the prefix.", []),
     /// Nothing shows whether the recovered state has the writes of an input.
-    Unaccounted("unaccounted", Cluster, [Warning],
-        "The input is damaged, or it shares too little with the state to prove that both have one history. It may hold writes that the state lacks.",
+    Unaccounted("unaccounted", Cluster, [Warning, Note],
+        "The input is damaged, or it shares too little with the state to prove that both have one history. It may hold writes that the state lacks. A note says why that needs no action.",
         "Keep the input, and compare it with the recovered state; salvage a damaged one first. If you know that it is older, leave it out.", [Diff, Salvage]),
     /// The new cluster lacks a stored member, or has it at another address.
     MembersChanged("members-changed", Restore, [Warning],

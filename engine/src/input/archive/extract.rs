@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io::Read};
 use super::{
     Error, Spool, Unpacking,
     bounds::{Bounds, db_bytes},
+    names::is_within,
     stream::STEP,
     walk::{Walk, has_layer},
 };
@@ -45,7 +46,16 @@ pub(super) fn extract(
         Ok(false)
     })?;
     let open_end = walk.is_open_ended.get().then(|| "the tar archive has no end".to_owned());
-    let damage = walk.damage.take().into_iter().next().map(|(_, why)| why).or(open_end);
+    // Damage inside another entry leaves these as they are.
+    let matters =
+        |layer: &str| is_within(root, layer) || is_within(layer, root) || keep_as(layer).is_some();
+    let damage = walk
+        .damage
+        .take()
+        .into_iter()
+        .find(|(layer, _)| matters(layer))
+        .map(|(_, why)| why)
+        .or(open_end);
     let incomplete = damage.map(Error::Undecodable).or(walk.closed.take()).or(too_many);
     Ok(Extracted { files, incomplete })
 }

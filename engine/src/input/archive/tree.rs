@@ -16,8 +16,7 @@ use super::{
 use crate::{
     base::progress::Progress,
     base::source::{self, Access, Pieces, Source},
-    formats::wal::SegmentName,
-    input::datadir::{self, Kind, Located, MemberFiles},
+    input::datadir::{self, Kind, Located, MemberFiles, Tree},
 };
 
 /// The trees that are unpacked at present.
@@ -80,23 +79,28 @@ impl PackedTree {
         Ok(folder)
     }
 
-    /// As [`datadir::is_member`].
-    fn is_member(&self, dir: &Path) -> bool {
-        let is_segment = |path: &PathBuf| {
-            path.file_name().and_then(|name| SegmentName::parse(name.to_str()?)).is_some()
-        };
-        self.files.contains_key(&dir.join("snap/db"))
-            || self.children(&dir.join("wal")).iter().any(is_segment)
-    }
-
     /// As [`datadir::locate`].
     pub fn locate(&self, path: &Path) -> Option<Located> {
         if self.files.contains_key(path) {
             return Some(Located::file(path));
         }
-        let places = [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_owned())];
-        let (kind, dir) = places.into_iter().find(|(_, dir)| self.is_member(dir))?;
+        let kind = self.member_at(path).or(self.has_log(path).then_some(Kind::MemberDir))?;
+        let dir = if kind == Kind::DataDir { path.join("member") } else { path.to_owned() };
         Some(Located { path: path.to_owned(), db: dir.join("snap/db"), member: Some((kind, dir)) })
+    }
+}
+
+impl Tree for PackedTree {
+    fn is_file(&self, path: &Path) -> bool {
+        self.files.contains_key(path)
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        !self.children(path).is_empty()
+    }
+
+    fn has_child(&self, dir: &Path, is_wanted: fn(&Path) -> bool) -> bool {
+        self.children(dir).iter().any(|path| is_wanted(path))
     }
 }
 
@@ -158,9 +162,7 @@ impl Unpacking {
 
     /// Whether `dir` is a member dir, which may be in an archive.
     pub(crate) fn is_member(&self, dir: &Path) -> bool {
-        let Some(tree) = self.tree(dir) else { return datadir::is_member(dir) };
-        tree.is_member(dir)
-            && (datadir::is_named_member(dir) || !tree.children(&dir.join("snap")).is_empty())
+        self.tree(dir).map_or_else(|| datadir::is_member(dir), |tree| tree.is_member(dir))
     }
 
     /// Like [`MemberFiles::list`], also in an archive.

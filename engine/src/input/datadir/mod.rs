@@ -8,15 +8,16 @@ mod identity;
 mod member;
 mod nearby;
 mod running;
+mod tree;
 
 pub(crate) use foreign::is_tar;
 pub use foreign::{Advice, Foreign, foreign, is_blank};
 pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
 pub use nearby::{Near, Nearby, data_dir_of};
-pub(crate) use nearby::{is_member, is_named_member};
 pub use running::is_running;
 pub(crate) use running::{foreign_lock, is_in_use};
+pub(crate) use tree::{Tree, is_member};
 
 use std::{
     io,

@@ -8,16 +8,17 @@ use std::{
     time::SystemTime,
 };
 
-use super::{Foreign, Kind, foreign, is_tar};
+use super::{
+    Foreign, Kind, foreign, is_tar,
+    tree::{Disk, ENTRIES, Tree as _},
+};
 use crate::{
     base::{finding::listed, os, raw::Raw},
-    formats::{bolt, wal::SegmentName},
+    formats::bolt,
 };
 
 /// How many levels of directories are searched below the path.
 const DEPTH: usize = 4;
-/// Maximum number of directory entries to read.
-const ENTRIES: usize = 4096;
 /// Maximum number of files to examine, and how many bytes of each are read: two meta pages of 64 KiB.
 const FILES: usize = 512;
 const HEAD: u64 = 128 << 10;
@@ -186,44 +187,10 @@ pub fn data_dir_of(path: &Path) -> Option<PathBuf> {
 fn around(path: &Path) -> Option<(PathBuf, Kind)> {
     let whole = path.canonicalize().ok()?;
     let above = whole.ancestors().skip(1).take(ABOVE);
-    let mut found = above.filter_map(|above| Some((above.to_path_buf(), member_at(above)?)));
+    let mut found = above.filter_map(|above| Some((above.to_path_buf(), Disk.member_at(above)?)));
     let nearest = found.next()?;
     // Prefer the data dir that contains the member dir.
     Some(found.next().filter(|(_, kind)| *kind == Kind::DataDir).unwrap_or(nearest))
-}
-
-/// Whether `path` is a member dir.
-pub(crate) fn is_member(path: &Path) -> bool {
-    path.join("snap/db").is_file()
-        || ((is_named_member(path) || path.join("snap").is_dir())
-            && has_segments(&path.join("wal")))
-}
-
-/// Whether `path` has the name of a member dir, or of a copy of one.
-pub(crate) fn is_named_member(path: &Path) -> bool {
-    path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"member"))
-}
-
-/// The type of `path`, if it is a data dir or a member dir.
-fn member_at(path: &Path) -> Option<Kind> {
-    let has_db = |member: &Path| member.join("snap/db").is_file();
-    if has_db(&path.join("member")) || has_segments(&path.join("member/wal")) {
-        Some(Kind::DataDir)
-    } else if has_db(path) || path.join("snap").is_dir() && has_segments(&path.join("wal")) {
-        Some(Kind::MemberDir)
-    } else {
-        None
-    }
-}
-
-fn has_segments(path: &Path) -> bool {
-    let is_segment = |name: &str| SegmentName::parse(name).is_some();
-    fs::read_dir(path).is_ok_and(|entries| {
-        entries
-            .take(ENTRIES)
-            .flatten()
-            .any(|entry| entry.file_name().to_str().is_some_and(is_segment))
-    })
 }
 
 #[derive(Default)]
@@ -257,7 +224,7 @@ impl Search {
                 let path = entry.path();
                 if !kind.is_dir() {
                     self.file(path);
-                } else if let Some(kind) = member_at(&path) {
+                } else if let Some(kind) = Disk.member_at(&path) {
                     let modified = fs::metadata(path.join("member/snap/db"))
                         .or_else(|_| fs::metadata(path.join("snap/db")))
                         .and_then(|metadata| metadata.modified());

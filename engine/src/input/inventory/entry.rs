@@ -87,6 +87,27 @@ impl Entry {
         self.bytes.is_some() && (is_broken || (is_in_snap && is_server_copy(&self.path)))
     }
 
+    /// If it is a link that leads nowhere: where it should lead.
+    pub fn lost_target(&self) -> Option<PathBuf> {
+        let is_broken = matches!(self.kind, EntryKind::Unread(_))
+            && matches!(self.path.try_exists(), Ok(false));
+        is_broken.then(|| self.path.read_link().ok()).flatten()
+    }
+
+    /// Whether its name promises a backup that a key, a permission or another program would open.
+    pub fn is_closed_backup(&self) -> bool {
+        let name = name(&self.path).to_ascii_lowercase();
+        let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
+        match self.kind {
+            EntryKind::Unread(_) => self.lost_target().is_none(),
+            EntryKind::File(Holds::Secret | Holds::Foreign) => {
+                NameHint::of(&self.path) == NameHint::Backup
+                    || (has(&["etcd", "snap"]) && !has(&["pki", "cert", "ssl", "tls"]))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it is a db or a backup in one file, or may be one.
     pub fn may_be_backup(&self) -> bool {
         let is_log = matches!(self.kind, EntryKind::File(Holds::Segment | Holds::Delta));

@@ -42,7 +42,7 @@ pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;
 pub use retry::with;
 pub(crate) use retry::{open_shared, still, until_still};
-pub(crate) use siblings::{Sibling, SiblingRole};
+pub(crate) use siblings::{FallCause, Sibling, SiblingRole};
 pub(crate) use stated::Stated;
 pub(crate) use strays::lacks_writes;
 pub use strays::{Stray, StrayKind};

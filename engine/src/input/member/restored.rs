@@ -51,6 +51,12 @@ impl Opened {
         with_log(located, (files, false), db, options, progress).map(Some)
     }
 
+    /// A copy of this state without its log, as if it were a backup at `path`.
+    pub(crate) fn as_backup(&self, path: &Path) -> Result<Self, Error> {
+        let copy = self.source.try_clone().map_err(|source| self.moved(source))?;
+        Ok(Self { outline: self.outline.clone(), ..Self::alone(Located::file(path), copy) })
+    }
+
     /// A copy of this state with the log in `wal_dir` applied, which must continue from it.
     pub(crate) fn extended(
         &self,

@@ -9,19 +9,29 @@ pub(crate) struct Sibling {
     pub role: SiblingRole,
 }
 
-impl Sibling {
-    pub const EARLIER: &str = "it was not read, because a later backup has at least its revision";
-}
-
-/// Why a file was not taken. Unless it is skipped, the ledger compares it with the state.
+/// Why a file was not taken. Unless it is skipped or foreign, the ledger compares it with the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SiblingRole {
     /// It need not be read, for this reason.
     Skipped(&'static str),
-    /// It would have been taken, but it is damaged or cannot be read.
+    /// It only has the name of a backup, for this reason.
+    Foreign(&'static str),
+    /// It might have been taken, but it is damaged or cannot be read.
     Unusable(Stated),
-    /// It is the last backup on one side of a fall of the revision. `is_last` if its member stood there at the latest backup.
-    Fall { from: i64, to: i64, is_last: bool },
+    /// It is the last backup on one side of a fall of the revision.
+    Fall { from: i64, to: i64, cause: FallCause },
     /// It may be later.
     Later,
+}
+
+/// Why the revision may have fallen between two backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FallCause {
+    /// The later one shows a restore.
+    Restore,
+    /// A copy may have mixed their times.
+    Order,
+    /// One member went back, and stood there at the latest backup.
+    StepBack,
+    Unknown,
 }

@@ -1,8 +1,8 @@
 //! What a backup says about itself, without a pass over its records.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use super::{Options, open};
+use super::{Error, Options, open};
 use crate::{
     base::ids::{ClusterId, MemberId},
     base::progress::{Progress, Silent},
@@ -20,12 +20,21 @@ use crate::{
 /// A larger file is not unpacked or copied only to learn its revision.
 const SMALL: u64 = 1 << 20;
 
+/// Files whose times lie closer together may have got them from one copy.
+const COPYING: Duration = Duration::from_secs(30 * 60);
+
 /// A backup by its manifest, its name or its small buckets. Nothing of it is verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stated {
     pub path: PathBuf,
     pub bytes: u64,
     pub time: Option<Time>,
+    /// Whether the time comes from its manifest or its name, which a copy keeps.
+    pub is_dated: bool,
+    /// Whether its db has been asked, also in vain.
+    pub is_read: bool,
+    /// Whether that db belongs to another program.
+    pub is_foreign: bool,
     pub revision: Option<i64>,
     /// Raft index of its last entry.
     pub index: Option<u64>,
@@ -43,6 +52,7 @@ impl Stated {
             path: path.clone(),
             bytes: entry.bytes.unwrap_or_default(),
             time: name.map(|it| it.time).or(entry.modified),
+            is_dated: name.is_some(),
             revision: name.map(|it| it.revision),
             cluster: name.map(|it| it.cluster),
             ..Self::default()
@@ -52,6 +62,7 @@ impl Stated {
         if let Some(facts) = container.as_ref().and_then(Container::manifest).map(|it| &it.facts) {
             return Self {
                 time: Some(facts.created),
+                is_dated: true,
                 revision: Some(facts.revision),
                 index: facts.consistent_index,
                 cluster: facts.cluster_id.or(stated.cluster),
@@ -73,7 +84,9 @@ impl Stated {
 
     /// Fills in what its db says, which may mean unpacking it. Returns `None` if that fails.
     pub fn read(&mut self, options: &Options, progress: &dyn Progress) -> Option<()> {
-        let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
+        let opened = open(&self.path, &options.outlined(Wanted::default()), progress);
+        (self.is_read, self.is_foreign) = (true, matches!(opened, Err(Error::NotEtcd { .. })));
+        let opened = opened.ok()?;
         let store = Store::new(opened.database().ok()?);
         let revision = KeySpace::open(&store).ok()?.current_revision();
         let index = MetaRecords::read(&store).ok()?.0.consistent_index;
@@ -88,6 +101,35 @@ impl Stated {
         let by_id = self.cluster.zip(other.cluster).map(|(own, other)| own == other);
         let have_members = !self.members.is_empty() && !other.members.is_empty();
         by_id.or(have_members.then(|| !self.members.is_disjoint(&other.members)))
+    }
+
+    /// Whether its time is later than that of `other`, and no copy explains that.
+    pub fn is_surely_after(&self, other: &Self) -> bool {
+        let margin = if self.is_dated && other.is_dated { Duration::ZERO } else { COPYING };
+        self.time.zip(other.time).is_some_and(|(own, other)| own > other.plus(margin))
+    }
+
+    /// Its log began at this revision or later, because an entry makes at most one. Within one log, this number never rises.
+    fn least_start(&self) -> Option<i64> {
+        Some(self.revision?.saturating_sub_unsigned(self.index?))
+    }
+
+    /// Whether a restore began its log after the `earlier` backups. An empty start begins at revision 1, and a machine that is set
+    /// back returns to a log that it had.
+    pub fn follows_restore(&self, earlier: &[&Self]) -> bool {
+        let Some(start) = self.least_start().filter(|start| *start > 1) else { return false };
+        let may_share_log = |it: &&&Self| {
+            it.revision.is_some()
+                && it.has_cluster_of(self) != Some(false)
+                && it.least_start() <= self.revision
+        };
+        // A restore can keep the ids. It raises the start by most of the old index, and a step back only by entries that wrote nothing.
+        earlier.iter().filter(may_share_log).max_by_key(|it| it.least_start()).is_none_or(|first| {
+            first
+                .least_start()
+                .zip(first.index)
+                .is_some_and(|(old, index)| start > old.saturating_add_unsigned(index / 2))
+        })
     }
 
     /// The order in which backups were taken. If a copy has given all files the same time, their names have the dates.

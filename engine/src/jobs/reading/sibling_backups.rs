@@ -35,18 +35,17 @@ fn beside(member: &Path, unpacking: &Unpacking) -> Vec<PathBuf> {
     }
 }
 
-/// The backups that can take the place of an empty member, because its data dir holds no other data.
-pub(crate) fn in_place_of(opened: &Opened) -> Vec<PathBuf> {
+/// Whether backups can take the place of an empty member, because its data dir holds no other data.
+pub(crate) fn can_replace(opened: &Opened) -> bool {
     let backups = opened.sibling_backups();
     let is_other = |entry: &Entry| {
         entry.may_hold_data()
             && entry.kind != EntryKind::SetAside
             && !(entry.bytes.is_some() && backups.contains(&entry.path))
     };
-    let is_all = !backups.is_empty()
+    !backups.is_empty()
         && !backups.iter().any(|path| path.is_dir())
-        && opened.inventory(&Silent).is_ok_and(|all| !all.iter().any(is_other));
-    if is_all { backups } else { Vec::new() }
+        && opened.inventory(&Silent).is_ok_and(|all| !all.iter().any(is_other))
 }
 
 impl Opened {

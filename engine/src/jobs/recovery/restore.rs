@@ -24,8 +24,8 @@ use crate::{
     input::v2store::Summary,
     jobs::{
         Input, Planned, Removed, StateRead,
-        backup::catalog::name_newest,
         reading::json,
+        recovery::backup_folder::name_newest,
         writing::{existing_above, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},

@@ -117,11 +117,26 @@ impl Ledger {
             match input.opened {
                 Ok(opened) => {
                     ledger.lost_commit(&proof, holder, opened, options)?;
-                    if holder.place == state.base && state.joined.is_none() {
+                    // A joined state can repeat the replay of any input.
+                    let has_replay = match state.joined {
+                        Some(_) => opened
+                            .known_revisions()
+                            .is_some_and(|(revision, _)| revision == stored.revision),
+                        None => holder.place == state.base,
+                    };
+                    if has_replay {
                         ledger.applied_twice(&proof, holder, opened, options)?;
                     }
                     let (proof, owner, given) = (&proof, opened, inputs);
-                    ledger.inside(&Strays { proof, owner, is_whole, given, options, depth: 0 })?;
+                    ledger.inside(&Strays {
+                        proof,
+                        owner,
+                        is_whole,
+                        given,
+                        options,
+                        depth: 0,
+                        fall: None,
+                    })?;
                 }
                 Err(why) => ledger.unread(input.path, why),
             }
@@ -237,7 +252,10 @@ impl Ledger {
             let is_in_db = holder.db.as_ref().filter(|_| holder.is_replayed);
             let mut line = proof.log(log, reach, is_replaced)?;
             if line.is_open() && is_in_db.is_none() {
-                reach = reach.max(proof.search(log)?);
+                reach = reach
+                    .max(proof.search(log)?)
+                    .max(proof.retired(log))
+                    .max(proof.recovered(log)?);
                 line = proof.log(log, reach, is_replaced)?;
             }
             is_whole = !line.is_open() && reach.is_some();
@@ -309,6 +327,12 @@ impl Ledger {
         });
     }
 
+    /// Replaces the lines from `from` on, which are about `path`, with one note.
+    pub(super) fn note(&mut self, from: usize, (path, kind): (&Path, Part), reason: &str) {
+        self.lines.truncate(from);
+        self.add(path, kind, LedgerLine::noted(reason));
+    }
+
     pub(super) fn saw(&mut self, revision: i64) {
         self.highest = self.highest.max(revision.min(HIGHEST));
     }
@@ -322,7 +346,7 @@ impl Ledger {
             Part::File,
             match is_empty {
                 true => LedgerLine::contained("it is an empty directory"),
-                false => LedgerLine::unknown(format!("it cannot be read: {why}")),
+                false => LedgerLine::unread(format!("it cannot be read: {why}")),
             },
         );
     }

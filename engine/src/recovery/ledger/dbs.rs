@@ -22,6 +22,9 @@ use crate::{
     keyspace::schema::bucket,
 };
 
+/// A cluster that started empty does not repeat so many records of an earlier one.
+const KIN: u64 = 8;
+
 impl Proof<'_, '_> {
     /// The line of the db of `holder`, and how far the state has its log: at least up to `reach`.
     pub fn db(
@@ -87,7 +90,8 @@ impl Proof<'_, '_> {
         let second = Pair { proof: &alone, new, reach: None, ..pair }.line()?;
         let path = witness.path.display();
         Ok(match (line.is_open(), second.is_open()) {
-            (true, false) => {
+            (true, false) if second.is_noted => second,
+            (open, false) if (open || line.is_noted) && !second.is_noted => {
                 LedgerLine::contained(format!("{path} contains it, and the state contains that"))
             }
             (false, true) if second.is_forked => LedgerLine::unknown(format!(
@@ -149,8 +153,10 @@ impl Pair<'_> {
         let to = self.last_write()?;
         let found = Compared::of((old, to), new, proof.progress)?;
         let fit = if self.is_logged() { Fit::Yes } else { proof.fit(old, self.at)? };
-        let may_continue =
-            found.source.is_none() && to == self.at.1 && old.may_precede(self.at, new);
+        let may_continue = found.source.is_none()
+            && to == self.at.1
+            && (old.may_precede(self.at, new)
+                || (old.may_lead_to(self.at, new) && proof.has_replaced(&old.voters)));
         if let Some(first) = found.first {
             let is_damage = self.is_logged()
                 || (may_continue
@@ -193,6 +199,20 @@ impl Pair<'_> {
         // Two restores of one backup share all that is older.
         let is_shared = found.newest > found.own_bump.unwrap_or(1).max(old.least_start());
         let is_shown = is_exact || self.is_logged() || (is_tied && (is_shared || fit == Fit::Yes));
+        // A small bump cannot be told from writes.
+        let restored = match found.source.zip(found.bumped) {
+            Some((source, bumped)) => Some(source).filter(|source| *source < bumped),
+            None => Some(new.least_start()),
+        };
+        if !is_shown
+            && restored > Some(to)
+            && found.records >= KIN
+            && old.subjects.may_precede(&new.subjects)
+        {
+            return Ok(LedgerLine::noted(
+                "the state comes from a restore of a later backup, and no key contradicts it",
+            ));
+        }
         if !is_shown && to > 1 {
             return Ok(LedgerLine::unknown(match is_tied || found.newest == 0 {
                 true => {
@@ -207,7 +227,8 @@ impl Pair<'_> {
         let is_before_source = found.source.unwrap_or(new.least_start()) > to
             && (found.own_bump.is_some_and(|bump| bump < to) || old.least_start() == 1);
         let is_tied = is_tied && is_shown;
-        let line = self.subjects(is_tied, is_shown && (is_before_source || self.is_logged()))?.unwrap_or_else(|| {
+        let has_gone_on = found.source == Some(to) && found.bumped < Some(new.revision);
+        let line = self.subjects(is_tied, is_shown && (is_before_source || self.is_logged()), has_gone_on)?.unwrap_or_else(|| {
             let (records, creations) = (counted(found.records, "record", "records"), counted(found.creations, "more key", "more keys"));
             LedgerLine::contained(match (found.first, found.creations) {
                 (Some(_), _) => "it differs only in records that a log or most other copies show to be damaged".to_owned(),
@@ -282,8 +303,13 @@ impl Pair<'_> {
     }
 
     /// The line if the state may lack its leases, users or roles. These have no revisions, so only the order of the dbs or an
-    /// entry shows which is the newer.
-    fn subjects(&self, is_tied: bool, is_earlier: bool) -> Result<Option<LedgerLine>, Error> {
+    /// entry shows which is the newer. `has_gone_on` is whether the state was restored from its revision, and has writes since.
+    fn subjects(
+        &self,
+        is_tied: bool,
+        is_earlier: bool,
+        has_gone_on: bool,
+    ) -> Result<Option<LedgerLine>, Error> {
         let Self { proof, old, new, .. } = *self;
         let mut differing = old.subjects.differing(&new.subjects);
         let since = self
@@ -302,6 +328,10 @@ impl Pair<'_> {
         };
         // An entry may have been refused, so it explains nothing that the count of the changes rules out.
         let is_covered = !may_precede || proof.explain(&mut differing, since);
+        if has_gone_on && !is_covered {
+            // Leases come and go. One that the restore has missed had no key.
+            differing.retain(|it| it.0 != bucket::LEASE && old.subjects.records.contains_key(it));
+        }
         let is_later = if is_tied { !is_covered } else { is_earlier && may_precede };
         if differing.is_empty() || is_later || (self.is_logged() && self.is_settled(&differing)?) {
             return Ok(None);

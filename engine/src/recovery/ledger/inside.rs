@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{
+    abandoned::ABANDONED,
     account::{Known, Ledger},
     align::{Fit, fit},
     line::{LedgerLine, LedgerStatus, Origin, Part},
@@ -39,6 +40,8 @@ impl Ledger {
                 let (end, log) = RunLog::with_end(run, options, proof.progress)?;
                 // Each history numbers its own entries, so they cannot show that this run is the later one.
                 let is_later = opened.own_run().is_some_and(|own| own.history < run.history);
+                let (first, is_replaced) =
+                    (self.lines.len(), || opened.is_restored_after(run, options));
                 let opened = end.as_ref().ok_or("");
                 if !self.other(
                     proof,
@@ -53,6 +56,13 @@ impl Ledger {
                         Part::History,
                         LedgerLine::unknown("none of its bases can be read"),
                     );
+                }
+                if let Some(end) = &end
+                    && self.may_be_abandoned(first)
+                    && is_replaced()
+                    && proof.has_parted_from(&Stored::of(end)?)?
+                {
+                    self.note(first, (&run.path, Part::History), ABANDONED);
                 }
             }
         }
@@ -109,7 +119,7 @@ impl Ledger {
             self.saw(remains.highest.unwrap_or_default());
             self.add(&holder.path, Part::Db, line);
         }
-        Ok(())
+        Ok(file.check().map_err(|source| opened.moved(source))?)
     }
 
     /// A stale root page can point to the newest keys, but hold an old consistent index. The replay then applies the later entries
@@ -136,14 +146,15 @@ impl Ledger {
         if fits.find(|fit| !matches!(fit, Ok(Fit::No | Fit::Open))).transpose()?.is_none() {
             return Ok(());
         }
-        // A job can repeat the last writes of the backup, so the files must also show that the db was further on.
+        // A job can repeat the last writes of the backup, so the previous commit decides, if it can be read.
         let file = opened.db_file(options.access)?;
         let db = Db::from_bytes(file.bytes(), Limits::default()).ok();
         let previous = db.and_then(|db| Stored::read(db.before_last_commit()?).ok());
-        let was_further = previous.is_some_and(|db| {
+        let may_be_further = previous.is_none_or(|db| {
             db.index > index && db.index <= log.promised && db.members == proof.state.members
         });
-        if was_further || report.refused_at.is_some() {
+        file.check().map_err(|source| opened.moved(source))?;
+        if may_be_further || report.refused_at.is_some() {
             let why = "the db has writes from after its consistent index, so the replay may have applied those entries twice";
             self.add(&holder.path, Part::Log, LedgerLine::unknown(why));
         }

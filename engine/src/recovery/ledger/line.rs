@@ -125,6 +125,12 @@ pub struct LedgerLine {
     /// Whether the entries since contradict the state. A later db cannot vouch for it then: it may have the same loss.
     #[serde(skip)]
     pub(crate) is_lost_since: bool,
+    /// Whether it is unknown only because too little of the part can be read.
+    #[serde(skip)]
+    pub(crate) is_unread: bool,
+    /// Whether it raises no doubt, but the user should hear of it.
+    #[serde(skip)]
+    pub(crate) is_noted: bool,
 }
 
 impl LedgerLine {
@@ -143,6 +149,14 @@ impl LedgerLine {
 
     pub(super) fn skipped(reason: impl Into<String>) -> Self {
         Self::new(LedgerStatus::Skipped, reason)
+    }
+
+    pub(super) fn unread(reason: impl Into<String>) -> Self {
+        Self { is_unread: true, ..Self::unknown(reason) }
+    }
+
+    pub(super) fn noted(reason: impl Into<String>) -> Self {
+        Self { is_noted: true, ..Self::skipped(reason) }
     }
 
     pub(super) fn left_out(reason: impl Into<String>) -> Self {

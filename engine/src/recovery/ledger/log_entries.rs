@@ -1,5 +1,7 @@
 //! The readable entries of a log, and where two logs meet.
 
+use std::collections::BTreeSet;
+
 use crate::{
     base::ids::MemberId,
     formats::pb::{
@@ -25,6 +27,8 @@ pub struct LogEntries<'a> {
     /// The last entry that a restore wrote, if one began the log.
     pub restored: Option<u64>,
     pub owner: Option<MemberId>,
+    /// The voters in its last snapfile, if it has one.
+    pub voters: BTreeSet<MemberId>,
 }
 
 impl<'a> LogEntries<'a> {
@@ -62,6 +66,7 @@ impl<'a> LogEntries<'a> {
             promised: last.saturating_add(hidden).max(state.commit()),
             committed: state.commit().max(if is_alone { last } else { 0 }),
             restored: log.restored(),
+            voters: BTreeSet::new(),
             owner: owner.map(|owner| MemberId(owner.node_id())),
         }
     }
@@ -126,11 +131,18 @@ fn is_normal(entry: &EntryRef<'_>) -> bool {
     entry.r#type.unwrap_or_default() == EntryType::Normal as i32
 }
 
-/// Whether a forced start wrote this entry. Any other removal of a member has the id of its request.
+/// The member that this entry removes, and whether a forced start wrote it. Any other removal has the id of its request.
+pub fn removal(entry: &EntryRef<'_>) -> Option<(MemberId, bool)> {
+    match (!is_normal(entry)).then(|| Decoded::new(entry.r#type.unwrap_or_default(), entry.data))? {
+        Decoded::ConfChange(it) if it.r#type() == ConfChangeType::RemoveNode => {
+            Some((MemberId(it.node_id()), it.id() == 0))
+        }
+        _ => None,
+    }
+}
+
 pub fn is_forced(entry: &EntryRef<'_>) -> bool {
-    !is_normal(entry)
-        && matches!(Decoded::new(entry.r#type.unwrap_or_default(), entry.data),
-            Decoded::ConfChange(change) if change.id() == 0 && change.r#type() == ConfChangeType::RemoveNode)
+    removal(entry).is_some_and(|(_, is_forced)| is_forced)
 }
 
 pub fn request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {

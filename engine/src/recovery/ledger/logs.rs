@@ -81,8 +81,7 @@ impl Proof<'_, '_> {
         let Some((index, revision)) = locate(self.state, entries)? else { return Ok(None) };
         // The later entries made no revision, or a compaction has removed it.
         let later = log_entries::split(entries, index).1;
-        let puts = later.iter().filter_map(request).filter(|it| it.put.is_some()).count() as u64;
-        let is_unseen = puts == 0 || revision.saturating_add_unsigned(puts) <= self.state.compacted;
+        let is_unseen = self.may_have_applied(later, revision)?;
         // Clients may compare with any number, so that outweighs only a row which a compaction has thinned.
         let is_thinned = revision <= self.state.compacted;
         if is_thinned
@@ -141,6 +140,13 @@ impl Proof<'_, '_> {
         } else if has_lost_election {
             LedgerLine::left_out(
                 "the leader of a later term did not have them, and too few voters are here to tell whether they were acknowledged",
+            )
+        } else if is_forked
+            && !is_tied
+            && (1..self.state.least_start()).contains(&highest_named(log))
+        {
+            LedgerLine::unknown(
+                "a restore has followed them, and nothing shows whether it kept them",
             )
         } else if is_forked {
             LedgerLine::left_out("the state has another history")

@@ -6,16 +6,19 @@
 //! | evidence | shows | file |
 //! | --- | --- | --- |
 //! | two logs have the same request at one index | that they are equal up to there, because request ids are unique | `log_entries` |
-//! | a log's writes are a db's revisions, in order | that the db has applied that log | `align` |
+//! | a log's writes are a db's revisions, in order | that the db has applied that log | `align`, `unapplied` |
 //! | two dbs share records, and no key contradicts | that one continues the other, unless a restore lies between | `records` |
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
+//! | the state lists its member as removed, or a bump follows its last revision | that an old log has nothing more | `ended` |
 //!
 //! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`,
-//! `inside` and `strays` give the lines.
+//! `inside`, `strays` and `siblings` give the lines. `abandoned` finds the histories that a restore has left on purpose.
 
+mod abandoned;
 mod account;
 mod align;
 mod dbs;
+mod ended;
 mod forward;
 mod inside;
 mod leaves;
@@ -26,11 +29,13 @@ mod parts;
 mod proof;
 mod records;
 mod remains;
+mod siblings;
 mod stored;
 mod strays;
 mod subjects;
 #[cfg(test)]
 mod tests;
+mod unapplied;
 mod vanished;
 
 pub use account::{Ledger, State};

@@ -100,6 +100,11 @@ impl<'a> DbAndLog<'a> {
             if !is_alone && holder.db.as_ref().is_some_and(has_shrunk) {
                 log_entries.force_in_gap(&log);
             }
+            let conf = raft
+                .snapfiles()
+                .into_iter()
+                .find_map(|file| file.content.ok()?.metadata?.conf_state);
+            log_entries.voters = conf.into_iter().flat_map(|it| it.voters).map(MemberId).collect();
             let later = raft.snapfiles().into_iter().filter(|file| file.shows_lost_end(&log));
             let promised = later.map(|file| file.name.index).chain(run.map(|run| run.promised));
             log_entries.promised = promised.fold(log_entries.promised, u64::max);

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use super::{
     align::{Fit, fit},
     leaves::copies,
-    log_entries::{self, LogEntries, is_forced, request},
+    log_entries::{self, LogEntries, is_forced, removal, request},
     parts::DbAndLog,
     stored::Stored,
     subjects::{self, Subject},
 };
 use crate::{
+    base::ids::MemberId,
     base::progress::Progress,
     formats::pb::{
         kvpb::TargetUnion,
@@ -172,6 +173,21 @@ impl<'p, 'a> Proof<'p, 'a> {
         tied().any(|(log, reach)| log.committed.min(reach.index) >= index)
             || self.witnesses.first().and_then(applied).is_some_and(|applied| applied >= index)
             || 2 * here >= self.state.voters.len()
+    }
+
+    /// Whether the state has a whole log of every majority, and so each acknowledged write.
+    pub fn has_complete_logs(&self) -> bool {
+        let whole = self.known().filter(|(log, reach)| reach.is_tied && log.has(log.promised));
+        let here = BTreeSet::from_iter(whole.filter_map(|(log, _)| log.owner));
+        2 * here.intersection(&self.state.voters).count() >= self.state.voters.len().max(1)
+    }
+
+    /// Whether these `voters` have left one by one. A forced start removes all but one at once, and that one may have lagged.
+    pub fn has_replaced(&self, voters: &BTreeSet<MemberId>) -> bool {
+        let mut asked =
+            self.own_log().flatten().filter_map(removal).filter(|(_, is_forced)| !is_forced);
+        self.forced().is_none()
+            && (voters.is_subset(&self.state.removed) || asked.any(|(id, _)| voters.contains(&id)))
     }
 
     /// Whether `db` was at `revision` after the entry `index` of the state's own log.

@@ -156,7 +156,7 @@ impl<'a> Remains<'a> {
                 "it is damaged, but its last record is intact, and the state goes on from there",
             )
         } else {
-            LedgerLine::unknown("it is damaged, and nothing shows which write was its last")
+            LedgerLine::unread("it is damaged, and nothing shows which write was its last")
         })
     }
 

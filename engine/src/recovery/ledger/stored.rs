@@ -66,16 +66,19 @@ impl<'a> Stored<'a> {
     }
 
     /// Whether the numbers and the members allow that one log led from this db, at `at`, to `later`.
-    pub fn may_precede(&self, (index, revision): (u64, i64), later: &Self) -> bool {
+    pub fn may_lead_to(&self, (index, revision): (u64, i64), later: &Self) -> bool {
         let entries = later.index.checked_sub(index);
+        // A restore forgets the removed members.
         let is_known = |id: &MemberId| later.members.contains(id) || later.removed.contains(id);
-        // A forced start removes all other members at once.
-        let may_be_forced =
-            self.voters.len() > 1 && self.voters.difference(&later.removed).count() <= 1;
         entries.is_some_and(|entries| later.revision.abs_diff(revision) <= entries)
             && self.term.zip(later.term).is_none_or(|(own, later)| own <= later)
             && self.members.iter().any(is_known)
-            && !may_be_forced
+    }
+
+    /// The same without a forced start, which removes all other members at once.
+    pub fn may_precede(&self, at: (u64, i64), later: &Self) -> bool {
+        self.may_lead_to(at, later)
+            && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)
     }
 
     /// The records of the key space, in the order of their revisions.

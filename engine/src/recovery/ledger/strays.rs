@@ -1,11 +1,9 @@
-//! The lines of what the inventory finds beside an input's own files: stray data in a data dir, and the other backups of a folder.
+//! The lines of what the inventory finds beside an input's own files.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use super::{
+    abandoned::ABANDONED,
     account::{Known, Ledger},
     line::{LedgerLine, LedgerStatus, Origin, Part},
     log_entries::LogEntries,
@@ -20,16 +18,12 @@ use crate::{
     input::archive::Holds,
     input::datadir,
     input::inventory::{Entry, EntryKind, is_server_copy},
-    input::member::{self, Opened, Options, Sibling, SiblingRole, Stated},
-    input::shelf::shape,
+    input::member::{self, FallCause, Opened, Options},
     keyspace::{mvcc, snapshot::verify},
 };
 
 /// How many archives may lie in each other. One can contain itself.
 const DEEPEST: usize = 2;
-
-/// So many backups with like names come from a job, and not from a person.
-const SERIES: usize = 3;
 
 /// Judges the entries around one input.
 #[derive(Clone, Copy)]
@@ -41,17 +35,21 @@ pub(super) struct Strays<'s> {
     pub given: &'s [Input<'s>],
     pub options: &'s Options,
     pub depth: usize,
+    /// Set while it judges a backup beside a fall of the revision.
+    pub fall: Option<FallCause>,
 }
 
 impl Strays<'_> {
     pub fn account(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let entries = self.owner.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
-        let earlier = self.earlier_backups(&entries);
-        for entry in entries.iter().filter(|entry| !self.has_other_line(&entry.path)) {
+        for entry in entries
+            .iter()
+            .filter(|entry| !self.is_given(&entry.path) && !self.is_in_folder(&entry.path))
+        {
             let from = ledger.lines.len();
-            match earlier.contains(&entry.path) {
-                true => ledger.add(&entry.path, Part::File, LedgerLine::skipped(Sibling::EARLIER)),
-                false => self.entry(ledger, entry)?,
+            match self.owner.siblings.iter().find(|it| it.entry == *entry) {
+                Some(sibling) => self.sibling(ledger, sibling)?,
+                None => self.entry(ledger, entry)?,
             }
             let is_unread =
                 matches!(entry.kind, EntryKind::Unread(_) | EntryKind::File(Holds::Secret));
@@ -59,101 +57,35 @@ impl Strays<'_> {
                 line.origin = if is_unread { Origin::Unread } else { Origin::Stray };
             }
         }
-        let mut siblings =
-            self.owner.siblings.iter().filter(|it| !self.has_other_line(&it.entry.path));
+        let is_new = |path: &Path| entries.iter().all(|it| it.path != path) && !self.is_given(path);
+        let mut siblings = self.owner.siblings.iter().filter(|it| is_new(&it.entry.path));
         siblings.try_for_each(|sibling| self.sibling(ledger, sibling))
     }
 
-    /// A job in etcd's pod can only write to the data dir, so a month of backups may lie there. Returns those of such a series
-    /// that the next one has passed.
-    fn earlier_backups(&self, entries: &[Entry]) -> BTreeSet<PathBuf> {
-        let mut jobs: BTreeMap<String, Vec<&Entry>> = BTreeMap::new();
-        for entry in entries.iter().filter(|it| it.may_be_backup() && !self.is_in_member(&it.path))
-        {
-            jobs.entry(shape(&entry.path)).or_default().push(entry);
-        }
-        let mut earlier = BTreeSet::new();
-        for files in jobs.values().filter(|files| files.len() >= SERIES) {
-            let mut all = Vec::from_iter(files.iter().map(|entry| Stated::of(entry, self.options)));
-            all.sort_by_cached_key(Stated::order);
-            let is_passed = |(one, next): &(&Stated, &Stated)| {
-                one.has_cluster_of(next) == Some(true)
-                    && one.revision <= next.revision
-                    && one.index <= next.index
-            };
-            earlier.extend(
-                all.iter()
-                    .zip(all.iter().skip(1))
-                    .filter(is_passed)
-                    .map(|(one, _)| one.path.clone()),
-            );
-        }
-        earlier
+    /// The inputs that the owner does not lie in.
+    fn others(&self) -> impl Iterator<Item = &Input<'_>> {
+        let own = real(&self.owner.located().path);
+        self.given.iter().filter(move |input| !own.starts_with(real(input.path)))
     }
 
-    /// Whether another input accounts for `path`.
-    fn has_other_line(&self, path: &Path) -> bool {
-        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let (path, own) = (real(path), real(&self.owner.located().path));
-        self.given.iter().any(|input| {
-            let other = real(input.path);
-            let opened = input.opened.ok().filter(|_| self.owner.siblings.is_empty());
-            let mut siblings = opened.iter().flat_map(|it| &it.siblings);
-            !own.starts_with(&other)
-                && (path.starts_with(&other)
-                    || siblings.any(|it| {
-                        it.entry.path.file_name() == path.file_name()
-                            && real(&it.entry.path) == path
-                    }))
+    /// Whether `path` lies in another input, which accounts for it.
+    fn is_given(&self, path: &Path) -> bool {
+        let path = real(path);
+        self.others().any(|input| path.starts_with(real(input.path)))
+    }
+
+    /// Whether it lies in the folder of another input.
+    fn is_in_folder(&self, path: &Path) -> bool {
+        // The folder leaves the files in this input to it, unless its backup lies here too.
+        let own = real(&self.owner.located().path);
+        let inner = self.others().filter(|input| real(input.path).starts_with(&own));
+        let mut siblings = inner.flat_map(|input| input.opened).flat_map(|it| &it.siblings);
+        siblings.any(|it| {
+            it.entry.path.file_name() == path.file_name() && real(&it.entry.path) == real(path)
         })
     }
 
-    fn sibling(&self, ledger: &mut Ledger, Sibling { entry, role }: &Sibling) -> Result<(), Error> {
-        let from = ledger.lines.len();
-        match role {
-            SiblingRole::Skipped(why) => {
-                ledger.add(&entry.path, Part::File, LedgerLine::skipped(*why))
-            }
-            SiblingRole::Unusable(stated) if self.has_passed(stated) => {
-                let why =
-                    "it cannot be used, but the state has gone past the revision that it states";
-                ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
-            }
-            // A blank file still shows that the cluster ran on. Only a log can have the writes of that time.
-            SiblingRole::Unusable(Stated { revision, .. })
-                if !entry.may_hold_data()
-                    && (revision.is_some() || self.proof.own_log().next().is_none()) =>
-            {
-                ledger.saw(revision.unwrap_or_default());
-                let why = "it should be a later backup, but nothing in it can be read";
-                ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
-            }
-            _ => self.entry(ledger, entry)?,
-        }
-        for line in ledger.lines.iter_mut().skip(from) {
-            line.origin = Origin::Sibling;
-            let SiblingRole::Fall { from, to, is_last } = *role else { continue };
-            // Only a member that has gone on shows that the cluster did not step back to this backup.
-            if line.is_open() || (is_last && self.proof.state.revision <= from) {
-                line.status = LedgerStatus::Unknown;
-                line.reason = format!(
-                    "the revision in this folder falls from {from} to {to}, as after a restore or an empty start, and nothing shows which history you want"
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a backup lies between the one that was taken in its place and the state.
-    fn has_passed(&self, stated: &Stated) -> bool {
-        let (state, taken) = (self.proof.state, self.owner.known_revisions().map(|it| it.0));
-        stated.revision.is_some_and(|revision| {
-            let is_behind = stated.index.map_or(revision < state.revision, |it| it <= state.index);
-            taken <= Some(revision) && revision <= state.revision && is_behind
-        })
-    }
-
-    fn entry(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
+    pub fn entry(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let line = match &entry.kind {
             EntryKind::SetAside => {
                 LedgerLine::skipped("etcdsnap set it aside on request; to use it, give its path")
@@ -237,14 +169,14 @@ impl Strays<'_> {
                     return Ok(());
                 }
                 (None, Holds::Segment | Holds::Foreign) => {
-                    LedgerLine::unknown("it is packed, and must be unpacked first")
+                    LedgerLine::unread("it is packed, and must be unpacked first")
                 }
                 (None, Holds::Delta) => {
                     LedgerLine::unknown("it is a delta without its full snapshot")
                 }
-                (None, _) => LedgerLine::unknown(
-                    "it looks like a db or a log, but nothing in it can be read",
-                ),
+                (None, _) => {
+                    LedgerLine::unread("it looks like a db or a log, but nothing in it can be read")
+                }
             };
             ledger.saw(remains.highest.unwrap_or_default());
             ledger.is_unbounded |= line.is_open();
@@ -269,10 +201,19 @@ impl Strays<'_> {
         let is_whole = ledger.holder(self.proof, &holder, Known { db: None, log: None, reach })?;
         // So far, only the segment's last writes were compared. The diagnosis of a member skips stray segments.
         let Stored { db, index, .. } = *self.proof.state;
-        if is_whole && reach.is_none() && member::lacks_writes(db, index, &log)? {
+        let lacks_earlier =
+            || holder.log.as_ref().map_or(Ok(false), |log| self.proof.lacks_writes_of(log));
+        if is_whole
+            && reach.is_none()
+            && (member::lacks_writes(db, index, &log)? || lacks_earlier()?)
+        {
             ledger.lines.truncate(from);
             let why = "the db contradicts this segment, and may have lost writes. Do not move the segment away: copy the data dir, and give the segment its original name and place there";
-            ledger.add(path, Part::Log, LedgerLine::unknown(why));
+            ledger.add(
+                path,
+                Part::Log,
+                LedgerLine { is_disputed: true, ..LedgerLine::unknown(why) },
+            );
         }
         Ok(())
     }
@@ -307,8 +248,13 @@ impl Strays<'_> {
         let path = &opened.located().path;
         let run = opened.run_log(true, self.options)?;
         let input = Input { path, opened: Ok(opened), is_sound };
+        let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
         let is_whole = ledger.other(self.proof, &input, run.as_ref(), self.options)?;
-        let inner = Strays { owner: opened, is_whole, depth: self.depth + 1, ..*self };
+        if ledger.may_be_abandoned(from) && self.is_abandoned(&input)? {
+            ledger.note(from, (path, Part::File), ABANDONED);
+            ledger.is_unbounded = was_unbounded;
+        }
+        let inner = Strays { owner: opened, is_whole, depth: self.depth + 1, fall: None, ..*self };
         // The inventory has listed the files of a member dir already, but not those in an archive.
         match opened.unpacked() {
             None => Ok(()),
@@ -325,4 +271,8 @@ impl Strays<'_> {
             && verify(&opened.image(), Limits::default(), self.proof.progress)
                 .is_ok_and(|it| it.is_usable())
     }
+}
+
+fn real(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     draw::Drawn,
-    life::Life,
+    life::{Kind, Life},
     outcome::Outcome,
     shown::Shown,
     state::{State, Stored, differences},
@@ -50,8 +50,8 @@ impl<'d> Judge<'d> {
     /// Exit 0 needs a recorded state that has every write that an input shows, and no lower revision.
     pub fn exit_0(&self, outcome: &Outcome) -> Verdict {
         let life = self.life;
-        let has_all = |moment: &usize| self.tips().all(|tip| life.contains(*moment, tip));
-        let Some(newest) = self.tips().chain([0]).find(has_all) else {
+        let has_all = |moment: &usize| self.owed().all(|tip| life.contains(*moment, tip));
+        let Some(newest) = self.owed().chain([0]).find(has_all) else {
             return Err((Fault::TwoHistories, "no moment has all shown writes".into()));
         };
         let state = outcome.state().map_err(|why| (Fault::NotWritten, why))?;
@@ -124,7 +124,18 @@ impl<'d> Judge<'d> {
         self.shown.iter().flat_map(|shown| shown.tips.iter().copied())
     }
 
-    /// The only exception: the items that a flipped bit or a stale page has changed, if nothing that was drawn shows it.
+    /// The tips without those that a restore has abandoned, in a part that nobody named, if a later backup was drawn.
+fn owed(&self) -> impl Iterator<Item = usize> {
+    let is_abandoned = |one: &Drawn<'_>, tip: usize| {
+        let is_unnamed = one.layout.is_copy || (one.input.kind == Kind::Archive && !self.life.contains(one.input.moment, tip));
+        let mut backups = self.drawn.iter().map(|it| it.input).filter(|it| it.kind != Kind::Dir);
+        is_unnamed && self.life.restore_after(tip).is_some_and(|restore| backups.any(|it| it.moment >= restore && !self.life.contains(it.moment, tip)))
+    };
+    let all = self.drawn.iter().zip(&self.shown);
+    all.flat_map(move |(one, shown)| shown.tips.iter().copied().filter(move |tip| !is_abandoned(one, *tip)))
+}
+
+/// The only exception: the items that a flipped bit or a stale page has changed, if nothing that was drawn shows it.
     fn excused(&self) -> BTreeSet<&String> {
         static NOTHING: State = State::new();
         let mut excused = BTreeSet::new();

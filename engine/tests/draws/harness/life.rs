@@ -157,7 +157,13 @@ impl Life {
         between.filter(|n| self.moments[*n].entry.is_some())
     }
 
-    /// The moments that have this state.
+    /// The restore that ended the log of `moment`. An empty start is none.
+pub fn restore_after(&self, moment: usize) -> Option<usize> {
+    let next = (moment + 1..self.moments.len()).find(|n| self.moments[*n].entry.is_none());
+    next.filter(|n| self.moments[*n].parent != Some(0))
+}
+
+/// The moments that have this state.
     pub fn with_state(&self, state: &State) -> Vec<usize> {
         (0..self.moments.len()).filter(|n| self.moments[*n].state == *state).collect()
     }

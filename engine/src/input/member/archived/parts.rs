@@ -6,6 +6,7 @@ use crate::{
     formats::pb::{entry::Decoded, wire::EntryRef},
     input::continuous::{Run, block::Block, pieces},
     input::datadir::Located,
+    input::member::Stated,
     input::member::{Error, Opened, Options},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
@@ -123,6 +124,28 @@ impl Opened {
     /// The run that the state comes from.
     pub(crate) fn own_run(&self) -> Option<&Run> {
         self.archived.as_ref()?.runs.iter().find(|run| self.is_from(run))
+    }
+
+    /// Whether a restore began the history that follows that of `run`, and the state has that history or a later one.
+    pub(crate) fn is_restored_after(&self, run: &Run, options: &Options) -> bool {
+        let runs = self.archived.iter().flat_map(|it| it.runs.iter());
+        let runs = runs.filter(|it| self.own_run().is_some_and(|own| it.history <= own.history));
+        let (earlier, later): (Vec<_>, Vec<_>) = runs.partition(|it| it.history <= run.history);
+        let first_base = |run: &Run| {
+            let contents = run.contents(&options.unpacking).ok()?;
+            let base = contents.bases.first()?;
+            Some(Stated {
+                revision: Some(base.revision),
+                index: Some(base.index),
+                cluster: Some(run.cluster),
+                ..Stated::default()
+            })
+        };
+        let earlier = Vec::from_iter(earlier.into_iter().filter_map(first_base));
+        later
+            .into_iter()
+            .find_map(first_base)
+            .is_some_and(|next| next.follows_restore(&Vec::from_iter(&earlier)))
     }
 
     fn is_from(&self, run: &Run) -> bool {

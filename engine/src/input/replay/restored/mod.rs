@@ -113,7 +113,9 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<Origin, Unsure> {
     let far =
         all.iter().filter(|one| one.backup == best.backup && one.start.is_far() && given.is_none());
     if !is_known && unbeaten.iter().copied().chain(far).any(matters) {
-        return Err(Unsure::Bump);
+        // No bump explains a compare that contradicts the backup itself.
+        let doubts = all.iter().map(|one| one.doubts).min().filter(|it| *it > 0 && is_doubtful);
+        return Err(doubts.map_or(Unsure::Bump, Unsure::Doubts));
     }
     if is_doubtful && given.is_none() {
         return Err(Unsure::Doubts(best.doubts));

@@ -1,13 +1,8 @@
 //! The cluster that a recovery creates: the old one, except for what the caller overrides.
 
-use std::{
-    hash::{Hash as _, Hasher as _},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
-use siphasher::sip::SipHasher13;
-
-use super::Found;
+use super::{Found, founding};
 #[cfg(feature = "kube")]
 use crate::jobs::recovery::restore_nodes;
 use crate::{
@@ -162,34 +157,10 @@ impl Found {
             return Ok(token.clone());
         }
         let (state, recovery) = self.state()?;
-        // A node may know a name that the data and the other nodes lack. All must still get one token.
-        let stored = self.stored.decided().members;
-        let as_stored = |pair: &str| {
-            let url = pair.split_once('=').unwrap_or_default().1;
-            let known = stored.iter().find(|one| one.peer_urls.iter().any(|own| own == url));
-            known.map_or_else(|| pair.to_owned(), |one| format!("{}={url}", one.name))
-        };
-        let mut members: Vec<String> = members.split(',').map(as_stored).collect();
-        members.sort_unstable();
-        let Contents { revision, orphans, keys, cancel_downgrade, .. } = &cluster.contents;
-        let part = (
-            revision,
-            orphans.map(|orphans| orphans as u8),
-            &keys.keep,
-            &keys.drop,
-            cancel_downgrade,
-        );
         let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
         let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
         let state = hashed.map_err(|error| state.root_cause(error))?;
-        let mut hasher = SipHasher13::new();
-        (self.cluster.map(|id| id.0), members, state, bump, part).hash(&mut hasher);
-        // Without a rescue, the token stays that of earlier releases.
-        let rescues = (cluster.contents.disable_auth, cluster.contents.for_etcd);
-        if rescues != (false, None) {
-            rescues.hash(&mut hasher);
-        }
-        Ok(format!("recovered-{:016x}", hasher.finish()))
+        Ok(founding::token((self.cluster, &self.stored), members, (state, bump), &cluster.contents))
     }
 
     /// The options for the nodes of `manifests`, and what differs from the stored members. A single node keeps the others.

@@ -18,6 +18,7 @@
 //! ```
 
 mod cluster;
+pub(super) mod founding;
 
 use std::path::{Path, PathBuf};
 
@@ -191,7 +192,7 @@ impl Found {
         let matters = |it: &Finding| {
             with_notes
                 || it.severity != Severity::Note
-                || matches!(it.code, Code::WriteNotInDb | Code::ArchiveMoment)
+                || matches!(it.code, Code::WriteNotInDb | Code::ArchiveMoment | Code::Unaccounted)
         };
         let mut warnings: Vec<Finding> =
             self.answer.findings.iter().filter(|it| matters(it) && !is_told(it)).cloned().collect();

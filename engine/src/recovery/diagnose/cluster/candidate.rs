@@ -8,7 +8,7 @@ use super::{
     facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     pair::Pair,
-    recovery::JOINED,
+    recovery::{JOINED, RESTORED_LOG},
     states::States,
 };
 use crate::{
@@ -88,7 +88,7 @@ impl Candidate {
             .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
         match () {
             () if self.mending.is_some() => JOINED,
-            () if self.origin.is_some() => "restored-log",
+            () if self.origin.is_some() => RESTORED_LOG,
             () if !self.splices.is_empty() => "continued-log",
             () if is_member => "newest-member",
             () if inputs.facts.iter().any(has_data) => "newer-backup",
@@ -190,14 +190,13 @@ impl Candidate {
             backups.extend(is_new.then_some((number, opened)));
         }
         let dbs: Vec<_> = backups.iter().filter_map(|(_, opened)| opened.database().ok()).collect();
-        let origin =
-            match restored::origin(&dbs, &log, inputs.given.restored_with_bump, inputs.progress) {
-                Ok(Ok(origin)) => origin,
-                Ok(Err(unsure)) if !dbs.is_empty() => return Ok(Some(Err(unsure))),
-                Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
-                // The ledger counts the entries of a log that cannot be applied.
-                Ok(Err(_)) | Err(_) => return Ok(None),
-            };
+        let origin = match restored::origin(&dbs, &log, inputs.given.bump(), inputs.progress) {
+            Ok(Ok(origin)) => origin,
+            Ok(Err(unsure)) if !dbs.is_empty() => return Ok(Some(Err(unsure))),
+            Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
+            // The ledger counts the entries of a log that cannot be applied.
+            Ok(Err(_)) | Err(_) => return Ok(None),
+        };
         let Some((base, backup)) = backups.get(origin.backup) else { return Ok(None) };
         let opened =
             backup.restored(wal_dir, origin.start, &inputs.options(*base), inputs.progress)?;

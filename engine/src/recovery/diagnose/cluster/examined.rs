@@ -96,7 +96,7 @@ impl Examined {
     }
 
     /// The members by the log, if the state does not list the owner of the files: its db is damaged, or it was removed.
-    pub(super) fn logged_members(&self) -> Vec<Member> {
+    pub(crate) fn logged_members(&self) -> Vec<Member> {
         let raft = self.opened.as_ref().and_then(Opened::raft_files);
         let (Some(raft), Some(facts), None) = (raft, &self.facts.log, self.facts.name()) else {
             return Vec::new();

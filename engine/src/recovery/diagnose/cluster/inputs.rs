@@ -1,11 +1,9 @@
-//! The examined inputs together, and what the caller knows besides.
-
-use std::{collections::BTreeMap, path::PathBuf};
+//! The examined inputs together.
 
 use super::{
     examined::Examined,
     facts::{Conf, Facts},
-    launch::Launch,
+    given::Given,
 };
 use crate::{
     base::finding::Finding,
@@ -16,29 +14,6 @@ use crate::{
     keyspace::schema::Store,
     recovery::ledger,
 };
-
-/// What no file shows.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Given {
-    /// How to read files.
-    pub reading: Options,
-    /// The bump of the restore that created the members' logs.
-    pub restored_with_bump: Option<u64>,
-    /// The quota of the new cluster's servers.
-    pub quota_bytes: Option<u64>,
-    /// Whether the caller prefers the newest state, even with holes.
-    pub salvage: bool,
-    /// Whether the answer names the neighbouring releases that refuse a data dir.
-    pub with_neighbours: bool,
-    /// The inputs that could not be read, and may hold more than the others.
-    pub unread: Vec<usize>,
-    /// Whether the caller will write the state, rather than describe it.
-    pub is_recovery: bool,
-    /// The folder that each of these inputs was taken from.
-    pub folders: BTreeMap<usize, PathBuf>,
-    /// The settings of one node.
-    pub launch: Option<Launch>,
-}
 
 /// The inputs. Everything else refers to one by its index, its place.
 pub(super) struct Inputs<'i> {

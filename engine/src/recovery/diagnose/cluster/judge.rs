@@ -7,7 +7,7 @@ use super::{
     displaced::{displaced, mismatch},
     facts::Facts,
     gathered::Gathered,
-    inputs::Given,
+    given::Given,
     losses::losses,
     nodes::{CONTAINERS, is_bitnami},
     recovery::Recovery,
@@ -78,7 +78,7 @@ pub(super) fn judge_checked(
         }
     }
     each(gathered, &mut found);
-    checks(gathered, checked, &mut found);
+    checks(gathered, (checked, given), &mut found);
     found.extend(losses(gathered, checked));
     if checked.recovery.as_ref().is_none_or(|it| it.ledger.is_empty()) {
         alone(gathered, checked, &mut found);
@@ -105,7 +105,15 @@ pub(super) fn judge_checked(
         // The verdict is that on the chosen state, but the exit code covers every path.
         summary += "; another path needs attention";
     }
-    let next = steps::next(gathered, checked, given, logged);
+    // One backup stands for a folder that has nothing else to give.
+    let is_plain = alone_path && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
+    let command = &|task: &_| (gathered.command)(&given.with_own_paths(task, gathered.facts));
+    let next = steps::next(
+        &if is_plain { *gathered } else { Gathered { command, ..*gathered } },
+        checked,
+        given,
+        logged,
+    );
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let initial_cluster = roster.initial_cluster(&voters);
     let has_no_loss = |it: &Recovery| it.left_out.is_empty() && it.holes.is_empty();
@@ -151,7 +159,7 @@ fn is_sound(one: &Facts, alone: bool) -> bool {
 }
 
 /// Adds the findings of the check.
-fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
+fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: &mut Vec<Finding>) {
     let chosen = gathered.survey.chosen.map(|place| gathered.path(place)).unwrap_or_default();
     match &checked.obstacle {
         Some(Obstacle::Unsure(place, why)) => {
@@ -179,17 +187,23 @@ fn checks(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) 
         );
         found.push(Finding::warning(Code::OverQuota, Place::File, message));
     }
-    let Some(origin) = checked.origin else { return };
-    let mut message = format!(
-        "a restore created the log of {chosen}, which does not name its backup: this recovery assumes that it was {}",
-        recovery.base
-    );
+    let Some(origin) = checked.origin.filter(|it| !given.is_source_proven() || it.bump.is_none())
+    else {
+        return;
+    };
+    let base = &recovery.base;
+    let mut message = match given.is_source_proven() {
+        true => format!("the cluster id of {chosen} shows that it was recovered from {base}"),
+        false => format!(
+            "a restore created the log of {chosen}, which does not name its backup: this recovery assumes that it was {base}"
+        ),
+    };
     message += &match origin.bump {
         Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
         Some(bump) => format!(", with a bump of {bump}. If that restore had a rounder one, it used another backup"),
         None => ". No entry depends on the bump or shows it, so the revisions may differ from those that clients saw".to_owned(),
     };
-    if origin.explained == 0 && recovery.is_whole() {
+    if origin.explained == 0 && !given.is_source_proven() && recovery.is_whole() {
         message += ". No entry confirms this backup. If the restore used another one, the keys and values are wrong";
     }
     if origin.doubts > 0 {

@@ -19,6 +19,10 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
         });
     }
     if let Some(recovery) = &checked.recovery {
+        let noted = recovery.ledger.iter().filter(|line| line.is_noted);
+        found.extend(noted.map(|line| {
+            Finding::note(Code::Unaccounted, Place::File, format!("not used: {}", line.in_words()))
+        }));
         let unsettled = recovery.unsettled.iter().filter(|it| it.code == Code::NotSettled);
         found.extend(recovery.holes.iter().chain(unsettled).cloned());
     }

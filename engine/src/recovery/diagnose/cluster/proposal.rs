@@ -31,7 +31,8 @@ impl Proposal {
         else {
             return Ok(None);
         };
-        let is_vouched = inputs.given.restored_with_bump.is_some();
+        let is_vouched =
+            inputs.given.restored_with_bump.is_some() || inputs.given.is_source_proven();
         let state = ledger::State {
             opened,
             base: candidate.base,
@@ -47,10 +48,14 @@ impl Proposal {
         );
         // If the files changed, an error may only be a consequence of that.
         opened.check()?;
-        let ledger = ledger.map_err(|error| match error {
+        let mut ledger = ledger.map_err(|error| match error {
             ledger::Error::Open(error) => AgainstError::Open(error),
             ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
         })?;
+        if let Some(source) = &inputs.given.source {
+            ledger.lines.extend_from_slice(&source.ledger);
+            ledger.highest = ledger.highest.max(source.highest);
+        }
         let has_two_ways = facts.ways().len() > 1;
         for doubt in
             inputs.disagreements.iter().filter(|it| it.new == candidate.base || joined.is_some())

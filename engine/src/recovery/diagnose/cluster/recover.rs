@@ -14,7 +14,7 @@ use super::{
     elsewhere::{restored_log, without_log},
     facts::Facts,
     gathered::Gathered,
-    inputs::Given,
+    given::Given,
     nodes::Nodes,
     recovery::Recovery,
     roster::Roster,
@@ -147,7 +147,7 @@ pub(super) fn command(
     (gathered.command)(&task(gathered, given, bump, name, raise))
 }
 
-fn task(
+pub(super) fn task(
     gathered: &Gathered<'_>,
     given: &Given,
     bump: Option<Option<u64>>,
@@ -221,12 +221,16 @@ fn new_cluster(
 ) {
     let (gathered, first) = (nodes.gathered, steps.len());
     let several = gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
+    let is_noted = recovery.ledger.iter().any(|line| line.is_noted);
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
     let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
         (false, ..) if recovery.left_out.is_empty() => {
             "It may lack what the warnings name".to_owned()
         }
         (false, ..) => "It lacks what the warnings name".to_owned(),
+        (true, ..) if is_noted => {
+            "It has every write that these files hold, apart from what the notes name".to_owned()
+        }
         (true, true, _) if several => format!("Nothing that was acknowledged is lost, if {NEWEST}"),
         (true, true, _) => "Nothing that was acknowledged is lost".to_owned(),
         (true, false, missing) if missing > 0 && !majority => format!(
@@ -244,16 +248,7 @@ fn new_cluster(
     let keys = checked.salvage.as_ref().map(|_| with_keys(recovery)).unwrap_or_default();
     let bump = recovery.bump_revision.max(BUMP);
     let state = format!("the state at revision {}{keys}", recovery.revision);
-    let mut task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
-    // With the chosen backup alone, the recovery would not ask to accept what the rest of its folder shows.
-    for line in recovery.ledger.iter().filter(|line| line.is_open()) {
-        if let Task::Recover { paths, .. } = &mut task
-            && let Some((path, folder)) =
-                paths.get_mut(line.place).zip(given.folders.get(&line.place))
-        {
-            path.clone_from(folder);
-        }
-    }
+    let task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
     let command = (gathered.command)(&task);
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let then = match (nodes.launch, voters.len()) {

@@ -13,6 +13,8 @@ use crate::{
 
 /// The rule for a state that damaged copies give together.
 pub(super) const JOINED: &str = "joined-copies";
+/// The rule for a backup with the log of a cluster that was restored from it.
+pub(super) const RESTORED_LOG: &str = "restored-log";
 
 /// The best state that the inputs give.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -80,6 +82,10 @@ impl Recovery {
     /// Whether it is joined from damaged copies.
     pub fn is_joined(&self) -> bool {
         self.rule == JOINED
+    }
+
+    pub(crate) fn is_restored_log(&self) -> bool {
+        self.rule == RESTORED_LOG
     }
 
     /// Whether a server with the quota has room for writes.

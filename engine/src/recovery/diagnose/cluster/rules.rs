@@ -151,11 +151,12 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
     for (.., place) in logs {
         let is_later = |one: &Proposal| {
             one.has(place)
-                || one
-                    .ledger
-                    .lines
-                    .iter()
-                    .any(|line| line.place == place && line.is_tied && line.entries.is_some())
+                || one.ledger.lines.iter().any(|line| {
+                    line.place == place
+                        && line.path == line.input
+                        && line.is_tied
+                        && line.entries.is_some()
+                })
         };
         if found.is_done() || found.all.iter().any(is_later) {
             continue;

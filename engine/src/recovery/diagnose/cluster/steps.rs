@@ -10,10 +10,10 @@ use super::{
     examined::holder,
     facts::{Facts, LogFacts},
     gathered::Gathered,
-    inputs::Given,
+    given::Given,
     losses::named,
     nodes::Nodes,
-    recover::{base, command, recover, salvage},
+    recover::{base, recover, salvage, task},
     rejoin::Rest,
     replace::{Good, replace, start},
     space::free_space,
@@ -25,6 +25,7 @@ use super::{
 use crate::{
     base::{finding::Code, shell},
     input::member::StrayKind,
+    input::replay::restored::Unsure,
     keyspace::schema::members::Member,
     recovery::diagnose::{Verdict, Way},
     recovery::ledger::Part,
@@ -64,7 +65,7 @@ pub(super) fn next(
     let rest = Rest::new(&nodes, logged);
     let mut next = Next::default();
     let all: Vec<usize> = (0..gathered.facts.len()).collect();
-    next.extend("check the data dir inside that path", inside(gathered));
+    next.extend("check the data dir inside that path", inside(gathered, given));
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
         let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may hold writes that \
                    the others lack, so there is no plan for a new cluster";
@@ -79,20 +80,24 @@ pub(super) fn next(
     }
     next.add(|steps| Some(running(&nodes, steps)));
     next.add(|steps| {
-        gathered.facts.iter().for_each(|one| put_back(gathered, one, steps));
+        let paths = given.paths(gathered.facts);
+        let named = gathered.facts.iter().filter(|one| paths.iter().any(|it| it.path == one.path));
+        named.for_each(|one| put_back(gathered, given, one, steps));
         Some("check the files that no server reads")
     });
     next.extend("check the other history of the archive", other_runs(gathered, checked));
-    let files = gathered.facts.iter().filter(|one| one.is_file);
-    let holders: Vec<PathBuf> = files.filter_map(|one| holder(&one.path)).collect();
-    if !holders.is_empty() {
+    if gathered.facts.iter().any(|one| one.is_file && holder(&one.path).is_some()) {
         let why = "check the whole data dir instead: its log may have later writes than its db";
-        let doctor = Task::Doctor { paths: holders, wal_dirs: Vec::new() };
+        let doctor = with_paths(gathered, given, |one| holder(&one.path).filter(|_| one.is_file));
         next.extend("check the whole data dir", [step(why, (gathered.command)(&doctor))]);
     }
     match &gathered.survey.kinship {
         Kinship::Clusters(clusters) => {
-            let why = |id: String| format!("check the members of cluster {id} separately");
+            let why = |id: String| {
+                format!(
+                    "check the members of cluster {id} separately, which leaves out the other inputs"
+                )
+            };
             let each = clusters
                 .iter()
                 .map(|(id, places)| step(why(id.to_string()), doctor(gathered, places)));
@@ -155,11 +160,11 @@ fn of_one_history(
         next.extend("find the missing logs", find_logs(gathered));
         next.add(|steps| rest.minority(steps));
     }
-    if let Some(Obstacle::Unsure(..)) = checked.obstacle {
-        let why = "pass only the backup that the cluster was restored from, and replace N with the bump of that restore, or with 0 \
-                   if it had none. The shell history of the node may have the command";
-        let recover = command(gathered, given, Some(None), "recovered", BUMP);
-        next.extend("name the backup and the bump of the restore", [step(why, recover)]);
+    if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
+        next.extend(
+            "name the backup and the bump of the restore",
+            [name_source(gathered, given, unsure)],
+        );
     }
     match chosen {
         None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
@@ -175,6 +180,28 @@ fn of_one_history(
         }
     }
     next.extend("find more copies, or save what is left", salvage(gathered, checked, given));
+}
+
+/// The step for a restored log that cannot be applied.
+fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
+    let mut task = task(gathered, given, Some(None), "recovered", BUMP);
+    let mut first = "pass only the backup that the cluster was restored from".to_owned();
+    if let (Unsure::Doubts(_) | Unsure::Contradicted(_), Task::Recover { paths, .. }) =
+        (unsure, &mut task)
+    {
+        let backups = paths.extract_if(.., |path| {
+            gathered.facts.iter().any(|one| one.is_file && one.path == *path)
+        });
+        let backups = listed(&Vec::from_iter(backups.map(|path| path.display().to_string())));
+        paths.push("BACKUP".into());
+        first = format!(
+            "the log does not fit {backups}. Replace BACKUP with what the cluster was restored or recovered from"
+        );
+    }
+    let why = format!(
+        "{first}, and replace N with the bump of that restore, or with 0 if it had none. The shell history of the node may have the command"
+    );
+    step(why, (gathered.command)(&task))
 }
 
 /// Whether members run, and no step starts others that need space too.
@@ -207,22 +234,51 @@ fn doctor_with(gathered: &Gathered<'_>, file: &Path) -> String {
     (gathered.command)(&Task::Doctor { paths, wal_dirs })
 }
 
+/// The check of the caller's paths, of which some have a `better` one.
+fn with_paths(
+    gathered: &Gathered<'_>,
+    given: &Given,
+    better: impl Fn(&Facts) -> Option<PathBuf>,
+) -> Task {
+    let path = |path: PathBuf| {
+        gathered.facts.iter().find(|one| one.path == path).and_then(&better).unwrap_or(path)
+    };
+    let paths = given.paths(gathered.facts).into_iter().map(|it| path(it.path)).collect();
+    Task::Doctor {
+        paths,
+        wal_dirs: gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect(),
+    }
+}
+
 /// If a path is no data dir but contains one, the step that names that instead.
-fn inside(gathered: &Gathered<'_>) -> Option<Step> {
+fn inside(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     gathered.facts.iter().find(|one| one.inside.is_some())?;
-    let path = |one: &Facts| one.inside.clone().unwrap_or_else(|| one.path.clone());
-    let wal_dirs = gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
-    let doctor = Task::Doctor { paths: gathered.facts.iter().map(path).collect(), wal_dirs };
+    let doctor = with_paths(gathered, given, |one| one.inside.clone());
     let why = "a path is not a data dir but contains one: check that";
     Some(step(why, (gathered.command)(&doctor)))
 }
 
 /// Adds the steps that examine data which no server reads. They come first, because they cost nothing and can save
 /// acknowledged writes.
-fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
+fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec<Step>) {
     let doctor = |path: PathBuf, wal_dir: Option<PathBuf>| {
-        let wal_dirs = wal_dir.into_iter().collect();
-        (gathered.command)(&Task::Doctor { paths: vec![path], wal_dirs })
+        let mut task =
+            with_paths(gathered, given, |it| (it.path == one.path).then(|| path.clone()));
+        if let (Task::Doctor { wal_dirs, .. }, Some(own)) = (&mut task, wal_dir) {
+            let dirs = gathered.facts.iter().filter(|it| {
+                it.path == one.path
+                    || given
+                        .paths(gathered.facts)
+                        .iter()
+                        .any(|given| given.path == it.path && it.path.is_dir())
+            });
+            *wal_dirs = dirs
+                .filter_map(|it| {
+                    if it.path == one.path { Some(own.clone()) } else { it.wal_dir.clone() }
+                })
+                .collect();
+        }
+        (gathered.command)(&task)
     };
     for stray in &one.strays {
         let shown = stray.path.display();
@@ -231,17 +287,26 @@ fn put_back(gathered: &Gathered<'_>, one: &Facts, steps: &mut Vec<Step>) {
             matches!((stray.kind, state), (StrayKind::Db(has), Some(state)) if state.revision >= has)
         };
         let is_given = gathered.facts.iter().any(|other| other.path == stray.path);
-        if is_given || gathered.facts.iter().zip(&gathered.survey.standings).any(has_more) {
+        let is_passed = one.strays.iter().any(|it| matches!((stray.kind, it.kind), (StrayKind::Db(own), StrayKind::Db(other)) if own < other));
+        if is_given
+            || is_passed
+            || gathered.facts.iter().zip(&gathered.survey.standings).any(has_more)
+        {
             continue;
         }
         let StrayKind::Log { name, lacking } = stray.kind else {
-            let why = format!("{shown} has data that {} lacks: check it too", one.path.display());
-            let command = match stray.kind {
+            let why = format!("{shown} has data that {} lacks: check it", one.path.display());
+            steps.push(match stray.kind {
                 // It may continue the history of the dirs.
-                StrayKind::Db(_) => doctor_with(gathered, &stray.path),
-                _ => doctor(stray.path.clone(), None),
-            };
-            steps.push(step(why, command));
+                StrayKind::Db(_) => step(format!("{why} too"), doctor_with(gathered, &stray.path)),
+                _ => step(
+                    format!("{why} instead, which leaves out the present member"),
+                    doctor(
+                        stray.path.clone(),
+                        one.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),
+                    ),
+                ),
+            });
             continue;
         };
         let last = lacking.map_or(0, |(_, last)| last);
@@ -430,7 +495,7 @@ fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
     let runs = lines
         .filter(|line| line.is_open() && line.kind == Part::History && line.path != line.input);
-    let why = "if the cluster did not leave this history on purpose, recover from it instead";
+    let why = "if the cluster did not leave this history on purpose, recover from it instead. That leaves out the later history and the other inputs";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use super::{facts::Facts, inputs::Inputs, recovery::Recovery};
 use crate::{
-    base::finding::{self, Code, Finding, Place},
+    base::finding::{self, Code, Finding, Place, Severity},
     base::progress::Interrupted,
     base::shell,
-    input::member::Opened,
+    input::member::{Opened, Stray, StrayKind},
     recovery::diagnose::leftovers,
     recovery::ledger::{LedgerLine, LedgerStatus, Origin},
 };
@@ -31,12 +31,29 @@ pub(super) fn with_notes(
             if lines.iter().any(|line| line.is_open() && line.origin == Origin::Unapplied) {
                 judged.findings.retain(|it| !names_unapplied(it));
             }
+            // These warnings come from revisions and keys alone. The ledger has the last word.
+            if recovery.is_whole() {
+                let histories =
+                    judged.findings.iter_mut().filter(|it| it.code == Code::ArchiveHistory);
+                histories.for_each(|it| it.severity = Severity::Note);
+            }
+            let is_settled = |stray: &mut Stray| {
+                let own = recovery.ledger.iter().filter(|line| Path::new(&line.path) == stray.path);
+                own.map(LedgerLine::is_open).max() == Some(false)
+                    && !matches!(stray.kind, StrayKind::Log { .. })
+            };
+            for stray in facts.strays.extract_if(.., is_settled) {
+                let warning = leftovers::needed(opened, &stray).1;
+                judged.findings.retain(|it| *it != warning);
+            }
             // Until all is well, any file may turn out to be needed.
             let may_remove =
                 recovery.is_whole() && facts.starts.is_some() && facts.strays.is_empty();
             for same in lines.chunk_by(|one, next| one.path == next.path) {
                 let is_told = |line: &&LedgerLine| {
-                    line.is_open() || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
+                    line.is_open()
+                        || line.is_noted
+                        || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
                 };
                 if let Some(line) = same.first().filter(|_| !same.iter().any(is_told)) {
                     judged.findings.extend(note(

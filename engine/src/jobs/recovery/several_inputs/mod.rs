@@ -1,11 +1,18 @@
 //! Examines several inputs, and compares them only while their files hold still.
+//!
+//! `attempts` decides what to take from their folders, and `earlier` builds the state that an earlier recovery began with.
+
+mod attempts;
+mod earlier;
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    rc::Rc,
 };
 
-use super::backup_folder::{BackupFolder, Preference};
+use self::earlier::{Rebuilt, Search};
+use super::backup_folder::{BackupFolder, Preference, name_newest};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
@@ -15,12 +22,11 @@ use crate::{
     input::{clock, datadir},
     jobs::{
         Input, Words,
-        backup::catalog::name_newest,
         reading::{input::refused, sibling_backups},
     },
     keyspace::schema::servers::Server,
     recovery::diagnose::cluster::{
-        Answer, Examined, Given, Launch, LedgerLine, Recovered, recovered,
+        Answer, Examined, Given, GivenPath, Launch, Recovered, recovered,
     },
 };
 
@@ -40,11 +46,20 @@ struct Slot {
     /// Why it cannot be read.
     refused: Option<Error>,
     folder: Option<BackupFolder>,
+    /// The caller's path in which this one was found.
+    found_in: Option<PathBuf>,
+    /// A state that takes the place of the files.
+    rebuilt: Option<Rc<Rebuilt>>,
 }
 
 impl Slot {
     fn new((path, reading): (PathBuf, Options)) -> Self {
-        Self { path, reading, refused: None, folder: None }
+        Self { path, reading, refused: None, folder: None, found_in: None, rebuilt: None }
+    }
+
+    /// An input that lies in this one.
+    fn inner(&self, path: PathBuf) -> Self {
+        Self { found_in: Some(self.path.clone()), ..Self::new((path, self.reading.for_file())) }
     }
 }
 
@@ -66,6 +81,7 @@ pub(crate) struct Examiner<'e> {
     is_in_place: bool,
     /// Whether the caller needs the pages of the state. A log then cannot be applied to an outline.
     needs_pages: bool,
+    search: Search,
 }
 
 impl<'e> Examiner<'e> {
@@ -85,6 +101,7 @@ impl<'e> Examiner<'e> {
             launch: None,
             is_in_place: false,
             needs_pages: false,
+            search: Search::default(),
         }
     }
 
@@ -111,22 +128,6 @@ impl<'e> Examiner<'e> {
     /// Spares the passes that find the times of the revisions, and the releases that start.
     pub fn only_for_state(self) -> Self {
         Self { diagnoses: false, ..self }
-    }
-
-    /// Examines the inputs and builds their best state, until their files hold still.
-    pub fn recovered(&mut self, known: Known) -> Result<(Vec<Examined>, Recovered), Error> {
-        let fits = |(_, recovered): &(_, Recovered)| {
-            let is_misfit = |line: &LedgerLine| line.is_open() && line.path == line.input;
-            recovered.answer.recovery.as_ref().is_some_and(|it| !it.ledger.iter().any(is_misfit))
-        };
-        let first = self.recovered_with(Preference::HighestRevision, known)?;
-        let mut folders = self.slots.iter().filter_map(|slot| slot.folder.as_ref());
-        if fits(&first) || self.slots.len() == 1 || !folders.any(BackupFolder::is_mixed) {
-            return Ok(first);
-        }
-        // The members may have another history than the highest revision.
-        let second = self.recovered_with(Preference::Latest, known)?;
-        Ok(if fits(&second) { second } else { first })
     }
 
     fn recovered_with(
@@ -178,11 +179,15 @@ impl<'e> Examiner<'e> {
                     let others = Vec::from_iter(examined.values().filter(|it| it.opened.is_some()));
                     folder.take((&others, preference), self.progress, examine)
                 }
-                (None, None) => examine(&slot.path),
+                (None, None) => match &slot.rebuilt {
+                    Some(rebuilt) => {
+                        rebuilt.examined(&slot.path, (&slot.reading, self.diagnoses), self.progress)
+                    }
+                    None => examine(&slot.path),
+                },
             };
             match result {
-                Ok(one) if self.replace_by_backups(place, &one) => examined.clear(),
-                Ok(one) => drop(examined.insert(place, one)),
+                Ok(one) => examined.extend(self.with_backups(place, one).map(|one| (place, one))),
                 Err(error) if self.progress.interrupted() => return Err(error),
                 Err(error) => self.list_or_refuse(place, error),
             }
@@ -208,21 +213,40 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// Lets backups take the place of an empty data dir that they lie beside. Returns whether it did.
-    fn replace_by_backups(&mut self, place: usize, examined: &Examined) -> bool {
-        let is_given = self.slots.get(place).is_some_and(|slot| slot.folder.is_none());
-        let opened = examined.opened.as_ref().filter(|_| is_given && self.preference.is_some());
-        let backups = opened.map(sibling_backups::in_place_of).unwrap_or_default();
-        if backups.is_empty() {
-            return false;
+    /// The backups in the data dir at `place` that no other input names.
+    fn backups_in(&self, place: usize, member: &Examined) -> Option<BackupFolder> {
+        let slot = self
+            .slots
+            .get(place)
+            .filter(|slot| slot.folder.is_none() && slot.found_in.is_none())?;
+        let is_given = |path: &Path| {
+            self.slots
+                .iter()
+                .any(|it| it.path != slot.path && !it.path.is_file() && path.starts_with(&it.path))
+        };
+        BackupFolder::within(member.opened.as_ref()?, is_given, &slot.reading, self.progress)
+    }
+
+    /// Tells the ledger about the backups in a data dir. Returns `None` if they have taken the place of its empty member.
+    fn with_backups(&mut self, place: usize, mut member: Examined) -> Option<Examined> {
+        let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
+        if self.preference.is_some()
+            && member.opened.as_ref().is_some_and(sibling_backups::can_replace)
+        {
+            let slot = self.slots.get_mut(place)?;
+            (slot.folder, slot.reading) = (Some(folder), slot.reading.for_file());
+            return None;
         }
-        let reading = self.slots.remove(place).reading;
-        self.insert(place, backups, &reading);
-        true
+        let siblings = folder.passed_over(&member, self.progress);
+        if let Some(opened) = &mut member.opened {
+            opened.siblings = siblings;
+        }
+        Some(member)
     }
 
     /// An input that cannot be opened may be a folder of backups, or a folder around a member.
     fn list_or_refuse(&mut self, place: usize, error: Error) {
+        let is_only = self.slots.len() == 1;
         let Some(slot) = self.slots.get_mut(place) else { return };
         // A diagnosis refuses that path, because no server would find the member there. But charts keep the data dir in `data`.
         let is_volume = slot.path.join("data/member").is_dir();
@@ -233,28 +257,40 @@ impl<'e> Examiner<'e> {
             slot.path = inner;
             return;
         }
-        let may_list = self.preference.is_some() && slot.folder.is_none();
-        let list = || BackupFolder::list(&slot.path, &error, &slot.reading, self.progress);
-        match may_list.then(list).flatten() {
-            Some(folder) => {
-                let (archives, reading) = (folder.archives(), slot.reading.clone());
-                slot.folder = Some(folder);
-                self.insert(self.slots.len(), archives, &reading);
-            }
-            None => slot.refused = Some(name_newest(error, &slot.reading, self.progress)),
+        if self.preference.is_none() {
+            slot.refused = Some(name_newest(error, &slot.reading, self.progress));
+            return;
         }
+        let list = || BackupFolder::list(&slot.path, &error, &slot.reading, self.progress);
+        let Some(mut folder) = slot.folder.is_none().then(list).flatten() else {
+            slot.refused = Some(error);
+            return;
+        };
+        let mut archives =
+            Vec::from_iter(folder.archives().into_iter().map(|path| slot.inner(path)));
+        if is_only && archives.is_empty() {
+            folder.read_all(self.progress);
+        }
+        slot.folder = Some(folder);
+        archives.retain(|new| self.slots.iter().all(|it| it.path != new.path));
+        self.slots.extend(archives);
     }
 
-    /// Adds those of `paths` that are no inputs yet.
-    fn insert(
-        &mut self,
-        place: usize,
-        paths: impl IntoIterator<Item = PathBuf>,
-        reading: &Options,
-    ) {
-        let new = paths.into_iter().filter(|path| self.slots.iter().all(|it| it.path != *path));
-        let new = Vec::from_iter(new.map(|path| Slot::new((path, reading.for_file()))));
-        self.slots.splice(place..place, new);
+    /// The caller's paths, each with what was taken from it.
+    fn given_paths(&self, examined: &[Examined]) -> Vec<GivenPath> {
+        let given = |slot: &Slot| {
+            let all = self
+                .slots
+                .iter()
+                .zip(examined)
+                .filter(|(it, _)| *it.found_in.as_ref().unwrap_or(&it.path) == slot.path);
+            GivenPath {
+                path: slot.path.clone(),
+                wal_dir: slot.reading.wal_dir.clone(),
+                taken: all.map(|(_, it)| it.facts.path.clone()).collect(),
+            }
+        };
+        self.slots.iter().filter(|slot| slot.found_in.is_none()).map(given).collect()
     }
 
     fn unreadable(&self, path: &Path, error: &Error) -> Examined {
@@ -316,11 +352,12 @@ impl<'e> Examiner<'e> {
         examined: &[Examined],
         Known { restored_with_bump, quota_bytes, salvage }: Known,
     ) -> Result<Recovered, Error> {
-        let reading = self.slots.first().map(|slot| slot.reading.for_file()).unwrap_or_default();
+        let reading = self.reading();
         let with_neighbours = self.diagnoses && self.release.is_none();
-        let folders = (0..).zip(&self.slots).filter(|(_, slot)| slot.folder.is_some());
+        let rebuilt = self.slots.iter().find_map(|slot| slot.rebuilt.as_ref());
         let given = Given {
-            folders: folders.map(|(place, slot)| (place, slot.path.clone())).collect(),
+            paths: rebuilt.map_or_else(|| self.given_paths(examined), |it| it.paths.clone()),
+            source: rebuilt.map(|it| it.source.clone()),
             reading,
             with_neighbours,
             restored_with_bump,

@@ -1,0 +1,98 @@
+//! The id of a recovered cluster depends on its state. So it can later prove which state that was.
+
+use std::hash::{Hash as _, Hasher as _};
+
+use siphasher::sip::SipHasher13;
+
+use crate::{
+    base::{ids::ClusterId, progress::Progress},
+    error::Error,
+    input::member::Opened,
+    keyspace::schema::Store,
+    recovery::diagnose::{
+        cluster::{Examined, Recovered},
+        fingerprint,
+    },
+    recovery::restore::{Contents, InitialCluster},
+    recovery::voters::Stored,
+};
+
+/// The token for `members` that follow the `old` cluster. `state` is a fingerprint.
+pub(super) fn token(
+    (old, stored): (Option<ClusterId>, &Stored),
+    members: &str,
+    (state, bump): (u64, u64),
+    contents: &Contents,
+) -> String {
+    // A node may know a name that the data and the other nodes lack. All must still get one token.
+    let stored = stored.decided().members;
+    let as_stored = |pair: &str| {
+        let url = pair.split_once('=').unwrap_or_default().1;
+        let known = stored.iter().find(|one| one.peer_urls.iter().any(|own| own == url));
+        known.map_or_else(|| pair.to_owned(), |one| format!("{}={url}", one.name))
+    };
+    let mut members: Vec<String> = members.split(',').map(as_stored).collect();
+    members.sort_unstable();
+    let Contents { revision, orphans, keys, cancel_downgrade, .. } = contents;
+    let part =
+        (revision, orphans.map(|orphans| orphans as u8), &keys.keep, &keys.drop, cancel_downgrade);
+    let mut hasher = SipHasher13::new();
+    (old.map(|id| id.0), members, state, bump, part).hash(&mut hasher);
+    // Without a rescue, the token stays that of earlier releases.
+    let rescues = (contents.disable_auth, contents.for_etcd);
+    if rescues != (false, None) {
+        rescues.hash(&mut hasher);
+    }
+    format!("recovered-{:016x}", hasher.finish())
+}
+
+/// A cluster id has shown its state.
+#[derive(Clone, Copy)]
+pub(in crate::jobs::recovery) struct Proof {
+    /// The bump, if the id shows that too.
+    pub bump: Option<u64>,
+}
+
+/// Whether a recovery of all of `state` has founded the cluster of `member`.
+pub(in crate::jobs::recovery) fn proof(
+    member: &Examined,
+    (state, recovered): (&Opened, &Recovered),
+    progress: &dyn Progress,
+) -> Result<Option<Proof>, Error> {
+    let (Some(id), Some(recovery)) = (member.facts.cluster, &recovered.answer.recovery) else {
+        return Ok(None);
+    };
+    let store = Store::new(state.database()?);
+    #[cfg(feature = "kube")]
+    if has_mark(id, recovered.cluster, &store)? {
+        return Ok(Some(Proof { bump: None }));
+    }
+    let state = fingerprint(&store, progress)?;
+    let logged = member.logged_members();
+    let pairs =
+        logged.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
+    let logged = Vec::from_iter(std::collections::BTreeSet::from_iter(pairs)).join(",");
+    let gives_id = |members: &str, bump: u64| {
+        let token = token(
+            (recovered.cluster, &recovered.stored),
+            members,
+            (state, bump),
+            &Contents::default(),
+        );
+        InitialCluster::parse(members).and_then(|it| it.cluster(&token)).is_ok_and(|it| it.id == id)
+    };
+    let bump = [recovery.bump_revision, 0]
+        .into_iter()
+        .find(|bump| gives_id(&recovery.initial_cluster, *bump) || gives_id(&logged, *bump));
+    Ok(bump.map(|bump| Proof { bump: Some(bump) }))
+}
+
+/// Whether `id` says that a node recovered the `old` cluster up to the last entry of `store`.
+#[cfg(feature = "kube")]
+fn has_mark(id: ClusterId, old: Option<ClusterId>, store: &Store<'_>) -> Result<bool, Error> {
+    use crate::{jobs::recovery::node::Mark, keyspace::schema::MetaRecords};
+
+    let last = MetaRecords::read(store)?.0.consistent_index.unwrap_or_default();
+    let mark = Mark::of(id, old, (0, last), std::time::SystemTime::now().into());
+    Ok(matches!(mark, Some(Mark::Recovered { index, .. }) if index == last))
+}

@@ -1,0 +1,90 @@
+//! What the caller has asked for, and what it knows besides the files.
+
+use std::path::{Path, PathBuf};
+
+use super::{facts::Facts, launch::Launch, task::Task};
+use crate::{input::member::Options, recovery::ledger::LedgerLine};
+
+/// What no file shows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Given {
+    /// How to read files.
+    pub reading: Options,
+    /// The bump of the restore that created the members' logs.
+    pub restored_with_bump: Option<u64>,
+    /// The quota of the new cluster's servers.
+    pub quota_bytes: Option<u64>,
+    /// Whether the caller prefers the newest state, even with holes.
+    pub salvage: bool,
+    /// Whether the answer names the neighbouring releases that refuse a data dir.
+    pub with_neighbours: bool,
+    /// The inputs that could not be read, and may hold more than the others.
+    pub unread: Vec<usize>,
+    /// Whether the caller will write the state, rather than describe it.
+    pub is_recovery: bool,
+    /// The caller's paths, or none if they are those of the inputs.
+    pub paths: Vec<GivenPath>,
+    /// Set if the only backup was built from earlier inputs.
+    pub source: Option<RestoreSource>,
+    /// The settings of one node.
+    pub launch: Option<Launch>,
+}
+
+/// A path as the caller gave it.
+#[derive(Clone, Debug)]
+pub(crate) struct GivenPath {
+    pub path: PathBuf,
+    pub wal_dir: Option<PathBuf>,
+    /// The inputs that it gave.
+    pub taken: Vec<PathBuf>,
+}
+
+/// The state with which an earlier recovery may have begun the members' logs.
+#[derive(Clone, Debug)]
+pub(crate) struct RestoreSource {
+    /// Whether their cluster id shows that it did.
+    pub is_proven: bool,
+    /// The bump, if the id shows that too.
+    pub bump: Option<u64>,
+    /// What it has of its own inputs, and their highest revision.
+    pub ledger: Vec<LedgerLine>,
+    pub highest: i64,
+}
+
+impl Given {
+    /// The bump of the restore that created the members' logs, if it is known.
+    pub(super) fn bump(&self) -> Option<u64> {
+        self.source.as_ref().and_then(|it| it.bump).or(self.restored_with_bump)
+    }
+
+    pub(super) fn is_source_proven(&self) -> bool {
+        self.source.as_ref().is_some_and(|it| it.is_proven)
+    }
+
+    /// The caller's paths for these `facts`.
+    pub(super) fn paths(&self, facts: &[Facts]) -> Vec<GivenPath> {
+        let own = |one: &Facts| GivenPath {
+            path: one.path.clone(),
+            wal_dir: one.given_wal_dir.clone(),
+            taken: vec![one.path.clone()],
+        };
+        if self.paths.is_empty() { facts.iter().map(own).collect() } else { self.paths.clone() }
+    }
+
+    /// If `task` is about all inputs, it gets the caller's paths. With only what was taken from them, it would not see the rest.
+    pub(super) fn with_own_paths(&self, task: &Task, facts: &[Facts]) -> Task {
+        let mut task = task.clone();
+        let is_input = |path: &Path| facts.iter().any(|one| one.path == path);
+        let own = self.paths(facts);
+        if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
+            && facts.iter().all(|one| paths.contains(&one.path))
+        {
+            paths.retain(|path| !is_input(path));
+            paths.splice(0..0, own.iter().map(|it| it.path.clone()));
+            if self.source.is_some() {
+                *wal_dirs = own.into_iter().filter_map(|it| it.wal_dir).collect();
+            }
+        }
+        task
+    }
+}

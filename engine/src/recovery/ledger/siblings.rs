@@ -1,0 +1,101 @@
+//! The lines of the other files in a folder of backups.
+
+use super::{
+    abandoned::last_written,
+    account::Ledger,
+    line::{LedgerLine, LedgerStatus, Origin, Part},
+    parts::Error,
+    strays::Strays,
+};
+use crate::input::{
+    archive::Holds,
+    inventory::EntryKind,
+    member::{FallCause, Sibling, SiblingRole, Stated},
+};
+
+impl Strays<'_> {
+    pub fn sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
+        let Sibling { entry, role } = sibling;
+        let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
+        match role {
+            SiblingRole::Skipped(why) => {
+                ledger.add(&entry.path, Part::File, LedgerLine::skipped(*why))
+            }
+            SiblingRole::Foreign(what) => {
+                ledger.add(&entry.path, Part::File, LedgerLine::noted(*what))
+            }
+            SiblingRole::Unusable(stated) if self.has_passed(stated) => {
+                let why =
+                    "it cannot be used, but the state has gone past the revision that it states";
+                ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
+            }
+            // A blank file still shows that the cluster ran on. Only a log can have the writes of that time.
+            SiblingRole::Unusable(Stated { revision, .. })
+                if !entry.may_hold_data()
+                    && (revision.is_some() || self.proof.own_log().next().is_none()) =>
+            {
+                ledger.saw(revision.unwrap_or_default());
+                let why = "it should be a later backup, but nothing in it can be read";
+                ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
+            }
+            SiblingRole::Fall { cause, .. } => {
+                Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
+            }
+            _ => self.entry(ledger, entry)?,
+        }
+        let is_unread =
+            ledger.lines.iter().skip(from).filter(|it| it.is_open()).map(|it| it.is_unread).min()
+                == Some(true);
+        if is_unread && self.is_behind_logs(sibling) {
+            let why = "it cannot be read as a backup, but the logs have every write up to the members' last";
+            ledger.note(from, (&entry.path, Part::File), why);
+            ledger.is_unbounded = was_unbounded;
+        }
+        for line in ledger.lines.iter_mut().skip(from) {
+            line.origin = Origin::Sibling;
+            let SiblingRole::Fall { from, to, cause } = *role else { continue };
+            // Only a member that has gone on shows that the cluster did not step back to this backup.
+            if line.is_open() || (cause == FallCause::StepBack && self.proof.state.revision <= from)
+            {
+                (line.status, line.is_disputed) = (LedgerStatus::Unknown, false);
+                line.reason = format!(
+                    "the revision in this folder falls from {from} to {to}, as after an empty start or on a machine that was set back, and nothing shows which history you want"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a backup lies between the one that was taken in its place and the state.
+    fn has_passed(&self, stated: &Stated) -> bool {
+        let (state, taken) = (self.proof.state, self.owner.known_revisions().map(|it| it.0));
+        stated.revision.is_some_and(|revision| {
+            let is_behind = stated.index.map_or(revision < state.revision, |it| it <= state.index);
+            taken <= Some(revision) && revision <= state.revision && is_behind
+        })
+    }
+
+    /// Whether a file cannot hold later writes: the logs are complete, and it does not suggest that they are old copies.
+    fn is_behind_logs(&self, Sibling { entry, role }: &Sibling) -> bool {
+        let logs = Stated {
+            time: self
+                .given
+                .iter()
+                .flat_map(|it| it.opened)
+                .filter(|it| it.files().is_some())
+                .filter_map(last_written)
+                .max(),
+            ..Stated::default()
+        };
+        let is_later = match role {
+            SiblingRole::Unusable(stated) => {
+                stated.revision.is_some()
+                    || (entry.kind == EntryKind::File(Holds::Backup)
+                        && stated.is_surely_after(&logs))
+            }
+            SiblingRole::Later => entry.bytes.is_none() && entry.lost_target().is_none(),
+            _ => true,
+        };
+        self.proof.has_complete_logs() && !is_later && !entry.is_closed_backup()
+    }
+}
