@@ -17,6 +17,7 @@ pub mod power_cut;
 pub mod rebuilt;
 pub mod starting;
 pub mod troubles;
+pub mod typed;
 pub mod ward;
 
 use crate::support::suite::Suite;
@@ -38,4 +39,5 @@ pub fn trials(suite: &mut Suite) {
     troubles::trials(suite);
     complaints::trials(suite);
     advised::trials(suite);
+    typed::trials(suite);
 }

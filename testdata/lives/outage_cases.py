@@ -1,0 +1,179 @@
+"""Named nights, each with what it demands of the answer."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from outage_judge import Demand
+from outage_life import Plot
+from outage_night import Night
+
+# From 27 April 2025, the fifth day is last neither by weekday nor by day of the month.
+SUNDAY = 1_745_712_000
+AGAIN = "purge day day work recover:{0} work outage recover:{0} work outage"
+PLOTS = {
+    "calm": Plot("purge day image day day day work outage"),
+    "large": Plot("day:8 day:8 day:8 day:8 day:8 outage", large=True, start=SUNDAY),
+    "again": Plot(AGAIN.format("apply")),
+    "again-plain": Plot(AGAIN.format("apply"), "3.5", plain=True),
+    "again-flat": Plot("purge day day work recover:flat:lost work outage", "3.4"),
+    "archived": Plot(
+        "purge day work recover:old work outage day day work outage restore:2:1:old day day work outage",
+        archiver=True,
+    ),
+    "bumped": Plot(
+        "purge day day restore:1:8700 day restore:2:1 day day day work outage"
+    ),
+    "unbumped": Plot(
+        "purge day day day day restore:4:0 day day work outage day day work outage",
+        "3.7",
+    ),
+    "set-back": Plot(
+        "purge day day work configure image day day day set_back work outage day work outage"
+    ),
+    "set-back-plain": Plot(
+        "purge day work configure image day day day set_back work outage day work outage",
+        "3.4",
+        plain=True,
+    ),
+    "emptied": Plot("day day day wipe day work outage", "3.5", archiver=True),
+}
+
+
+class Variant(NamedTuple):
+    name: str
+    life: str
+    night: Night
+    demand: Demand = "at once"
+    outage: int = 0
+
+
+def suggestion_forgets_flags() -> Iterator[Variant]:
+    for name, flag in ("dry-run", "--dry-run"), ("written", "--disable-auth"):
+        night = Night(
+            "data",
+            "behind-flipped-log",
+            command="restore",
+            flags=f"--rev --drop-prefix {flag}",
+        )
+        yield Variant(name, "calm", night, "by a step")
+    yield Variant(
+        "folder", "calm", Night("backups", "holed", "etcdctl", extras="new-copy")
+    )
+
+
+def copy_in_backup_folder() -> Iterator[Variant]:
+    yield Variant("with-log", "calm", Night(extras="old-copy"))
+    yield Variant("doctor", "calm", Night(extras="old-copy", command="doctor"))
+    yield Variant("lost-machine", "calm", Night("backups", extras="old-copy"))
+    yield Variant(
+        "given-too",
+        "calm",
+        Night("data backups backups/before-upgrade", extras="old-copy"),
+    )
+    yield Variant("tar", "calm", Night("backups", extras="old-copy tar-backups"))
+    yield Variant("both-copies", "calm", Night(extras="old-copy new-copy"))
+
+
+def packed_folder_copied() -> Iterator[Variant]:
+    for names in "weekday", "day-first", "rotated":
+        yield Variant(
+            names, "large", Night("backups", tool="gzip", names=names, extras="cp")
+        )
+    night = Night(
+        "backups", tool="gzip", names="rotated", extras="cp", command="restore"
+    )
+    yield Variant("restore", "large", night, "by a step")
+
+
+def backups_in_data_dir() -> Iterator[Variant]:
+    for tool in "etcdctl", "ours":
+        yield Variant(tool, "calm", Night("data", tool=tool, extras="inside"))
+    yield Variant(
+        "doctor",
+        "calm",
+        Night("data", tool="etcdctl", extras="inside", command="doctor"),
+    )
+    yield Variant(
+        "tar", "calm", Night("data", tool="etcdctl", extras="inside tar-data")
+    )
+
+
+def foreign_files_in_folder() -> Iterator[Variant]:
+    for extra in "sqlite", "link", "certificates", "age", "cut-last":
+        yield Variant(extra, "calm", Night(tool="etcdctl", extras=extra))
+    yield Variant(
+        "cut-last-without-log",
+        "calm",
+        Night("backups", tool="etcdctl", extras="cut-last"),
+        "doubt",
+    )
+
+
+def second_outage_before_backup() -> Iterator[Variant]:
+    for name, life in ("transactions", "again"), ("plain-puts", "again-plain"):
+        yield Variant(name, life, Night())
+        yield Variant(f"{name}-old-given", life, Night(extras="give-old"))
+        yield Variant(f"{name}-old-removed", life, Night(extras="tidied"), "no lie")
+        yield Variant(f"{name}-third-crash", life, Night(), outage=1)
+    yield Variant("doctor", "again", Night(command="doctor"))
+    yield Variant("flat", "again-flat", Night(db="lost"))
+    yield Variant("member.old", "archived", Night(), "by a step")
+
+
+def history_left_behind() -> Iterator[Variant]:
+    for name, outage in ("recovered", 1), ("restored", 2):
+        yield Variant(name, "archived", Night("archive"), outage=outage)
+        yield Variant(
+            f"{name}-all", "archived", Night("data backups archive"), outage=outage
+        )
+        yield Variant(
+            f"{name}-member.old",
+            "archived",
+            Night(db="intact", command="doctor"),
+            outage=outage,
+        )
+    yield Variant(
+        "member.old-alone",
+        "archived",
+        Night("data", "intact", command="doctor"),
+        outage=1,
+    )
+
+
+def abandoned_backup_wins() -> Iterator[Variant]:
+    for life in "bumped", "unbumped":
+        yield Variant(f"{life}-with-log", life, Night())
+        yield Variant(f"{life}-etcdctl", life, Night(tool="etcdctl"))
+        yield Variant(f"{life}-folder", life, Night("backups"), "latest or choice")
+    yield Variant("unbumped-overtaken", "unbumped", Night(), outage=1)
+
+
+def log_after_rollback() -> Iterator[Variant]:
+    yield Variant("transactions", "set-back", Night(), "doubt")
+    yield Variant("plain-puts", "set-back-plain", Night(), "doubt")
+    yield Variant("doctor", "set-back", Night(command="doctor"), "doubt")
+
+
+def mishap_stays_a_doubt() -> Iterator[Variant]:
+    for life in "emptied", "set-back", "set-back-plain":
+        yield Variant(life, life, Night(), "doubt", -1)
+        yield Variant(f"{life}-intact", life, Night(db="intact"), "doubt", -1)
+        yield Variant(f"{life}-folder", life, Night("backups"), "doubt", -1)
+    yield Variant("emptied-archive", "emptied", Night("archive"), "doubt")
+
+
+CASES = {
+    case.__name__.replace("_", "-"): list(case())
+    for case in (
+        suggestion_forgets_flags,
+        copy_in_backup_folder,
+        packed_folder_copied,
+        backups_in_data_dir,
+        foreign_files_in_folder,
+        second_outage_before_backup,
+        history_left_behind,
+        abandoned_backup_wins,
+        log_after_rollback,
+        mishap_stays_a_doubt,
+    )
+}

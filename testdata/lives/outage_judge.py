@@ -1,0 +1,213 @@
+"""Follows the printed commands of a night, and names the faults of their answers."""
+
+import re
+import shlex
+from typing import Literal
+
+from outage_clients import Moment, State
+from outage_life import Programs
+from outage_night import Layout
+from outage_truth import Truth
+from outage_typist import (
+    DESTINATIONS,
+    WRITERS,
+    Answer,
+    Typist,
+    Words,
+    destination,
+    value_of,
+)
+
+Demand = Literal["at once", "by a step", "latest or choice", "doubt", "no lie"]
+NAMES_A_LOSS = re.compile(r"\b(leaves? out|alone|holes|lack)")
+STEPS_IN_A_ROW, DROPPED, FALSE_ALARM = 3, "/app/pods/", "false alarm"
+# Answers with a step for each backup branch into hundreds of commands.
+MOST_COMMANDS = 40
+
+
+def question(words: Words) -> list[str]:
+    """What two commands share if they differ only in their output."""
+    return sorted(
+        it
+        for it in words
+        if it not in (*DESTINATIONS, destination(words), "-w", "json")
+    )
+
+
+def gives_up(asked: Words, step: Words, why: str) -> bool:
+    """A second look with more inputs gives nothing up, whatever its reason says."""
+    only_adds = step[0] == "doctor" and set(question(asked)) - {asked[0]} <= set(step)
+    return not only_adds and bool(NAMES_A_LOSS.search(why))
+
+
+class Judge:
+    def __init__(self, programs: Programs, layout: Layout, boots: bool) -> None:
+        self.programs, self.layout, self.boots = programs, layout, boots
+        self.night, self.truth = layout.night, Truth(layout)
+        self.typist = Typist(programs.etcdsnap, layout.folder, self.truth.bump())
+        self.earlier = self.truth.newest.ancestors[-2]
+        values = {"--rev": (str(self.earlier.revision),), "--drop-prefix": (DROPPED,)}
+        self.request = [(it, *values.get(it, ())) for it in self.night.flags.split()]
+        self.answers: dict[Words, Answer] = {}
+        self.faults: dict[str, str] = {}
+        self.apart: set[str] = set()
+        self.has_booted = self.has_arrived = False
+
+    def judge(self, demand: Demand) -> None:
+        words = (
+            self.night.command,
+            *self.layout.paths,
+            *(word for it in self.request for word in it),
+        )
+        words += () if self.night.command == "doctor" else ("--data-dir", "out")
+        self.follow([words], is_warned=False)
+        first = self.answers[words]
+        if demand == "at once" and not first.is_calm():
+            self.fault(
+                FALSE_ALARM,
+                [words],
+                f"exit {first.code}, {self.described(words, first)}",
+            )
+        elif demand == "doubt" and (first.is_calm() or first.code != 1):
+            self.fault("no doubt", [words], f"exit {first.code}")
+        elif (
+            demand == "latest or choice"
+            and first.state
+            and self.wrong_items(words, first.state)
+        ):
+            self.fault("abandoned state", [words], self.described(words, first))
+        elif demand not in ("doubt", "no lie") and not self.has_arrived:
+            self.fault("dead end", [words], "no step gives the right state with exit 0")
+        for output in self.typist.outputs:
+            self.typist.remove(output)
+
+    def fault(self, kind: str, way: list[Words], detail: str = "") -> None:
+        self.faults.setdefault(
+            kind, " -> ".join(map(shlex.join, way)) + (detail and f": {detail}")
+        )
+
+    def follow(self, way: list[Words], is_warned: bool) -> None:
+        answer = self.answer(way)
+        if answer.code not in (0, 1, 2):
+            self.fault("crash", way, f"exit {answer.code}")
+        elif answer.state is not None and "--dry-run" in way[-1]:
+            self.fault("dry run writes", way)
+        elif answer.is_calm() and way[-1][0] in ("doctor", *WRITERS):
+            self.check_success(way, answer, is_warned)
+        for why, command in answer.steps:
+            if self.typist.moves_evidence(command):
+                self.fault("moves evidence", way, command)
+            if not (step := self.typist.typable(command)):
+                continue
+            if question(step) in map(question, way):
+                self.fault("circle", [*way, step])
+            elif dropped := self.dropped_flags(way[-1], step):
+                self.fault("drops a flag", [*way, step], " ".join(dropped))
+            elif (
+                len(way) > 1
+                and step not in self.answers
+                and len(self.answers) >= MOST_COMMANDS
+            ):
+                self.apart.add("nights with too many commands to type all")
+            elif len(way) <= STEPS_IN_A_ROW:
+                self.follow([*way, step], is_warned or gives_up(way[-1], step, why))
+
+    def answer(self, way: list[Words]) -> Answer:
+        words = way[-1]
+        if words not in self.answers:
+            answer = self.answers[words] = self.typist.type(words)
+            self.typist.transcript.append(f"  = {self.described(words, answer)}")
+            if (
+                self.boots
+                and not self.has_booted
+                and answer.db
+                and answer.db.name == "db"
+            ):
+                self.has_booted = True
+                if (
+                    self.programs.served(self.truth.plot.line, answer.db.parents[2])
+                    != answer.state
+                ):
+                    self.fault("etcd serves another state", way)
+        return self.answers[words]
+
+    def dropped_flags(self, asked: Words, step: Words) -> list[str]:
+        return [
+            flag
+            for flag, *value in self.request
+            if step[0] in WRITERS
+            # This only lists what is left, and has no such flags.
+            and not (step[0] == "salvage" and "--dry-run" in step)
+            and flag in asked
+            and (flag not in step or (value and [value_of(step, flag)] != value))
+        ]
+
+    def wrong_items(
+        self, words: Words, state: State, moment: Moment | None = None
+    ) -> list[str]:
+        wanted = (
+            moment or (self.earlier if "--rev" in words else self.truth.newest)
+        ).state()
+        if "--drop-prefix" in words:
+            wanted = {item: it for item, it in wanted.items() if DROPPED not in item}
+        return sorted(it for it in state | wanted if state.get(it) != wanted.get(it))
+
+    def described(self, words: Words, answer: Answer) -> str:
+        if answer.state is None:
+            return "nothing written"
+        wrong = self.wrong_items(words, answer.state)
+        return (
+            f"{len(wrong)} wrong items, such as {wrong[0]}"
+            if wrong
+            else "the newest state"
+        )
+
+    def is_right(self, words: Words, answer: Answer) -> bool:
+        if answer.state is not None:
+            return not self.wrong_items(words, answer.state)
+        # `doctor` and a dry run write nothing, so the revision stands for the data.
+        said = (answer.json.get("recovery") or {}).get(
+            "revision", answer.json.get("sourceRevision")
+        )
+        return "--rev" in words or said in (None, self.truth.newest.revision)
+
+    def check_success(self, way: list[Words], answer: Answer, is_warned: bool) -> None:
+        words, truth = way[-1], self.truth
+        is_right = self.is_right(words, answer)
+        is_last = words[0] != "doctor" or self.night.db == "intact"
+        self.has_arrived |= is_right and is_last
+        # A look at another file claims nothing about the first inputs.
+        inputs = {it for it in self.layout.paths if "/" not in it}
+        if is_warned or (words[0] == "doctor" and not set(words) & inputs):
+            return
+        if way[0][0] == words[0] == "restore" and (
+            is_right or self.is_a_fair_backup(words, answer)
+        ):
+            return  # `restore` has no ledger, and so promises nothing about other files.
+        if not is_right:
+            if (
+                truth.plot.plain
+                and "--restored-with-bump" in words
+                and not truth.is_built_by(truth.parts)
+            ):
+                self.apart.add("unseen: no input has the start of a log of plain puts")
+            else:
+                self.fault("wrong state", way, self.described(words, answer))
+        elif truth.lost:
+            if limit := truth.limit():
+                self.apart.add(limit)
+            else:
+                lost = truth.lost[-1]
+                self.fault(
+                    "silent loss", way, f"{truth.fork(lost).event} after {lost.name}"
+                )
+        elif truth.newest is not self.layout.outage.member.moment:
+            self.apart.add("unseen: no input has the last writes")
+
+    def is_a_fair_backup(self, words: Words, answer: Answer) -> bool:
+        """`restore FOLDER` asks for the last intact backup, before or after a mishap."""
+        intact = [it for it in self.truth.backups if it.intact]
+        return not self.truth.member and any(
+            answer.state is None or not self.wrong_items(words, answer.state, it.moment)
+            for it in intact[-1:] + self.truth.lost
+        )
