@@ -56,6 +56,7 @@ mod places;
 mod recover;
 mod redacting;
 mod released;
+mod report_checks;
 mod reporting;
 mod restored_logs;
 mod salvage;

@@ -11,6 +11,14 @@ use crate::{
     html::{Piece, attributes, is_alone, parse, report, report_all, shown},
 };
 
+/// Removes most of the zeros that a server has reserved, because a report hashes them.
+fn shorten_log(data: &Path) {
+    for entry in fs::read_dir(data.join("member/wal")).unwrap() {
+        let file = fs::File::options().write(true).open(entry.unwrap().path()).unwrap();
+        file.set_len(8 << 20).unwrap();
+    }
+}
+
 #[test]
 fn the_report_of_a_sound_member_has_its_hashes() {
     let dir = unpack("crashed-36");
@@ -48,6 +56,7 @@ fn the_report_of_a_sound_member_has_its_hashes() {
 fn only_a_damaged_member_gets_steps_that_move_data() {
     let dir = unpack("clean-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
+    shorten_log(&data);
     let moves =
         |told: &str| ["etcdsnap recover", "mv ", "rejoin"].iter().any(|it| told.contains(it));
     let check = |code, wanted| {
@@ -226,7 +235,7 @@ fn the_report_has_the_verdict_first_then_space_then_the_map() {
     let places: Vec<Option<usize>> = [
         "Healthy",
         "What to do next",
-        "Not known to be committed",
+        "Unconfirmed writes",
         "Alarms",
         "Auth on : 2 users, 3 roles",
         "Revision",
@@ -307,6 +316,7 @@ fn a_report_shows_all_members_even_if_one_is_unreadable() {
     let dir = unpack("cluster3-36");
     let (out, missing) = (dir.path().join("report.html"), dir.path().join("missing"));
     let members = ["n0", "n1", "n3"].map(|name| dir.path().join(name));
+    members.iter().for_each(|member| shorten_log(member));
     let mut inputs: Vec<&Path> = members.iter().map(|path| path.as_path()).collect();
     let (code, html) = report_all(&inputs, &out, &[]);
     assert_eq!(code, Some(0));

@@ -118,21 +118,12 @@ pub fn verify(
             remarks(input, &mut verification);
             return Ok(Verified::of(path, verification));
         }
-        let passes = if input.report().is_some() { Passes::Several } else { Passes::One };
-        let (mut verification, is_usable) = of_input(input, passes, progress)?;
-        let none = || {
-            ("not compared: there is no log that can be applied to the db".to_owned(), Vec::new())
-        };
-        // Damaged records cannot be compared.
-        let compared = is_usable.then(|| against(input, &options.reading, progress));
-        if let Some((detail, findings)) =
-            compared.transpose()?.flatten().or_else(|| options.against_log.then(none))
-        {
-            verification.add("against-wal", detail, findings);
+        let mut verification = of_state(path, input, None, options, progress)?;
+        let unread = of_strays(input, &options.reading, &mut verification, progress)?;
+        // Only damage is then a certain answer.
+        if let Some(error) = unread.filter(|_| verification.is_sound()) {
+            return Err(error.into());
         }
-        let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
-        of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
-        of_strays(input, &options.reading, &mut verification, progress)?;
         remarks(input, &mut verification);
         Ok(Verified::of(path, verification))
     })?;
@@ -142,16 +133,56 @@ pub fn verify(
     Ok(verified)
 }
 
-/// Adds the warnings about other files in a data dir. If one of them cannot be read, only damage is a certain answer.
+/// Makes the checks of [`verify`] that remain after those of the db, which are `known`.
+pub(in crate::jobs) fn remaining_checks(
+    input: &Input,
+    known: Verification,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Verification, Error> {
+    let options = Options { reading: reading.clone(), against_log: false };
+    let mut verification = of_state(&input.located().path, input, Some(known), &options, progress)?;
+    if of_strays(input, reading, &mut verification, progress)?.is_some() {
+        let detail = "not checked: a file in the data dir cannot be read";
+        verification.add("strays", detail.to_owned(), Vec::new());
+    }
+    remarks(input, &mut verification);
+    Ok(verification)
+}
+
+/// Checks the packing, the db unless its result is `known`, the WAL and the node files.
+fn of_state(
+    path: &Path,
+    input: &Input,
+    known: Option<Verification>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Verification, Error> {
+    let (mut verification, is_usable) = of_input(input, known, progress)?;
+    let none =
+        || ("not compared: there is no log that can be applied to the db".to_owned(), Vec::new());
+    // Damaged records cannot be compared.
+    let compared = is_usable.then(|| against(input, &options.reading, progress));
+    if let Some((detail, findings)) =
+        compared.transpose()?.flatten().or_else(|| options.against_log.then(none))
+    {
+        verification.add("against-wal", detail, findings);
+    }
+    let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
+    of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
+    Ok(verification)
+}
+
+/// Adds the warnings about other files in a data dir. If one of them cannot be read, returns why, and adds no check.
 fn of_strays(
     input: &Input,
     reading: &member::Options,
     verification: &mut Verification,
     progress: &dyn Progress,
-) -> Result<(), Error> {
+) -> Result<Option<IoError>, Error> {
     let strays = stray_warnings(input, reading.access, progress)?;
     if strays.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let entries = input.inventory(progress).map_err(member::Error::from)?;
     let unread = entries.iter().filter(|it| it.may_hold_data()).find_map(|it| match &it.kind {
@@ -166,13 +197,12 @@ fn of_strays(
             "other files in the data dir may hold more".to_owned(),
             strays,
         ),
-        Some(error) if verification.is_sound() => return Err(error.into()),
         Some(_) => {
             verification.findings.extend(strays);
             finding::sort(&mut verification.findings);
         }
     }
-    Ok(())
+    Ok(unread)
 }
 
 /// Checks the node files of the backup at `path`, also against its `store`. Without them, names the keys that it lacks.
@@ -247,18 +277,19 @@ fn remarks(input: &Input, verification: &mut Verification) {
 /// Verifies `input`, and returns whether a server can use its db.
 fn of_input(
     input: &Input,
-    passes: Passes,
+    known: Option<Verification>,
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
     let Some(unpacked) = input.unpacked().filter(|unpacked| unpacked.kind.is_some()) else {
-        return of_content(input, passes, progress);
+        let passes = if input.report().is_some() { Passes::Several } else { Passes::One };
+        return of_content(input, known, passes, progress);
     };
     let Checked { mut findings, has_loss } = unpacked.checked.clone();
     // Every finding about a database with lost pages would only be a consequence.
     let (mut verification, is_usable) = if has_loss {
         (Verification::default(), false)
     } else {
-        of_content(input, Passes::Several, progress)?
+        of_content(input, known, Passes::Several, progress)?
     };
     if findings.is_empty() && verification.is_usable() {
         findings = manifest_facts::compare(input, verification.hashed.as_ref(), progress)?;
@@ -276,18 +307,25 @@ fn of_input(
 
 fn of_content(
     input: &Input,
+    known: Option<Verification>,
     passes: Passes,
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
-    input.file_db()?;
-    let verification = snapshot::verify_in(
-        passes,
-        &input.image(),
-        Limits::default(),
-        scratch_for(input).as_ref(),
-        progress,
-    );
-    let mut verification = verification.map_err(|error| input.explain(error))?;
+    let mut verification = match known {
+        Some(known) => known,
+        None => {
+            input.file_db()?;
+            let scratch = scratch_for(input);
+            snapshot::verify_in(
+                passes,
+                &input.image(),
+                Limits::default(),
+                scratch.as_ref(),
+                progress,
+            )
+            .map_err(|error| input.explain(error))?
+        }
+    };
     let is_usable = verification.is_usable();
     if let Some((detail, findings)) = log_check(input) {
         verification.add("wal", detail, findings);

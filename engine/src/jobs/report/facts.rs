@@ -14,8 +14,8 @@ use crate::{
     forensics::salvage,
     formats::bolt::{self, PageId, map::PageMap},
     formats::pb::etcdserverpb::AlarmMember,
-    input::clock::Clock,
-    jobs::{Input, Words, backup::verify::log_check},
+    input::{clock::Clock, member},
+    jobs::{Input, Words, backup::verify::remaining_checks},
     keyspace::mvcc::{
         KeySpace,
         stats::{Grouping, Options, Readable, Usage, readable, usage},
@@ -144,7 +144,7 @@ impl Keys {
 /// Collects the facts about `input`. `verified` is the verification of its state, `clock` has the times of its
 /// revisions, and `judged` is its diagnosis.
 pub(super) fn gather<'a>(
-    input: &'a Input,
+    (input, reading): (&'a Input, &member::Options),
     (verified, clock): (Option<Verification>, Clock),
     judged: &Diagnosis,
     #[cfg_attr(not(feature = "kube"), expect(unused_variables, reason = "only objects need keys"))]
@@ -157,15 +157,15 @@ pub(super) fn gather<'a>(
         Ok(db) => (Some(Store::new(db)), None),
         Err(error) => (None, Some(error)),
     };
-    let mut verification = match refused {
+    let of_db = match refused {
         None => verified.unwrap_or_default(),
         // The page reports such damage; it is no reason to fail.
         Some(error) => unreadable(words.sentence(&error)),
     };
-    let sound = verification.is_sound();
-    if let Some((detail, findings)) = log_check(input) {
-        verification.add("wal", detail, findings);
-    }
+    let sound = of_db.is_sound();
+    // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
+    let damaged = of_db.checks.iter().any(|check| !check.sound && check.name != "trailer");
+    let verification = remaining_checks(input, of_db, reading, progress)?;
     let db = store.as_ref().map(|store| database(store, sound, progress)).transpose()?;
     // The diagnosis of a member includes the findings of its checks.
     let is_member = input.files().is_some();
@@ -185,9 +185,6 @@ pub(super) fn gather<'a>(
         (finding, page)
     });
     let findings = placed.collect();
-    // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
-    let helps = |name: &str| name != "wal" && name != "trailer";
-    let damaged = verification.checks.iter().any(|check| !check.sound && helps(check.name));
     let saved = if damaged && judged.verdict != Verdict::Empty {
         Some(saved::try_out(input, progress)?)
     } else {

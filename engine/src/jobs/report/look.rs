@@ -34,7 +34,7 @@ pub fn report<T>(
     let keys = Keys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
-    let look = |(number, one)| look(number, one, &keys, progress, words, &show);
+    let look = |(number, one)| look(number, one, reading, &keys, progress, words, &show);
     let (answer, looked) = until_still(|is_last| {
         let attempt = examiner.examine().map(|mut examined| {
             let answer = examiner.answer(&examined);
@@ -72,6 +72,7 @@ struct Looked<T> {
 fn look<T>(
     number: usize,
     examined: Examined,
+    reading: &Options,
     keys: &Keys,
     progress: &dyn Progress,
     words: &dyn Words,
@@ -85,7 +86,7 @@ fn look<T>(
     };
     let input = Input::from(opened);
     let known = (examined.verification, examined.clock);
-    let facts = gather(&input, known, &judged, keys, progress, words);
+    let facts = gather((&input, reading), known, &judged, keys, progress, words);
     let read = facts.map(|facts| Summary::new(&input, &facts, show(number, &input, &facts)));
     let read = read.map(Ok).map_err(|error| named(&input, error));
     Looked { input: Some(input), read }

@@ -38,6 +38,14 @@ pub struct Check {
     pub detail: String,
 }
 
+#[cfg(feature = "html")]
+impl Check {
+    /// Whether nothing was checked. Callers may construct this type, so it cannot get a field for that.
+    pub(crate) fn is_skipped(&self) -> bool {
+        ["not checked", "not read", "no digest"].iter().any(|start| self.detail.starts_with(start))
+    }
+}
+
 /// The result of all checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

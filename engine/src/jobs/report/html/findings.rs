@@ -1,4 +1,4 @@
-//! Renders the sections on findings, checks, and the files that were read.
+//! Renders the sections on findings, and on the files that were read.
 
 use std::time::SystemTime;
 
@@ -57,27 +57,6 @@ pub fn findings(
             }
             @if facts.findings.len() > LISTED {
                 p.lead { "and " (grouped(facts.findings.len().saturating_sub(LISTED) as u64)) " more: " code { "etcdsnap verify" } " lists all of them." }
-            }
-        }
-    }
-}
-
-/// Renders the section on checks.
-pub fn checks(scope: &Scope, facts: &Facts<'_>) -> Markup {
-    html! {
-        section id=(scope.id("checks")) {
-            h2 { "Checks" }
-            p.lead { "The checks that " code { "etcdsnap verify" } " makes." }
-            table.wide {
-                tbody {
-                    @for check in &facts.verification.checks {
-                        tr {
-                            td { b { (check.name) } }
-                            td { @if check.sound { span.ok { "passed" } } @else { span.no { "failed" } } }
-                            td.msg { (strange(check.detail.as_bytes())) }
-                        }
-                    }
-                }
             }
         }
     }

@@ -59,7 +59,7 @@ pub fn decides(input: &Input, db: &DbFacts<'_>) -> Markup {
         section.decides {
             h2 { "Before you start" }
             dl.facts {
-                dt { "Not known to be committed" } dd { (uncommitted(input)) }
+                dt { "Unconfirmed writes" } dd { (uncommitted(input)) }
                 dt { "Alarms" } dd { (alarms(db)) }
                 dt { "Auth" } dd { (auth(db)) }
             }
@@ -71,18 +71,18 @@ fn uncommitted(input: &Input) -> Markup {
     let Some(report) = input.report() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
-            None => html! { "nothing: a file alone holds no WAL entries" },
+            None => html! { "none: only a WAL can have them" },
         };
     };
     let (entries, left_out) = (report.entries_uncommitted(), report.left_out());
     let to = report.applied_to();
     html! {
         @if entries > 0 {
-            b { (several(entries, "entry", "entries")) } ", up to " (grouped(to))
-            ", no file of this member proves to be committed. This page shows the state with "
+            "No file of this member proves that the cluster committed " b { (several(entries, "entry", "entries")) } ", up to " (grouped(to))
+            ". This page shows the state with "
             @if entries == 1 { "it: a client may have been told of it, and a leader that runs may overrule it." }
             @else { "them: a client may have been told of them, and a leader that runs may overrule them." }
-        } @else { "no entries" }
+        } @else { "none." }
         @if left_out > 0 {
             " " (several(left_out, "entry", "entries")) " behind " (grouped(to)) @if left_out == 1 { " is" } @else { " are" } " not part of what this page shows."
         }
@@ -172,11 +172,11 @@ pub fn figures(db: &DbFacts<'_>) -> Markup {
                 @let prediction = &usage.prediction;
                 @let after = prediction.compaction.map_or(prediction.rewritten, |_| prediction.compacted);
                 @if after.defragmented < total {
-                    (figure("Could be", size(after.defragmented), if prediction.compaction.is_some() { "compacted and defragmented" } else { "defragmented" }.to_owned()))
+                    (figure("Size after clean-up", size(after.defragmented), if prediction.compaction.is_some() { "compacted and defragmented" } else { "defragmented" }.to_owned()))
                 }
             }
             @if let Some(leases) = db.leases {
-                (figure("Leases", grouped(leases as u64), match db.members.len() { 0 => "no members".to_owned(), members => several(members as u64, "member", "members") }))
+                (figure("Leases", grouped(leases as u64), "for keys that expire".to_owned()))
             }
         }
     }

@@ -34,6 +34,7 @@
 //!
 //! Start reading at [`page`]. `section` renders the part of one input, `several` the page of several inputs.
 
+mod checks;
 mod findings;
 mod head;
 mod history;

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 #[cfg(feature = "kube")]
 use super::kube;
 use super::{
-    findings, head, history, keys, map::Picture, marks, member, pages, saved, scope::Scope, space,
-    text::path, verdict::Judgement,
+    checks, findings, head, history, keys, map::Picture, marks, member, pages, saved, scope::Scope,
+    space, text::path, verdict::Judgement,
 };
 use crate::{
     base::finding::Severity,
@@ -110,7 +110,7 @@ fn parts(
     }
     parts.extend([
         ("findings", "Findings", found(!grave)),
-        ("checks", "Checks", findings::checks(scope, facts)),
+        ("checks", "Checks", checks::section(scope, input, facts)),
         ("evidence", "Evidence", findings::evidence(scope, input, facts, now)),
     ]);
     parts.retain(|(_, _, part)| !part.0.is_empty());

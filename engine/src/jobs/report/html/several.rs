@@ -38,7 +38,7 @@ pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
                 table.wide.overview {
                     thead { tr {
                         th { "Member" } th { "Verdict" } th { "Role" } th.num { "Revision" } th.num { "Last entry" }
-                        th.num { "Entries behind" } th.num { "Not known to be committed" }
+                        th.num { "Entries behind" } th.num { "Unconfirmed writes" }
                     } }
                     tbody {
                         @for (number, (member, part)) in (1..).zip(answer.members.iter().zip(parts)) { (row(number, member, part)) }
@@ -136,7 +136,7 @@ fn voters(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
             @if let Some(agreed) = quorum.agreed_index { dt { "All logs agree" } dd { "up to entry " (grouped(agreed)) } }
             @if let Some(held) = quorum.majority_index { dt { "A majority holds" } dd { "all up to entry " (grouped(held)) } }
             @if answer.entries_uncommitted > 0 {
-                dt { "Not known to be committed" }
+                dt { "Unconfirmed writes" }
                 dd { (several(answer.entries_uncommitted, "entry", "entries")) " of the one to recover from, by its own files" }
             }
             @if let Some(change) = quorum.pending_change {

@@ -1,0 +1,60 @@
+//! The checks in a report. Guards against a page on which everything has passed, because the rest is not listed.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use crate::{
+    facts::case,
+    parts::sh,
+    recover::{said, shown},
+};
+
+/// The result of each check in the report on `input`.
+fn results(dir: &Path, input: &str, code: i32) -> BTreeMap<String, &'static str> {
+    shown(dir, &format!("report {input} -o report.html"), code);
+    let html = fs::read_to_string(dir.join("report.html")).unwrap();
+    let section = html.split_once(r#"id="checks""#).unwrap().1.split_once("</section>").unwrap().0;
+    assert!(!section.contains("Other check"), "{section}");
+    let row = |row: &str| {
+        let name = row.split_once("<code>").unwrap().1.split_once('<').unwrap().0;
+        let result = ["passed", "failed", "skipped"]
+            .into_iter()
+            .find(|word| row.contains(&format!(">{word}<")));
+        (name.to_owned(), result.unwrap())
+    };
+    section.split("<tr>").skip(1).map(row).collect()
+}
+
+#[test]
+fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
+    let dir = case("report-omits-failed-check");
+    let dir = dir.path();
+    sh(dir, "truncate -s 1M data/member/wal/*");
+    for name in ["plain.db", "packed.db.zst"] {
+        shown(dir, &format!("save data {name} --no-wal"), 0);
+    }
+    sh(dir, "head -c -9 packed.db.zst > cut.db.zst; head -c -9 plain.db > cut.db");
+    for (input, code, failed, skipped) in [
+        ("data", 1, "against-wal", "trailer"),
+        ("plain.db", 0, "", "against-wal wal"),
+        ("packed.db.zst", 0, "", "against-wal wal"),
+        ("cut.db", 1, "trailer", "against-wal wal"),
+        ("cut.db.zst", 1, "archive", "against-wal wal"),
+    ] {
+        let results = results(dir, input, code);
+        let those = |wanted| {
+            let rows = results.iter().filter(|(_, result)| **result == wanted);
+            Vec::from_iter(rows.map(|(name, _)| name.as_str())).join(" ")
+        };
+        assert_eq!([those("failed"), those("skipped")], [failed, skipped], "{input}");
+        for check in said(dir, &format!("verify {input}"), code)["checks"].as_array().unwrap() {
+            let result = results[check["name"].as_str().unwrap()];
+            assert_eq!(result != "failed", check["sound"], "{input}: {check}");
+        }
+    }
+    sh(
+        dir,
+        "rm data/member/wal/*; dd if=/dev/zero of=data/member/snap/db bs=8192 count=1 conv=notrunc status=none",
+    );
+    let results = results(dir, "data", 1);
+    assert_eq!([results["pages"], results["keyspace"]], ["failed", "skipped"]);
+}

@@ -1,0 +1,80 @@
+//! Renders the section on checks. It also lists those that did not run, because a reader would take them for passed.
+
+use maud::{Markup, html};
+
+use super::{scope::Scope, text::strange};
+use crate::{
+    jobs::{Input, report::Facts},
+    keyspace::snapshot::Check,
+};
+
+/// The checks that every report lists.
+const USUAL: [&str; 7] =
+    ["trailer", "pages", "records", "keyspace", "members", "wal", "against-wal"];
+
+pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
+    let made = &facts.verification.checks;
+    let expected = USUAL.into_iter().chain(input.archived.as_ref().map(|_| "replay"));
+    let omitted = expected.filter(|name| made.iter().all(|check| check.name != *name));
+    html! {
+        section id=(scope.id("checks")) {
+            h2 { "Checks" }
+            p.lead { "The checks that " code { "etcdsnap verify" } " makes. A skipped check proves nothing." }
+            table.wide {
+                tbody {
+                    @for check in made { (row(check.name, &result(check), &check.detail)) }
+                    @for name in omitted { (row(name, &html! { "skipped" }, why_omitted(name, input))) }
+                }
+            }
+        }
+    }
+}
+
+fn row(name: &str, result: &Markup, detail: &str) -> Markup {
+    html! {
+        tr {
+            td { b { (label(name)) } " " code { (name) } }
+            td { (result) }
+            td.msg { (strange(detail.as_bytes())) }
+        }
+    }
+}
+
+fn result(check: &Check) -> Markup {
+    html! {
+        @if check.is_skipped() { "skipped" }
+        @else if check.sound { span.ok { "passed" } }
+        @else { span.no { "failed" } }
+    }
+}
+
+fn label(name: &str) -> &'static str {
+    match name {
+        "trailer" => "Digest of the snapshot",
+        "pages" => "Pages of the db",
+        "records" => "Leases, alarms and users",
+        "keyspace" => "Keys and their history",
+        "members" => "List of members",
+        "wal" => "Write-ahead log",
+        "against-wal" => "Values compared with the log",
+        "archive" => "Compression and encryption",
+        "node-files" => "Keys and settings of the node",
+        "strays" => "Other files in the data dir",
+        "transit" => "Changes in transit",
+        "deltas" => "Deltas after the snapshot",
+        "parts" => "Parts of the input",
+        "replay" => "Every point in time",
+        _ => "Other check",
+    }
+}
+
+fn why_omitted(name: &str, input: &Input) -> &'static str {
+    match name {
+        "replay" => {
+            "this report has one state of the continuous archive; verify checks all of its files"
+        }
+        "wal" | "against-wal" if input.wal().is_none() => "no WAL was read",
+        "against-wal" => "this needs an intact db, and a log that can be applied to it",
+        _ => "too little of the db can be read",
+    }
+}
