@@ -48,6 +48,7 @@ mod odd_dirs;
 mod outputs;
 mod packed;
 mod parts;
+mod passphrases;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
 mod periods;

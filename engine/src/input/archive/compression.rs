@@ -5,6 +5,22 @@ use std::io::{self, BufRead, Read};
 use super::stream::{is_database, is_delta};
 use crate::input::{container::zstd, datadir::is_tar};
 
+/// Reads the content of a stream that zstd, gzip, xz or bzip2 has compressed, as far as the features allow. Any other stream stays as it
+/// is. Nothing limits the length of the content.
+///
+/// # Errors
+/// If the first bytes cannot be read.
+pub fn decompressing<'i>(mut input: impl BufRead + 'i) -> io::Result<Box<dyn Read + 'i>> {
+    let mut head = Vec::new();
+    input.by_ref().take(8).read_to_end(&mut head)?;
+    let compression = Compression::marked(&head);
+    let whole = io::Cursor::new(head).chain(input);
+    match compression {
+        Some(compression) => compression.decoder(whole),
+        None => Ok(Box::new(whole)),
+    }
+}
+
 /// How a file is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Compression {

@@ -8,7 +8,7 @@ use std::{
 use age::{DecryptError, Decryptor, Identity, secrecy::ExposeSecret as _, stream::StreamReader};
 use age_core::format::{FileKey, Stanza};
 
-use super::{Error, stream::Cursor, unpacking::BadBlock};
+use super::{Error, stream::Cursor, unpacking::BadBlock, work_factor};
 use crate::{base::progress::Silent, input::container::ReadAt};
 
 /// age authenticates each block of this many bytes on its own.
@@ -36,6 +36,11 @@ impl Identity for Unlocking {
         let found = match self.found.get() {
             Some(found) => Ok(found),
             None => {
+                if let Some(factor) = stanzas.iter().find_map(work_factor::of)
+                    && let Err(error) = work_factor::require_memory(factor)
+                {
+                    return Some(Err(DecryptError::Io(error.into())));
+                }
                 let unwrapped = self.keys.iter().find_map(|key| key.unwrap_stanzas(stanzas))?;
                 unwrapped.map(|key| self.found.get_or_init(|| key))
             }

@@ -15,6 +15,7 @@ use super::{
     Error,
     decrypted::{Decrypted, header},
     unpacking::BadBlock,
+    work_factor,
 };
 use crate::{
     base::edited::{self, Wanted},
@@ -24,10 +25,6 @@ use crate::{
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
 const LONGEST_KEYS: u64 = 1 << 20;
-/// The cost of trying a passphrase, as a power of two. This is the value of the program `age`, and needs 256 MiB.
-const WORK_FACTOR: u8 = 18;
-/// The highest cost that the program `age` accepts. The library's own limit depends on how busy the machine is.
-const HIGHEST_WORK_FACTOR: u8 = 22;
 
 type Identity = Arc<dyn age::Identity + Send + Sync>;
 type Recipient = Arc<dyn age::Recipient + Send + Sync>;
@@ -104,7 +101,7 @@ impl Identities {
         let keys = match (&header, &self.passphrase) {
             (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
                 let mut key = scrypt::Identity::new(ask()?.into());
-                key.set_max_work_factor(HIGHEST_WORK_FACTOR);
+                key.set_max_work_factor(work_factor::HIGHEST);
                 (vec![Arc::new(key) as Identity], Error::WrongPassphrase)
             }
             _ if self.keys.is_empty() => return Err(Error::NoIdentity),
@@ -159,7 +156,7 @@ impl Recipients {
     /// Everyone who knows `passphrase`.
     pub fn passphrase(passphrase: String) -> Self {
         let mut recipient = scrypt::Recipient::new(passphrase.into());
-        recipient.set_work_factor(WORK_FACTOR);
+        recipient.set_work_factor(work_factor::USUAL);
         Self(vec![(String::new(), Arc::new(recipient))])
     }
 
@@ -175,6 +172,10 @@ impl Recipients {
         out: &mut (dyn Write + Send),
         write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
     ) -> io::Result<T> {
+        let has_passphrase = self.0.iter().any(|(public_key, _)| public_key.is_empty());
+        if has_passphrase {
+            work_factor::require_memory(work_factor::USUAL)?;
+        }
         let keys = self.0.iter().map(|(_, key)| &**key as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(keys);
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;

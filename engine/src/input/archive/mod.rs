@@ -32,7 +32,10 @@ mod tree;
 mod unapplied;
 mod unpacking;
 mod walk;
+#[cfg(feature = "age")]
+mod work_factor;
 
+pub use compression::decompressing;
 pub use error::Error;
 pub(crate) use folder::Folder;
 pub(crate) use holds::{HEAD, Holds};
