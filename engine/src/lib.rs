@@ -3,6 +3,7 @@
 //! # Open an input once, and ask it
 //!
 //! A [`Reader`] opens a path as a server would: a data dir with its log applied, a db file, or a backup. It never changes the files.
+//! [`Reader::open`] loads the whole db into memory; [`Reader::open_with`] can map it.
 //!
 //! ```no_run
 //! use etcdsnap_engine::Reader;
@@ -27,7 +28,7 @@
 //! An answer is plain data, which serialises to the JSON of the program. Beside it, [`Answered`](jobs::Answered) says how much of the
 //! state is known to be committed. Options begin as `Default::default()`; then you set their fields.
 //!
-//! Reading and listing do not check a snapshot's digest; `verify` does, and it lists all damage. `objects` takes the plural of a
+//! Reading and listing do not check a snapshot's digest; `verify` does, and it lists all damage. `objects` takes kubectl's names of a
 //! resource, and the field `encryption_config` of its options opens encrypted Secrets.
 //!
 //! # Save, restore and recover

@@ -43,7 +43,8 @@ macro_rules! questions {
 }
 
 impl<'p> Reader<'p> {
-    /// Opens `path` as a server would, and reads its files into memory.
+    /// Opens `path` as a server would, and **loads the whole db and its log into memory**. To map them instead, set
+    /// [`Options::access`] and call [`Reader::open_with`].
     ///
     /// # Errors
     /// If it has no files of etcd, or they cannot be read. Damage is left to the questions.
@@ -115,10 +116,10 @@ impl<'p> Reader<'p> {
 
     #[cfg(feature = "kube")]
     questions! {
-        /// The Kubernetes objects of a `resource`, by its plural in lower case, such as `pods`. Any other name has no objects.
+        /// The Kubernetes objects of a `resource`, by any name that kubectl takes: `pods`, `pod`, `Pod`, `po` or `deployments.apps`.
+        /// A resource that the cluster does not know has no objects.
         fn objects(resource: &str, options: &kube::Options) -> Vec<kube::Named> =
-            kube::objects(options, reading; |key| key.resource == resource,
-                |it| (it.key.namespace.into(), it.key.name.into(), it.object), |_| Vec::new()).sink;
+            kube::objects_of(options, reading; resource).sink;
         /// Which Kubernetes resources use the space.
         fn kube_top(options: &kube_top::Options) -> kube_top::Top = kube_top::top(options, objects.reading);
         /// The deleted Kubernetes objects that the files still have.

@@ -81,3 +81,23 @@ fn a_compressed_snapshot_is_unpacked_once_and_a_changed_file_is_opened_again() {
     fs::copy(db, &plain).unwrap();
     assert_ne!(hash(&reader), wanted);
 }
+
+#[test]
+fn objects_are_found_by_each_name_that_kubectl_takes() {
+    let dir = unpack("kube-36");
+    let backup = Reader::open(dir.path().join("snapshot.db")).unwrap();
+    let names = |resource| {
+        let found = backup.objects(resource, &Default::default()).unwrap().answer;
+        Vec::from_iter(found.into_iter().map(|(namespace, name, _)| (namespace, name)))
+    };
+    for (plural, others) in [
+        ("pods", ["pod", "Pod", "po"]),
+        ("deployments", ["deploy", "deployments.apps", "deployment.v1.apps"]),
+        ("widgets", ["widget", "Widget", "widgets.example.com"]),
+    ] {
+        let wanted = names(plural);
+        assert!(!wanted.is_empty(), "{plural}");
+        others.into_iter().for_each(|other| assert_eq!(names(other), wanted, "{other}"));
+    }
+    assert_eq!(names("gadgets"), []);
+}

@@ -9,14 +9,18 @@ mod served;
 
 use std::path::{Path, PathBuf};
 
-use super::kube_read::{Stored, each, stored};
+use super::{
+    kube_read::{Stored, each, each_chosen, stored},
+    kube_store::Store,
+    kube_wanted::names,
+};
 use crate::{
     base::progress::Progress,
     error::Error,
     input::member,
     jobs::{Answered, Long, Sink},
     keyspace::mvcc::View,
-    kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration},
+    kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration, view::Asked},
 };
 
 pub use caveats::Caveats;
@@ -103,6 +107,29 @@ pub fn objects<T: Send, S: Sink<T>>(
         Some(render(Found { key: stored.key, object }))
     };
     each(path, options, progress, |key| options.is_within(key) && wanted(key), render, begin)
+}
+
+/// Lists the objects that `kubectl get RESOURCE` would, and those of every group that has this plural.
+pub(in crate::jobs) fn objects_of(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    resource: &str,
+) -> Result<Answered<Long<Head, Vec<Named>>>, Error> {
+    let choose = |store: &Store<'_>, configuration: Option<&Configuration>| {
+        let resources = known_resources(store, configuration)?;
+        // Callers ask for custom resources that a cluster may not have.
+        let asked = Asked::parse(&[resource.to_owned()], &resources).unwrap_or_default();
+        Ok(move |key: &ObjectKey<'_>| {
+            options.is_within(key)
+                && (key.resource == resource || asked.iter().any(|one| names(one, key)))
+        })
+    };
+    let render = |stored: &Stored<'_>, configuration: Option<&Configuration>| {
+        let object = decode(stored, configuration, options.fields.as_ref());
+        Some((stored.key.namespace.to_owned(), stored.key.name.to_owned(), object))
+    };
+    each_chosen(path, options, progress, choose, render, |_| Vec::new())
 }
 
 /// Decodes a stored object.

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{
     kube::{Head, Options},
-    kube_store::{ask_store, none},
+    kube_store::{Store, ask_store, none},
 };
 use crate::{
     base::edited::Wanted,
@@ -63,6 +63,18 @@ pub(crate) fn each<T: Send, S: Sink<T>>(
     render: impl Fn(&Stored<'_>, Option<&Configuration>) -> Option<T> + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
+    each_chosen(path, options, progress, |_, _| Ok(&wanted), render, begin)
+}
+
+/// Like [`each`], if only the store shows which keys are wanted.
+pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    choose: impl Fn(&Store<'_>, Option<&Configuration>) -> Result<W, Error>,
+    render: impl Fn(&Stored<'_>, Option<&Configuration>) -> Option<T> + Sync,
+    begin: impl Fn(&Head) -> S,
+) -> Result<Answered<Long<Head, S>>, Error> {
     let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
     ask_store(path, (options, &options.reading), progress, |store| {
         if options.prefix.is_some() {
@@ -70,6 +82,7 @@ pub(crate) fn each<T: Send, S: Sink<T>>(
         }
         store.require_namespace(options)?;
         let head = Head { revision: store.view.revision(), prefixes: store.layout.in_use() };
+        let wanted = choose(store, configuration.as_ref())?;
         let mut sink = begin(&head);
         let keys: Vec<_> = store.layout.objects().filter(|(_, key)| wanted(key)).collect();
         pass(store.view, &keys, |stored| render(stored, configuration.as_ref()), &mut sink)?;
