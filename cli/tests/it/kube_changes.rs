@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 
 use serde_json::Value;
 
-use crate::facts::unpack;
+use crate::{facts::unpack, parts::sh};
 
 fn kube(args: &[&str], dir: &Path) -> (Option<i32>, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
@@ -133,5 +133,46 @@ fn what_is_no_cluster_ends_in_code_2() {
     for asked in [&["history", "data"][..], &["diff", "data", "snapshot.db"], &["audit", "data"]] {
         let (code, _, stderr) = kube(asked, dir.path());
         assert!(code == Some(2) && stderr.contains("no Kubernetes objects"), "{stderr}");
+    }
+}
+
+#[test]
+fn a_value_that_was_edited_in_the_db_is_not_attributed_in_silence() {
+    let dir = unpack("kube-36");
+    let dir = dir.path();
+    let ask = |command, input| kube(&[command, input, "-n", "shop", "-w", "json"], dir);
+    let history =
+        |input| kube(&["history", input, "deploy/shop-app0", "-n", "shop", "-w", "json"], dir);
+    let (code, answer, stderr) = history("data");
+    assert!(code == Some(0) && !stderr.contains("not compared"), "{stderr}");
+    assert_eq!(json(&answer)["comparedWithWal"], "all");
+    let (_, events, stderr) = ask("audit", "data");
+    assert!(events.lines().all(|event| event.contains("etcdsnap/time-estimated")));
+    assert!(
+        !events.contains("input-damaged") && stderr.contains("times are estimates"),
+        "{stderr}"
+    );
+
+    sh(
+        dir,
+        "LC_ALL=C sed -i s/shop-app0:2.0/shop-app0:6.6/g data/member/snap/db snapshot.db; cp data/member/snap/db alone.db",
+    );
+    for (input, finding) in [("data", "value-changed"), ("snapshot.db", "digest")] {
+        let (code, answer, stderr) = history(input);
+        assert!(code == Some(1) && stderr.contains(&format!("[{finding}]")), "{stderr}");
+        assert_eq!(json(&answer)["inputFindings"][0]["code"], finding);
+        let (_, events, stderr) = ask("audit", input);
+        assert!(
+            stderr.contains(&format!("[{finding}]")) && events.contains("input-damaged"),
+            "{stderr}"
+        );
+    }
+    assert_eq!(json(&history("alone.db").1)["comparedWithWal"], "nothing");
+    let diff = kube(&["diff", "alone.db", "--from", "577", "--to", "578"], dir);
+    for (_, answer, stderr) in [history("alone.db"), ask("audit", "alone.db"), diff] {
+        assert!(
+            answer.contains("shop-app0:6.6") && stderr.contains("not compared with a WAL"),
+            "{stderr}"
+        );
     }
 }

@@ -29,6 +29,8 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
         context.warn(&format!("warning: {events} without client and uid: {reason}"));
     }
     objects::offer_key(context, &args.survey.input, found.unreadable.len());
+    objects::say_compared(context, found.events.head.compared_with_wal);
+    context.warn("note: times are estimates: the annotations of each event have its earliest and latest time");
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
         context.warn(&format!("note: {objects} expired; there is no event for that"));

@@ -4,6 +4,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::kube_diff::{Became, Counts, Difference, Head, Options, diff},
+    jobs::kube_history::Compared,
     kube::changes::Author,
 };
 
@@ -51,6 +52,9 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     found.states.iter().for_each(|state| objects::say_coverage(context, state));
     let counts = &found.counts;
     say_left_out(context, args, counts);
+    if !counts.is_empty() {
+        objects::say_compared(context, Compared::Nothing);
+    }
     let tail = match format {
         Format::Json => output::json_about(counts, &found.states)?,
         Format::Simple => format!(

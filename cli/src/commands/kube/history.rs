@@ -3,7 +3,7 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
-    jobs::kube_history::{Head, Options, Verb, Version, history},
+    jobs::kube_history::{Compared, Head, Options, Verb, Version, history},
     jobs::trace::{self, ObjectChange, Shelf},
 };
 
@@ -74,6 +74,12 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
             }
         });
     }
+    if found.found > 0 {
+        objects::say_compared(context, found.versions.head.compared_with_wal);
+        if format != Format::Json {
+            context.warn("note: times are estimates: TIME+3s means within 3 seconds after TIME, and ? is unknown");
+        }
+    }
     if found.left_out > 0 {
         let updates = counted(found.left_out, "update", "updates");
         context.warn(&format!("note: {updates} left out that only changed fields not shown"));
@@ -109,6 +115,9 @@ fn on_shelf(
     }
     if found.traces.is_empty() && missing.is_empty() {
         context.warn(&format!("note: no changes found{elsewhere}"));
+    }
+    if !found.traces.is_empty() {
+        objects::say_compared(context, Compared::Nothing);
     }
     let versions = found.traces.iter().flat_map(|trace| &trace.versions);
     let unreadable = versions.filter(|it| it.content.unreadable.is_some()).count();

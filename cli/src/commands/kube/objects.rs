@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
-    jobs::{Answered, Closed, StateRead, kube::Options},
+    jobs::{Answered, Closed, StateRead, kube::Options, kube_history::Compared},
     shell,
     time::Time,
 };
@@ -93,6 +93,19 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
             "warning: {path}: {objects} left out because no API server would use such a key, the first at {key}; `etcdsnap get` prints its value"
         ));
     }
+}
+
+/// Says for which values nothing confirms that the named client wrote them.
+pub fn say_compared(context: &Context, compared: Compared) {
+    let which = match compared {
+        Compared::All => return,
+        Compared::Newest => {
+            "the WAL lacks its beginning, so older values were not compared with it"
+        }
+        _ => "the values were not compared with a WAL",
+    };
+    context
+        .warn(&format!("note: {which}; an edit of the db would appear under the name of a client"));
 }
 
 /// Warns about objects that could not be read, and gives the reasons.

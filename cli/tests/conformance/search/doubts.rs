@@ -99,7 +99,7 @@ fn spoiled(dir: &Path) -> Result<()> {
         let said = desk.expect(&history, 1, &[])?;
         let (before, last) = said.split_once("revision 4").context("the last version")?;
         ensure!(before.contains("cannot be read") && !last.contains("cannot be read"), "{said}");
-        ensure!(last.contains("not compared"), "{said}");
+        ensure!(last.contains("not compared:"), "{said}");
     }
     let said =
         desk.expect(&format!("etcdsnap history b {SECRET} --until @2"), 0, &["in place of FILE"])?;

@@ -17,11 +17,12 @@ use sha2::{Digest as _, Sha256};
 use super::{
     kube as objects,
     kube_changes::{Change, Verb, walk},
+    kube_compared::{Compared, changed_values},
     kube_read::configuration,
     kube_store::{Store, ask_store},
 };
 use crate::{
-    base::{progress::Progress, time::Time},
+    base::{finding::Severity, progress::Progress, time::Time},
     error::Error,
     input::{
         clock::Clock,
@@ -108,6 +109,8 @@ pub struct Head {
     pub revision: i64,
     /// Revision of the last compaction; −1 if the history was never compacted.
     pub compact_revision: i64,
+    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
+    pub compared_with_wal: Compared,
 }
 
 /// The events, and the number of changes without one.
@@ -149,13 +152,19 @@ pub fn audit<T: Send, S: Sink<T>>(
         if options.objects.prefix.is_none() {
             store.require_objects()?;
         }
-        let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
+        let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
+        let head = Head {
+            revision: view.revision(),
+            compact_revision: space.compact_revision(),
+            compared_with_wal,
+        };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
             committed: input.committed(),
             by: by.as_ref(),
             secrets: options.secrets,
             since: options.since,
+            is_damaged: changed.iter().any(|it| it.severity == Severity::Damage),
         };
         let since = Since::of(options.since, input, space, &reader.clock);
         let mut sink = begin(&head);
@@ -187,8 +196,10 @@ pub fn audit<T: Send, S: Sink<T>>(
             },
         )?;
         let (expired, timeless) = (expired.into_inner(), timeless.into_inner());
-        Ok((Audit { events: Long { head, sink }, expired, timeless, unreadable }, since))
+        let events = Long { head, sink };
+        Ok(((Audit { events, expired, timeless, unreadable }, since), changed))
     })
+    .map(Answered::remarked)
     .map(Since::noted)
 }
 
@@ -198,6 +209,7 @@ struct Reader<'a> {
     by: Option<&'a Configuration>,
     secrets: bool,
     since: Option<Time>,
+    is_damaged: bool,
 }
 
 impl Reader<'_> {
@@ -245,6 +257,12 @@ impl Reader<'_> {
             (event.request_object, event.response_object) = (Some(json.clone()), Some(json));
         }
         events.push(event);
+        // Whoever gets the events does not see the warning.
+        if self.is_damaged {
+            for event in &mut events {
+                event.annotations.insert("etcdsnap/input-damaged", "true".to_owned());
+            }
+        }
         (events, reason)
     }
 
@@ -313,6 +331,7 @@ impl Of<'_> {
         let [not_before, not_after] = self.span.map(|end| end.map(|end| format!("{end:.3}")));
         let annotations = [
             ("etcdsnap/reconstructed", Some("true".to_owned())),
+            ("etcdsnap/time-estimated", Some("true".to_owned())),
             ("etcdsnap/revision", revision),
             ("etcdsnap/not-before", not_before),
             ("etcdsnap/not-after", not_after),

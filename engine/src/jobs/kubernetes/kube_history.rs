@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::{
     kube::{self as objects, known_resources},
     kube_changes::{Change, walk},
+    kube_compared::changed_values,
     kube_read::configuration,
     kube_store::{Store, ask_store},
     kube_wanted::{Wanted, names},
@@ -29,7 +30,7 @@ use crate::{
     },
 };
 
-pub use super::kube_changes::Verb;
+pub use super::{kube_changes::Verb, kube_compared::Compared};
 
 /// Selects the objects and the fields to show.
 #[derive(Clone, Debug, Default)]
@@ -58,6 +59,8 @@ pub struct Head {
     pub revision: i64,
     /// Revision of the last compaction; −1 if the history was never compacted.
     pub compact_revision: i64,
+    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
+    pub compared_with_wal: Compared,
 }
 
 /// A version of an object, or its deletion.
@@ -177,7 +180,12 @@ pub fn history<T: Send, S: Sink<T>>(
             store.require_objects()?;
         }
         let chosen = Chosen::new(store, options, by.as_ref())?;
-        let head = Head { revision: view.revision(), compact_revision: space.compact_revision() };
+        let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
+        let head = Head {
+            revision: view.revision(),
+            compact_revision: space.compact_revision(),
+            compared_with_wal,
+        };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
             committed: input.committed(),
@@ -213,8 +221,10 @@ pub fn history<T: Send, S: Sink<T>>(
             },
         )?;
         let missing = chosen.missing();
-        Ok((History { versions: Long { head, sink }, found, left_out, missing, unreadable }, since))
+        let versions = Long { head, sink };
+        Ok(((History { versions, found, left_out, missing, unreadable }, since), changed))
     })
+    .map(Answered::remarked)
     .map(Since::noted)
 }
 

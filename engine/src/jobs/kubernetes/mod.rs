@@ -6,6 +6,7 @@ pub mod kube_audit;
 pub mod kube_certs;
 pub(super) mod kube_changes;
 pub mod kube_check;
+mod kube_compared;
 pub mod kube_deleted;
 pub mod kube_diff;
 pub mod kube_encryption;

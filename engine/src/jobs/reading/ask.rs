@@ -137,7 +137,7 @@ impl<T> Answered<T> {
 }
 
 #[cfg(feature = "kube")]
-impl<T> Answered<(T, Option<Finding>)> {
+impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
     /// Moves what a question has found out about its input to the remarks.
     pub(crate) fn remarked(self) -> Answered<T> {
         let Self { answer: (answer, remark), committed, mut state } = self;

@@ -1,0 +1,47 @@
+//! Looks for values that were changed behind etcd's back. Such an object keeps its `managedFields`, so a job would attribute the
+//! change to the last client that wrote it.
+
+use serde::Serialize;
+
+use crate::{
+    base::{
+        finding::{Finding, Severity},
+        progress::Progress,
+    },
+    error::Error,
+    input::{member::Options, replay::Base},
+    jobs::Input,
+    recovery::diagnose::against_log,
+};
+
+/// Which values were compared with a member's WAL. Nothing else shows an edit of the db: a later snapshot gets a right digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Compared {
+    /// The log has every entry since the first, or all values come from it.
+    All,
+    /// The log lacks its beginning, so it has only the newest values.
+    Newest,
+    /// No log could be compared.
+    Nothing,
+}
+
+/// Checks the digest of `input`, and compares it with its log. `reading` must be the options that it was opened with.
+pub(super) fn changed_values(
+    input: &Input,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<(Compared, Vec<Finding>), Error> {
+    let against = against_log(input, reading, progress)?;
+    let compared = match &against {
+        Some(against) if against.is_whole => Compared::All,
+        Some(_) => Compared::Newest,
+        None if input.report().is_some_and(|it| it.base == Base::Empty) => Compared::All,
+        None => Compared::Nothing,
+    };
+    let mut findings = against.map(|it| it.findings).unwrap_or_default();
+    findings.retain(|finding| finding.severity != Severity::Note);
+    findings.extend(input.digest_damage(progress)?);
+    Ok((compared, findings))
+}
