@@ -17,7 +17,9 @@ use simple_dns::{
 
 /// The name servers of this machine.
 pub fn name_servers() -> Vec<SocketAddr> {
-    let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    // A comment may be in any encoding.
+    let bytes = fs::read("/etc/resolv.conf").unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
     let server =
         |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
     let mut servers: Vec<IpAddr> = text.lines().filter_map(server).collect();

@@ -107,3 +107,50 @@ fn settings_that_cannot_be_followed_are_refused() {
         assert!(told.contains(cause) && fs::read_dir(dir.path()).unwrap().count() == 2, "{told}");
     }
 }
+
+/// etcd 3.7 logs `"force-new-cluster":true` for each kind of spelling.
+#[test]
+fn a_forced_start_is_refused_however_the_configuration_spells_it() {
+    let dir = node(&[]);
+    for (line, code) in [
+        ("force-new-cluster: yes", 2),
+        ("force-new-cluster: Y", 2),
+        ("Force-New-Cluster: ON", 2),
+        ("<<: {force-new-cluster: true}", 2),
+        ("force-new-cluster: no", 0),
+        ("force-new-cluster: Off", 0),
+    ] {
+        let config = format!("name: db1\nData-Dir: {}/data\n{line}\n", dir.path().display());
+        fs::write(dir.path().join("etcd.yml"), config).unwrap();
+        let told = shown(dir.path(), "restore three.db --manifest etcd.yml --dry-run", code);
+        assert_eq!(told.contains("removes all other members"), code == 2, "{line}: {told}");
+    }
+}
+
+#[test]
+fn latin_1_is_taken_where_systemd_and_etcd_take_it() {
+    let dir = node(&[]);
+    let dir = dir.path();
+    let write = |name: &str, text: &str| {
+        let text = text.replace('@', dir.to_str().unwrap());
+        let parts = Vec::from_iter(text.split('ü').map(str::as_bytes));
+        fs::write(dir.join(name), parts.join(&0xfc)).unwrap();
+    };
+    fs::create_dir(dir.join("etcd.service.d")).unwrap();
+    write("etcd.service", "# für etcd\n[Service]\nDynamicUser=off\nExecStart=/usr/bin/etcd\n");
+    write("etcd.service.d/a.conf", "[Service]\n ; für db7\nEnvironmentFile=@/etcd.env\n");
+    write("etcd.env", "# Schlüssel\nETCD_NAME=db7\nETCD_DATA_DIR=@/data\n");
+    let restore = |file| format!("restore three.db --dry-run --manifest {file}");
+    for file in ["etcd.service", "etcd.env"] {
+        let written = said(dir, &restore(file), 0);
+        assert!(
+            written["name"] == "db7" && !written.to_string().contains("DynamicUser"),
+            "{written}"
+        );
+    }
+    write("etcd.env", "ETCD_NAME=db7\nETCD_DATA_DIR=@/für\n");
+    write("etcd.yml", "name: db7\n# für etcd\ndata-dir: @/data\n");
+    for file in ["etcd.service", "etcd.env", "etcd.yml"] {
+        assert!(shown(dir, &restore(file), 2).contains("line 2 is not UTF-8"), "{file}");
+    }
+}

@@ -45,6 +45,12 @@ pub fn read(text: &str) -> Result<Value, Error> {
     Ok(document.root.unwrap_or_default())
 }
 
+/// Whether etcd and Kubernetes take `value` as true where they expect a switch. They read YAML 1.1.
+pub(crate) fn is_true(value: &Value) -> bool {
+    *value == true
+        || matches!(value.as_str(), Some("y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON"))
+}
+
 impl Error {
     fn at(span: &Span, found: &'static str) -> Self {
         let (line, column) = (span.start.line(), span.start.col() + 1);

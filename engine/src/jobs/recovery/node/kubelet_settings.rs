@@ -134,7 +134,7 @@ impl Settings {
         let set = by_flag.as_ref().unwrap_or(self.field("evictionHard"));
         // Whoever sets one threshold turns the defaults of the others off.
         let has_defaults = !set.is_object()
-            || (by_flag.is_none() && self.field("mergeDefaultEvictionSettings") == true);
+            || (by_flag.is_none() && yaml::is_true(self.field("mergeDefaultEvictionSettings")));
         let reserve = |signal: &str, default, directory: &str| Reserve {
             directory: directory.into(),
             threshold: set[signal]

@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, path::Path};
 
 use super::{Certificates, Kubelet, Node, Voter, processes};
 use crate::{
-    base::staging::is_mount_point,
+    base::{edited, staging::is_mount_point},
     error::Error,
     jobs::recovery::restore_nodes::{launcher::Launcher, refused},
     kubernetes::manifest,
@@ -168,7 +168,7 @@ impl Node {
     /// # Errors
     /// If `/etc/fstab` has a mount for the data dir or the WAL dir that is not mounted.
     pub fn require_mounted(&self) -> Result<(), Error> {
-        let table = fs::read_to_string("/etc/fstab").unwrap_or_default();
+        let table = edited::lossy_text(&fs::read("/etc/fstab").unwrap_or_default());
         let lines = table
             .lines()
             .filter(|line| !line.trim_start().starts_with('#') && !line.contains("noauto"));

@@ -49,7 +49,7 @@ impl Kind {
         let mut lines = text.lines().map(|line| line.trim().trim_start_matches(['#', ' ']));
         let document = yaml::read(text).ok().filter(Value::is_object);
         let has = |keys: &[&str]| {
-            document.as_ref().is_some_and(|it| keys.iter().any(|key| it.get(key).is_some()))
+            document.as_ref().is_some_and(|it| keys.iter().any(|key| field(it, key).is_some()))
         };
         if text.lines().any(|line| line.trim() == "[Service]") {
             Some(Self::Unit)
@@ -162,7 +162,8 @@ impl Service {
             );
             return Err(Error::Service { problem });
         }
-        if service.setting("--force-new-cluster").is_some_and(|value| super::pod::is_true(&value)) {
+        let is_true = |value: String| super::pod::is_true(&value) || yaml::is_true(&value.into());
+        if service.setting("--force-new-cluster").is_some_and(is_true) {
             return Err(Error::ForceNewCluster);
         }
         Ok(service)
@@ -173,10 +174,10 @@ impl Service {
         let Some((_, config)) = &self.config else { return self.passed(flag).map(str::to_owned) };
         let key = flag.trim_start_matches('-');
         let of_tls = || match key.strip_prefix("peer-") {
-            Some(key) => config["peer-transport-security"].get(key),
-            None => config["client-transport-security"].get(key),
+            Some(key) => field(field(config, "peer-transport-security")?, key),
+            None => field(field(config, "client-transport-security")?, key),
         };
-        match config.get(key).or_else(of_tls)? {
+        match field(config, key).or_else(of_tls)? {
             Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
             Value::Null => None,
             other => Some(other.to_string()),
@@ -257,6 +258,18 @@ impl Service {
             }
             self.variables.insert(name, Variable { value, file, place });
         }
+    }
+}
+
+/// The value of `key` in a configuration. etcd ignores the case of keys, prefers the lower one, and follows YAML's merge key.
+fn field<'v>(mapping: &'v Value, key: &str) -> Option<&'v Value> {
+    let own = mapping.as_object()?.iter().filter(|(name, _)| name.eq_ignore_ascii_case(key));
+    if let Some((_, value)) = own.max_by_key(|(name, _)| *name) {
+        return Some(value);
+    }
+    match mapping.get("<<")? {
+        Value::Array(merged) => merged.iter().find_map(|one| field(one, key)),
+        merged => field(merged, key),
     }
 }
 

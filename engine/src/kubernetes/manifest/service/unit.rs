@@ -5,6 +5,8 @@ use std::{ops::Range, path::Path};
 use super::{Error, File, Kind, Machine, Service, Variable, named_file, syntax};
 
 const MOST_ENV_FILES: usize = 100;
+/// The values with which systemd switches a setting off.
+const OFF: [&str; 7] = ["", "0", "n", "no", "f", "false", "off"];
 const EXPANDED: &str = "the variables that ExecStart expands";
 
 /// What a unit says about etcd, besides its variables.
@@ -72,7 +74,7 @@ impl Service {
                 "UnsetEnvironment" => unset.extend(syntax::words(text, place)),
                 key @ ("RootDirectory" | "RootImage" | "BindPaths" | "DynamicUser"
                 | "PassEnvironment")
-                    if !matches!(value, "" | "no" | "false") =>
+                    if !OFF.iter().any(|off| value.eq_ignore_ascii_case(off)) =>
                 {
                     self.doubts.push(format!(
                         "{key}={value} is not followed, and may give etcd another directory"
