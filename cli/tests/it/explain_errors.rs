@@ -2,7 +2,11 @@
 
 use std::fs;
 
-use crate::facts::{case, etcdsnap, json, text};
+use crate::{
+    facts::{case, etcdsnap, json, text},
+    parts::sh,
+    recover::shown,
+};
 
 fn ids(said: &str) -> Vec<String> {
     let found = json(&["explain", "-w", "json", "--", said]);
@@ -96,5 +100,45 @@ fn no_finding_sends_a_damaged_member_straight_to_a_backup() {
         let advice = one["advice"].as_str().unwrap();
         assert!(!advice.contains("Restore the newest"), "{one}");
         assert!(!advice.contains("your backups") || one["commands"][0] == "etcdsnap doctor PATH");
+    }
+}
+
+#[test]
+fn a_rotated_log_is_unpacked_from_a_file_or_a_pipe() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let log = b"started\nwalpb: crc mismatch\n";
+    fs::write(dir.join("log"), log).unwrap();
+    fs::write(dir.join("log.zst"), zstd::encode_all(&log[..], 1).unwrap()).unwrap();
+    sh(dir, "(echo first | gzip; gzip < log) > log.gz; head -c -12 log.gz > cut.gz");
+    for name in ["log.gz", "log.zst"] {
+        assert_eq!(ids(text(&dir.join(name))), ["wal-checksum"]);
+        let program = env!("CARGO_BIN_EXE_etcdsnap");
+        sh(dir, &format!("cat {name} | {program:?} explain - | grep -q 'message: crc mismatch'"));
+    }
+    assert!(shown(dir, "explain cut.gz", 2).contains("cannot be read to its end"));
+}
+
+#[test]
+fn elections_and_panics_count_only_with_the_right_lines_after_them() {
+    let election = "raft2026/12/30 INFO: 8e9e is starting a new election at term 7\n";
+    let won = "INFO: raft.node: 8e9e elected leader 8e9e at term 8\n";
+    let panic = "panic: runtime error: index out of range [0] with length 0\n";
+    let stack = |frame| format!("\ngoroutine 1 [running]:\n{frame}(0x1)\n");
+    let (bolt, other) = (stack("go.etcd.io/bbolt.(*Cursor).searchPage"), stack("main.parse"));
+    for (said, wanted) in [
+        (election.repeat(3), "elections"),
+        (format!("{election}{won}"), ""),
+        (format!("{won}{election}"), "elections"),
+        (panic.to_owned(), "page-index"),
+        (format!("{panic}{bolt}go.etcd.io/bbolt.Open(0x1)\n"), "page-index"),
+        (format!("restoring snapshot\n{panic}{bolt}"), "backup-damaged"),
+        (format!("{panic}{other}"), ""),
+        (format!("{panic}{other}{bolt}"), ""),
+        ("panic: unexpected removal of unknown remote peer\n".to_owned(), "member-unknown"),
+        ("rafthttp: unexpected removal of unknown peer '49'\n".to_owned(), "member-unknown"),
+    ] {
+        let found = ids(&format!("{said}slow fdatasync"));
+        assert_eq!(found.join(" "), format!("{wanted} slow").trim(), "{said}");
     }
 }

@@ -5,16 +5,18 @@ use std::{
     cmp::Reverse,
     collections::BTreeMap,
     fs::File,
-    io::{self, BufRead, BufReader},
+    io::{self, BufRead, BufReader, Read as _},
     path::Path,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::archive::decompressing;
 use serde::Serialize;
 
 use super::{
     line::Line,
-    messages::{self, DOCTOR, Message},
+    messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
+    panic::Panic,
     speaker::Speaker,
 };
 use crate::{
@@ -26,12 +28,13 @@ use crate::{
 /// etcd can quote a request of 1.5 MiB in a line, with four bytes for each.
 const LINE_BYTES: usize = 8 << 20;
 /// How much of a file is looked at to tell whether it is text.
-const HEAD_BYTES: usize = 64;
+const HEAD_BYTES: u64 = 64;
 /// A line without a mark of its program takes that of a line at most this far away.
 const NEAR_LINES: u64 = 100;
 
 const UNKNOWN: &str = "This is no code of a finding, and has no message that etcdsnap knows. That does not mean that the \
                        member is healthy: let doctor read its files. For a backup, use verify.";
+const CUT: &str = "the log cannot be read to its end; if it is compressed, unpack what is left of it, as with `zcat`";
 const NO_CAUSE: &str =
     "A running member can log all of this. If etcd has ended, let doctor read its files.";
 
@@ -65,22 +68,31 @@ pub fn of_text(format: Format, text: &str) -> Result<Answer> {
 
 /// Explains the log on standard input.
 pub fn of_input(format: Format) -> Result<Answer> {
-    answer(format, &search(io::stdin().lock()).context("read standard input")?)
+    answer(format, &search_stream(io::stdin().lock()).context("read standard input")?)
 }
 
 /// Explains the log in a file.
 pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
     let read = || {
         ensure!(!path.is_dir(), "this is a directory; `etcdsnap doctor` reads a data dir");
-        let mut log = BufReader::new(File::open(path)?);
-        // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
-        ensure!(
-            !log.fill_buf()?.iter().take(HEAD_BYTES).any(|byte| (1..=8).contains(byte)),
-            "this is not text; unpack a compressed log, or give a backup to `etcdsnap verify`"
-        );
-        search(log)
+        search_stream(BufReader::new(File::open(path)?))
     };
     answer(format, &read().with_context(|| path.display().to_string())?)
+}
+
+/// Searches a log that may be compressed, as after a rotation.
+fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
+    let (mut log, mut head) = (decompressing(stream)?, Vec::new());
+    log.by_ref().take(HEAD_BYTES).read_to_end(&mut head).context(CUT)?;
+    // Docker's API puts a binary header before each line.
+    let is_framed = matches!(*head, [1 | 2, 0, 0, 0, ..]);
+    // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
+    ensure!(
+        is_framed || !head.iter().any(|byte| (1..=8).contains(byte)),
+        "this is not text, even after gzip, zstd, xz or bzip2; unpack another archive, print a journal with \
+         `journalctl --file`, or give a backup to `etcdsnap verify`"
+    );
+    search(BufReader::new(head.as_slice().chain(log)))
 }
 
 /// Lists all messages.
@@ -98,7 +110,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         all.map(move |sign| (message, Vec::from_iter(sign.split('…').map(str::to_ascii_lowercase))))
     }));
     let (mut tally, mut bytes, mut number, mut last_end) = (Tally::default(), Vec::new(), 0, 0);
-    while let Some(end) = next_line(&mut log, &mut bytes)? {
+    while let Some(end) = next_line(&mut log, &mut bytes).context(CUT)? {
         if std::mem::replace(&mut last_end, end) == b'\r' && bytes.is_empty() {
             continue;
         }
@@ -112,7 +124,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         let found = signs.iter().find(|(_, parts)| line.has(parts));
         tally.read(&line, number, found.map(|(message, _)| *message));
     }
-    tally.settle(None);
+    tally.finish();
     let mut seen = Vec::from_iter(messages::all().filter_map(|one| tally.seen.remove(one.id)));
     seen.sort_by_key(|seen| Reverse((!seen.message.is_symptom()).then_some(seen.last_line)));
     Ok(seen)
@@ -149,6 +161,7 @@ struct Tally {
     running: Option<(Speaker, u64)>,
     /// Messages that a stack trace may still follow, each with its line and its likely speaker.
     open: Vec<(&'static Message, u64, Option<Speaker>)>,
+    panic: Option<Panic>,
 }
 
 impl Tally {
@@ -161,15 +174,57 @@ impl Tally {
         if let Some(speaker @ (Speaker::Server | Speaker::Tool)) = own {
             self.running = Some((speaker, number));
         }
-        let Some(message) = message.filter(|one| !(self.has_cause && one.is_last_words())) else {
+        // Every healthy member starts an election too.
+        if line.has(&["raft.node: ", " elected leader "]) {
+            self.open.retain(|(message, ..)| message.id != ELECTIONS.id);
+            self.seen.remove(ELECTIONS.id);
+        }
+        let Some((message, number)) = self.unless_foreign_panic(line, number, message) else {
             return;
         };
+        if self.has_cause && message.is_last_words() {
+            return;
+        }
         self.has_cause |= !message.is_symptom();
-        let before = self.running.filter(|(_, at)| is_near(*at)).map(|(speaker, _)| speaker);
-        self.open.push((message, number, before.or_else(|| Speaker::of_field(line))));
+        self.open.push((
+            message,
+            number,
+            self.running_at(number).or_else(|| Speaker::of_field(line)),
+        ));
         if own.is_some() {
             self.settle(own);
         }
+    }
+
+    /// Returns a message with the number of its line. It holds a panic back until the stack shows bbolt.
+    fn unless_foreign_panic(
+        &mut self,
+        line: &Line,
+        number: u64,
+        mut message: Option<&'static Message>,
+    ) -> Option<(&'static Message, u64)> {
+        if message.take_if(|one| one.id == INDEX_PANIC.id).is_some() {
+            self.panic = Some(Panic::new(number));
+        }
+        if let Some(is_of_db) = self.panic.as_mut().and_then(|panic| panic.read(line, number))
+            && let Some(panic) = self.panic.take().filter(|_| is_of_db)
+        {
+            return Some((&INDEX_PANIC, panic.at));
+        }
+        Some((message?, number))
+    }
+
+    fn running_at(&self, number: u64) -> Option<Speaker> {
+        self.running
+            .filter(|(_, at)| number.abs_diff(*at) <= NEAR_LINES)
+            .map(|(speaker, _)| speaker)
+    }
+
+    fn finish(&mut self) {
+        if let Some(panic) = self.panic.take().filter(|panic| !panic.has_stack()) {
+            self.open.push((&INDEX_PANIC, panic.at, self.running_at(panic.at)));
+        }
+        self.settle(None);
     }
 
     fn settle(&mut self, certain: Option<Speaker>) {

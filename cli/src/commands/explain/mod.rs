@@ -3,6 +3,7 @@
 mod line;
 mod log;
 mod messages;
+mod panic;
 mod speaker;
 
 use anyhow::Result;

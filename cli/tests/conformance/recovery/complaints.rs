@@ -26,7 +26,7 @@ const SCENES: [(Line, &str); 4] = [
     (
         Line::V35,
         "backup-no-hash backup-hash backup-unwritable read-only disk-error file-system no-memory open-files db-history \
-         db-crash snapfile files-gone wal-repaired dir-mode no-voters peer-down no-leader not-authorised tls-mismatch",
+         db-crash page-index elections snapfile files-gone wal-repaired dir-mode no-voters peer-down no-leader not-authorised tls-mismatch",
     ),
     (
         Line::V36,

@@ -74,6 +74,8 @@ db-history() {
     quietly etcdctl get --prefix '' --command-timeout 1s
     logged fatal
 }
+# Page 12 is the branch of the keys, and loses its count.
+page-index() { restored; quietly dd if=/dev/zero of=data/member/snap/db bs=1 seek=$((12 * 4096 + 10)) count=2 conv=notrunc; doomed; }
 db-crash() { mkdir -p data/member/snap/db; doomed; rm -r data; restored; }
 snapfile() { restored; truncate -s 0 data/member/snap/*.snap; start; logged 'broken snap'; }
 files-gone() {
@@ -112,6 +114,10 @@ learner-asked() {
 }
 peer-down() { serve; add_learner; logged 'failed to reach'; }
 no-leader() { serve; quietly etcdctl member add other --peer-urls $OTHER; logged 'stepped down' | grep raft; }
+elections() {
+    quietly restore good.db --initial-cluster default=http://localhost:2380,other=$OTHER
+    start; logged 'new election' | grep '"logger":"raft"' | grep -v 'no leader'
+}
 
 certificate-expired() { serve_tls 127.0.0.1 0; save_tls --cacert tls.crt; }
 certificate-address() { serve_tls 127.0.0.2 1; save_tls --cacert tls.crt; }

@@ -52,12 +52,13 @@ const DAMAGE: [(&str, Line, &str); 13] = [
 /// Gets its directory and the id of its message.
 type Story = fn(&Path, &str) -> Result<Ward>;
 
-const STORIES: [(&str, Story); 11] = [
+const STORIES: [(&str, Story); 12] = [
     ("no-permission", no_permission),
     ("db-locked", db_locked),
     ("quota", quota),
     ("storage-version", storage_version),
-    ("v2-keys", v2_keys),
+    ("v2-keys", |dir, id| v2_keys(dir, id, SNAPSHOTS[0])),
+    ("v2-wal", |dir, id| v2_keys(dir, id, "--snapshot-count=10000")),
     ("log-behind", log_behind),
     ("bootstrapped", bootstrapped),
     ("other-cluster", other_cluster),
@@ -271,8 +272,8 @@ fn storage_version(dir: &Path, id: &str) -> Result<Ward> {
     treated(ward, id)
 }
 
-fn v2_keys(dir: &Path, id: &str) -> Result<Ward> {
-    let mut ward = Ward::new(dir, Line::V35, 1, &["--enable-v2", SNAPSHOTS[0]])?;
+fn v2_keys(dir: &Path, id: &str, snapshots: &str) -> Result<Ward> {
+    let mut ward = Ward::new(dir, Line::V35, 1, &["--enable-v2", snapshots])?;
     ureq::put(format!("{}/v2/keys/old", ward.nodes[0].client_url))
         .send_form([("value", "kept")])?;
     ward.write("later")?;

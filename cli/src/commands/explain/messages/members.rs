@@ -47,11 +47,19 @@ pub const RELEASES: &[Message] = &[
         commands: &[FOR_RELEASE],
     },
     Message {
+        id: "v2-wal",
+        text: "detected disallowed v2 WAL",
+        variants: &[],
+        cause: "Since its last raft snapshot, the log has a request of the v2 API, which etcd 3.6 cannot apply. That can happen although no v2 key is left. The files are not damaged.",
+        advice: RELEASE,
+        commands: &[FOR_RELEASE],
+    },
+    Message {
         id: "member-unknown",
         text: "failed to update; member unknown",
-        variants: &[],
-        cause: "The db lists other members than the log. A restore by etcdctl 3.4 or older leaves the old ones there, and etcd 3.6 believes the db.",
-        advice: "Follow doctor: it writes the same data with the right members. VERSION is the release that you start.",
+        variants: &["unexpected removal of unknown…peer"],
+        cause: "The db lists other members than the log. A restore by etcdctl 3.4 or older leaves the old ones there, and etcd 3.6 believes the db. etcd 3.5.0 also fails on intact files, if it restarts after the removal of a member.",
+        advice: "Follow doctor: it writes the same data with the right members. VERSION is the release that you start. If that is an early 3.5, first try the newest 3.5 on the same data dir.",
         commands: &[FOR_RELEASE],
     },
     Message {

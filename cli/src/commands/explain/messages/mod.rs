@@ -10,6 +10,7 @@ mod symptoms;
 
 use serde::Serialize;
 
+pub(super) use self::{storage::INDEX_PANIC, symptoms::ELECTIONS};
 use super::speaker::Speaker;
 
 /// A message, and what to do about it.

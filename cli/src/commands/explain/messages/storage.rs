@@ -5,6 +5,16 @@ use super::{DOCTOR, Message, VERIFY, WITH_BACKUP};
 const DAMAGED: &str = "Keep this etcd from restarting, and remove no file. Run doctor, with your newest backup if you have one. It prints how to replace the member if the others still run, and otherwise how to recover.";
 const DAMAGED_DB: &str = "If etcd ended with this, keep it from restarting, remove no file, and run doctor, with your newest backup if you have one. It prints how to replace or recover the member. If a tool said this about a backup, leave etcd alone, and run only verify.";
 
+/// It does not count if its stack trace lacks bbolt.
+pub const INDEX_PANIC: Message = Message {
+    id: "page-index",
+    text: "runtime error: index out of range",
+    variants: &["runtime error: slice bounds out of range"],
+    cause: "If the stack trace below this line names bbolt, a page of the db has a wrong count, length or page number. The disk changed or lost bytes. With any other stack trace, this is a bug of the program, and says nothing about its files.",
+    advice: DAMAGED_DB,
+    commands: &[WITH_BACKUP, VERIFY],
+};
+
 /// A tool prints the same words about a backup.
 pub const DB: &[Message] = &[
     Message {
@@ -38,6 +48,7 @@ pub const DB: &[Message] = &[
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
+    INDEX_PANIC,
     Message {
         id: "db-header",
         text: "invalid database",

@@ -114,6 +114,7 @@ pub const SYMPTOMS: &[Message] = &[
         advice: "If this lasts, start the other members. If they are lost, give doctor the data dirs that are left, before any restore or --force-new-cluster.",
         commands: &[ALL_DIRS],
     },
+    ELECTIONS,
     Message {
         id: "slow",
         text: "apply request took too long",
@@ -177,3 +178,17 @@ pub const SYMPTOMS: &[Message] = &[
         commands: &["chmod 700 DATA-DIR"],
     },
 ];
+
+/// It counts only since the last line that names an elected leader.
+pub const ELECTIONS: Message = Message {
+    id: "elections",
+    text: "is starting a new election",
+    variants: &[
+        "became pre-candidate at term",
+        "became candidate at term",
+        "sent Msg…Vote request to",
+    ],
+    cause: "The member asks for votes, and the text shows no leader afterwards. One election is normal. If they go on, too many voters are down or cut off, or they no longer count this member.",
+    advice: "If this lasts, start the other members, and check that their peer ports can be reached. If they are lost, give doctor the data dirs that are left, before any restore or --force-new-cluster.",
+    commands: &[ALL_DIRS],
+};
