@@ -239,3 +239,13 @@ fn salvage_refuses_standard_output() {
     assert!(!dir.path().join("-").exists());
     assert!(String::from_utf8(ran.stderr).unwrap().contains("name a directory"));
 }
+
+#[test]
+fn the_name_of_a_packed_file_does_not_become_a_data_dir() {
+    let dir = crate::facts::case("flag-before-command");
+    for name in ["saved.db.zst", "saved.db.zst.age", "saved.db.gz"] {
+        let said =
+            crate::recover::shown(dir.path(), &format!("salvage backup.db --output {name}"), 2);
+        assert!(said.contains("ends in .db") && !dir.path().join(name).exists(), "{said}");
+    }
+}
