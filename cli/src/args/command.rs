@@ -12,7 +12,8 @@ use super::{
 };
 
 const RESTORE_HELP: &str = "--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history: the remaining keys are \
-compacted to the restored revision. The revision of the store stays the same. No data dir appears until restore has verified the input and checked the free space.
+compacted to the restored revision. The revision of the store stays the same. No data dir appears until restore has verified the input and checked the free space. \
+With --apply, it also takes --endpoints, --cacert and the other connection flags of `save`.
 
 Example:
   etcdsnap restore backup.db --apply
@@ -27,7 +28,7 @@ Example:
 const RECOVER_HELP: &str = "Recover builds the state that doctor describes, and checks it against every input. It takes damaged values \
 from the log, keeps the names and URLs of the members, raises the revision, and leaves out history and alarms. Exit code 0: it has every write \
 that an input holds. Exit code 1: it names what it left out, or it wrote nothing because the inputs contradict each other. With --apply, \
-this node's own data is an input too.
+this node's own data is an input too, and recover takes --endpoints, --cacert and the other connection flags of `save`.
 
 Example:
   etcdsnap recover last.db --apply
