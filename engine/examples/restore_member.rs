@@ -21,6 +21,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     options.plan = plan::Options::one_member("m1", "http://localhost:2380", data_dir);
     // With a new token, members of the old cluster cannot join the new one.
     options.plan.initial_cluster_token = "restored-1".to_owned();
+    // Kubernetes drops its caches only if the revision is higher than any that it has seen.
+    options.plan.bump_revision = 1_000_000_000;
+    options.plan.mark_compacted = true;
     let restored = restore(&snapshot, &options, &Silent)?;
     for finding in &restored.findings {
         eprintln!("{}: {}", finding.severity, finding.message);

@@ -2,14 +2,14 @@
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Output},
 };
 
 use crate::members::unpack;
 
-/// Runs an example. Cargo builds the examples together with all tests, but not for this test alone.
-fn example(name: &str, args: &[&Path]) -> Output {
+/// Finds an example. Cargo builds the examples together with all tests, but not for this test alone.
+fn program(name: &str) -> PathBuf {
     let own = std::env::current_exe().unwrap();
     let program = own.parent().unwrap().parent().unwrap().join("examples").join(name);
     if !program.exists() {
@@ -17,7 +17,11 @@ fn example(name: &str, args: &[&Path]) -> Output {
         cargo.args(["build", "--quiet", "--package", "etcdsnap-engine", "--examples"]);
         assert!(cargo.status().unwrap().success(), "{name} does not build");
     }
-    Command::new(program).args(args).output().unwrap()
+    program
+}
+
+fn example(name: &str, args: &[&Path]) -> Output {
+    Command::new(program(name)).args(args).output().unwrap()
 }
 
 fn stdout(name: &str, args: &[&Path]) -> String {
@@ -64,11 +68,64 @@ fn the_examples_work() {
     assert_eq!(example("verify", &[&snapshot]).status.code(), Some(1));
 }
 
+/// The bodies of the README's blocks in a language.
+fn blocks(language: &str) -> Vec<&'static str> {
+    let fenced = include_str!("../../README.md").split("```").skip(1).step_by(2);
+    fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+}
+
+/// Each program is followed by its command line and its output, of which `…` leaves out the rest.
 #[test]
-fn the_readme_shows_an_example_that_runs_here() {
-    let (_, code) = include_str!("../../examples/three_questions.rs").split_once("\n\n").unwrap();
-    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
-    assert!(readme.contains(&format!("```rust\n{code}```")), "the README lacks\n{code}");
+fn the_programs_of_the_readme_print_what_it_shows() {
+    let dir = unpack("kube-36");
+    let (programs, runs) = (blocks("rust"), blocks("console"));
+    assert_eq!([programs.len(), runs.len()], [4; 2]);
+    for (code, run) in programs.into_iter().zip(runs) {
+        let (line, shown) = run.strip_prefix("$ ").unwrap().split_once('\n').unwrap();
+        let (name, args) = line.split_once(' ').unwrap();
+        assert_eq!(source(name).split_once("\n\n").unwrap().1, code, "{name}");
+        let ran =
+            Command::new(program(name)).args(args.split(' ')).current_dir(&dir).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+        let printed = String::from_utf8(ran.stdout).unwrap();
+        let fits =
+            shown.strip_suffix("…\n").map_or(printed == shown, |start| printed.starts_with(start));
+        assert!(fits, "{line} prints\n{printed}");
+    }
+}
+
+#[test]
+fn the_readme_names_every_feature() {
+    let (_, rest) = include_str!("../../Cargo.toml").split_once("[features]\n").unwrap();
+    for (name, _) in
+        rest.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(" = "))
+    {
+        assert!(
+            name == "default" || include_str!("../../README.md").contains(&format!("`{name}`")),
+            "{name}"
+        );
+    }
+}
+
+/// The limit counts allocated memory, and no mapped file.
+#[test]
+fn a_db_beyond_the_memory_limit_can_be_mapped_but_not_loaded() {
+    let dir = unpack("kube-36");
+    let db = dir.path().join("data/member/snap/db");
+    let wanted = stdout("large_db", &[&db]);
+    fs::File::options().write(true).open(&db).unwrap().set_len(256 << 20).unwrap();
+    let limited = |name| {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", r#"ulimit -d 65536; exec "$0" "$1""#]).arg(program(name)).arg(&db);
+        shell.env("RAYON_NUM_THREADS", "2").output().unwrap()
+    };
+    assert_eq!(String::from_utf8(limited("large_db").stdout).unwrap(), wanted);
+    assert!(!limited("pods").status.success());
+}
+
+fn source(name: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("examples/{name}.rs")))
+        .unwrap()
 }
 
 /// Limits the number of lines that a task needs, without documentation and imports.
@@ -76,8 +133,7 @@ fn the_readme_shows_an_example_that_runs_here() {
 fn the_examples_are_short() {
     for name in ["keys_of_crashed_member", "verify", "diff", "snapshot_to_pipe", "three_questions"]
     {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("examples/{name}.rs"));
-        let text = fs::read_to_string(path).unwrap();
+        let text = source(name);
         let (_, body) = text.split_once("fn main()").unwrap();
         let lines = body.lines().skip(1).filter(|line| !matches!(line.trim(), "" | "}"));
         assert!(lines.count() <= 15, "{name}");
