@@ -1,0 +1,22 @@
+name: tools
+description: Adds to the image of Rust what .ci/README.md asks of a runner.
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        # The checkout belongs to the runner's user, and the container runs as root.
+        git config --system --add safe.directory "$GITHUB_WORKSPACE"
+        rustup component add clippy rustfmt
+        apt-get update
+        apt-get install -y --no-install-recommends jq python3-venv rsync
+    - uses: actions/setup-go@v5
+      with:
+        go-version: "1.26"
+        cache: false
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none

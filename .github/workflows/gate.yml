@@ -1,0 +1,31 @@
+name: gate
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      # The tests trace programs, mount file systems and create network namespaces.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          # .ci/api reads the releases from the history.
+          fetch-depth: 0
+      - uses: ./.github/actions/tools
+      - run: .ci/run
+      # The names of these logs have colons, which an artifact may not have.
+      - if: failure()
+        run: tar -czf logs.tar.gz --ignore-failed-read target/tmp/conformance-logs
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: conformance-logs
+          path: logs.tar.gz
