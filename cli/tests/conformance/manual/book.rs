@@ -97,8 +97,8 @@ fn examples(page: &str) -> Result<Vec<Example>> {
                         .output += &body;
                     continue;
                 }
-                // A drill records the transcript, and the program is compiled as an example.
-                "console" | "rust" if page == "README.md" => continue,
+                // A drill records the transcript.
+                "console" if page == "README.md" => continue,
                 _ => bail!("{page}:{line}: no test runs this block"),
             },
             Part::Code { text, in_table } if in_table && page == OTHER_TOOLS => vec![text],
@@ -189,9 +189,23 @@ fn follow(examples: &[Example], dir: &Path) -> Result<()> {
     let mut reader = Reader::new(dir)?;
     for Example { line, commands, output } in examples {
         let printed = reader.paste(commands).with_context(|| format!("line {line}"))?;
+        let is_measured = commands.iter().any(|command| command.starts_with("etcdsnap bench "));
+        let output = if is_measured { &without_figures(output) } else { output };
         ensure_shown(output, &printed).with_context(|| format!("line {line}"))?;
     }
     Ok(())
+}
+
+/// Times differ in each run, and with them the units and the widths of a table.
+fn without_figures(shown: &str) -> String {
+    let stays = |word: &&str| {
+        !word.contains(char::is_numeric)
+            && !["kB", "MB", "GB"].contains(&word.trim_end_matches("/s"))
+    };
+    let line = |line: &str| {
+        format!("…{}…\n", Vec::from_iter(line.split_whitespace().filter(stays)).join("…"))
+    };
+    shown.lines().filter(|line| *line != "…").map(line).collect()
 }
 
 fn translations() -> Result<()> {

@@ -15,6 +15,7 @@ use crate::support::{
 };
 
 const MAX_WORDS_FOR_USERS: usize = 24_000;
+const MAX_README_LINES: usize = 170;
 const MAX_WORDS: usize = 55_000;
 /// Lists that people search and do not read. Their words do not count.
 const GENERATED: [&str; 2] = ["engine/docs/findings.md", "cli/docs/etcd-messages.md"];
@@ -31,7 +32,8 @@ fn all() -> Result<Vec<PathBuf>> {
     while let Some(dir) = open.pop() {
         for name in names(&repository().join(&dir))? {
             let path = dir.join(&name);
-            let is_foreign = name == "target" || name.starts_with('.') && name != ".ci";
+            let is_foreign = name == "target"
+                || name.starts_with('.') && ![".ci", ".github"].contains(&name.as_str());
             if path.extension().is_some_and(|extension| extension == "md") {
                 pages.push(path);
             } else if !is_foreign && repository().join(&path).symlink_metadata()?.is_dir() {
@@ -86,6 +88,8 @@ fn contents() -> Result<()> {
 
 /// Counts as `wc -w` does.
 fn lengths() -> Result<()> {
+    let lines = fs::read_to_string(repository().join("README.md"))?.lines().count();
+    ensure!(lines <= MAX_README_LINES, "the README has {lines} of {MAX_README_LINES} lines");
     let (mut for_users, mut total) = (0, 0);
     for page in all()?.iter().filter(|page| !GENERATED.iter().any(|list| page.ends_with(list))) {
         let words = fs::read_to_string(repository().join(page))?.split_whitespace().count();
