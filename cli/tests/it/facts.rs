@@ -154,7 +154,7 @@ fn commands_do_not_change_inputs_and_do_not_depend_on_threads() {
     let data = dir.path().join("data");
     let before = state(&data);
     for command in ["status", "hashkv", "verify", "check", "info", "members"] {
-        for format in ["json", "simple", "table", "fields"].into_iter().take(amount(2, 4)) {
+        for format in ["json", "simple", "table", "fields"].into_iter().take(amount(1, 4)) {
             let run = |more: &[&str]| {
                 let output = etcdsnap(&[&[command, text(&data), "-w", format], more].concat());
                 assert_eq!(

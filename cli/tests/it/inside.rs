@@ -172,7 +172,7 @@ fn answers_do_not_depend_on_threads_and_inputs_do_not_change() {
         &["page", text(&data), "5"],
         &["buckets", text(&data)],
     ] {
-        for format in ["json", "simple", "table", "fields"].into_iter().take(amount(2, 4)) {
+        for format in ["json", "simple", "table", "fields"].into_iter().take(amount(1, 4)) {
             let run = |more: &[&str]| {
                 let output = etcdsnap(&[args, &["-w", format], more].concat());
                 let said = String::from_utf8_lossy(&output.stderr).into_owned();

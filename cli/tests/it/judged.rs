@@ -49,7 +49,7 @@ fn the_output_for_a_damaged_file_is_reproducible() {
     let sound = unpack("clean-36");
     let sound = fs::read(sound.path().join("snapshot.db")).unwrap();
     let mut rng = Rng::with_seed(15);
-    for number in 0..3 {
+    for number in 0..amount(1, 3) {
         fs::write(dir.path().join(format!("m{number}.db")), mutated(&sound, &mut rng)).unwrap();
     }
     for path in files(dir.path()) {

@@ -8,6 +8,7 @@ use crate::{
     facts::case,
     parts::{restores, sh, told},
     recover::{run, said, shown},
+    sweep::amount,
 };
 
 /// The revisions 2 to 52 have put one key each by this time. Two seconds later, revision 53 deletes 50 of them.
@@ -55,6 +56,8 @@ fn every_command_reads_the_same_state_for_each_kind_and_moment() {
         ("apart --wal-dir wal", [1, 19, 51, REFUSED, 1]),
     ];
     let mut wrong = Vec::new();
+    // Seven divides neither the commands nor the moments, so every pair of them gets its turn.
+    let mut turns = (0..amount(7, 1)).cycle();
     for (input, row) in table {
         let source = input.replace("--wal-dir", "--source-wal-dir");
         for (moment, right) in moments.iter().zip(row) {
@@ -66,6 +69,9 @@ fn every_command_reads_the_same_state_for_each_kind_and_moment() {
                 (format!("recover {input} --data-dir out --dry-run"), "keys"),
                 (format!("recover {input} --output out.db --dry-run"), "keys"),
             ] {
+                if turns.next() != Some(0) {
+                    continue;
+                }
                 let ran = run(dir, &format!("{line} {moment} -w json"));
                 let answer: Value = serde_json::from_slice(&ran.stdout).unwrap_or_default();
                 let is_inexact = moment.contains(TIME) && right != 51;

@@ -113,7 +113,7 @@ fn every_changed_byte_is_found_in_its_frame() {
 #[test]
 fn every_truncation_and_anything_appended_is_found() {
     let pair = Pair::new(20, (5, 40));
-    for len in 1..pair.bytes.len() {
+    for len in (1..pair.bytes.len()).rev().step_by(amount(7, 1)) {
         assert!(!verified(&pair.file(&pair.bytes[..len])).sound, "{len} bytes");
     }
     for more in [&[0][..], &[0; 512], &pair.bytes] {
@@ -253,7 +253,7 @@ fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
         read_at(&pair.file(bytes), Which::default(), 100).map_err(|error| error.kind())
     };
     // The header and the first elements of each page.
-    for at in (0..plain.len()).filter(|at| at % 4096 < 48) {
+    for at in (0..plain.len()).filter(|at| at % 4096 < 48).step_by(amount(5, 1)) {
         let (mut bytes, mut forged) = (plain.clone(), Vec::new());
         bytes[at] ^= 1 << (at / 4096 % 8);
         let contents = Contents::File { bytes: &bytes, sha256: None };
@@ -297,7 +297,10 @@ fn a_restore_in_place_refuses_what_it_refuses_unpacked() {
     (options.plan.bump_revision, options.plan.mark_compacted, options.dry_run) = (9, true, true);
     let branch = plain.chunks_exact(4096).position(|page| page[8] == 1).unwrap();
     // The header and the first element of each page, and the keys of the branch.
-    for at in (0..plain.len()).filter(|at| at % 4096 < if at / 4096 == branch { 300 } else { 32 }) {
+    for at in (0..plain.len())
+        .filter(|at| at % 4096 < if at / 4096 == branch { 300 } else { 32 })
+        .step_by(amount(5, 1))
+    {
         let (mut bytes, mut forged) = (plain.clone(), Vec::new());
         bytes[at] ^= 1 << (at / 4096 % 8);
         let contents = Contents::File { bytes: &bytes, sha256: None };

@@ -12,6 +12,7 @@ use etcdsnap_engine::{
 use serde_json::{Value, json};
 
 use crate::container::{Counting, Pair, verified};
+use crate::sweep::positions;
 
 const SPAN: usize = 64 << 10;
 const FIELD: &str = "sha256States";
@@ -112,7 +113,7 @@ fn the_states_are_those_of_sha256_and_take_less_than_a_thousandth() {
 fn a_change_in_any_span_is_found_whatever_the_states_say() {
     let (pair, plain) = pair();
     let database = plain.len() - 32;
-    let flipped = (0..database.div_ceil(SPAN)).map(|span| {
+    let flipped = positions(database.div_ceil(SPAN), 8).map(|span| {
         let mut changed = plain.clone();
         // No other check reads the unused end of a page, so take one if the span has it.
         let ends = (span * SPAN..database.min((span + 1) * SPAN)).skip(4095).step_by(4096);

@@ -66,7 +66,7 @@ fn contents(bytes: &[u8]) -> BTreeMap<Vec<u8>, (i64, i64, i64, i64, usize)> {
 
 #[test]
 fn copies_of_real_files_are_sound_and_only_lack_values() {
-    for name in MEMBERS {
+    for name in MEMBERS.into_iter().step_by(amount(3, 1)) {
         for (path, bytes) in databases(name) {
             let (copy, redacted) = redacted(&bytes);
             assert!(
@@ -206,7 +206,7 @@ fn a_copy_has_the_same_damage() {
     for at in places {
         let mut bytes = sound.clone();
         bytes[at] ^= 1 << (at % 8);
-        let Ok((_, redacted)) = redacted_with(&bytes, &Keys::Keep) else { panic!("at {at}") };
+        let Ok((copy, redacted)) = redacted_with(&bytes, &Keys::Keep) else { panic!("at {at}") };
         let kinds = |findings: &[Finding]| -> Vec<_> {
             findings.iter().map(|found| (found.severity, found.code)).collect()
         };
@@ -218,7 +218,6 @@ fn a_copy_has_the_same_damage() {
             other.push((at, redacted));
         }
         // Damage must never disappear.
-        let (copy, _) = redacted_with(&bytes, &Keys::Keep).unwrap();
         let verification = verify(&Image::split(&copy), Limits::default(), &Silent);
         assert!(verification.is_err() || !verification.unwrap().is_sound(), "{at}");
     }

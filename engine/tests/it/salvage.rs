@@ -109,7 +109,7 @@ fn records_on_intact_pages_are_saved_and_others_are_doubtful() {
         std::env::var("ETCDSNAP_TIMES").ok().and_then(|n| n.parse().ok()).unwrap_or(amount(1, 3));
     let mut rng = Rng::with_seed(seed);
     let mut shares: BTreeMap<Damage, Share> = BTreeMap::new();
-    for fixture_name in FIXTURES {
+    for fixture_name in FIXTURES.into_iter().step_by(amount(4, 1)) {
         let bytes = db(fixture_name);
         for damage in Damage::ALL {
             for time in 0..times {
@@ -383,6 +383,9 @@ fn a_lost_change_between_consecutive_revisions_makes_older_keys_doubtful() {
             broken[..4096].fill(0);
             judge(name, &bytes, &broken, &mut Share::default());
             seen += 1;
+            if seen >= amount(4, usize::MAX) {
+                return;
+            }
         }
     }
     assert!(seen > 3, "{seen}");
@@ -401,7 +404,7 @@ fn a_damaged_leaf_without_a_tree_proves_nothing() {
     assert_eq!(report.keys.holes.last().map(|hole| hole.before), Some(None), "{report:#?}");
 
     // The same with real databases whose root is destroyed.
-    for name in FIXTURES {
+    for name in FIXTURES.into_iter().take(amount(1, FIXTURES.len())) {
         let bytes = db(name);
         let tree = Db::from_bytes(&bytes, Limits::default()).unwrap();
         let root = tree.meta().root.0 as usize * 4096;

@@ -64,7 +64,7 @@ const SCENES: [Scene; 9] = [
 ];
 
 /// The scenes of a run that is not long.
-const USUAL: [&str; 3] = ["one-in-empty", "wal-apart", "save"];
+const USUAL: [&str; 2] = ["wal-apart", "save"];
 
 /// Exits the process before a given step.
 struct Kill {

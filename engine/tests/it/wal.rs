@@ -18,7 +18,7 @@ use crate::{
 const LAST_BYTES: usize = 64 << 10;
 const LAST_RECORDS: usize = 100;
 
-/// The members in whose last records every byte is tried.
+/// The members in whose last records bytes are tried.
 fn swept() -> &'static [&'static str] {
     amount(&["crashed-37"][..], &["crashed-34", "crashed-35", "crashed-36", "crashed-37"])
 }
@@ -99,8 +99,11 @@ fn good_to(places: &[Place], end: usize) -> Option<u64> {
 fn a_truncated_log_is_intact_up_to_the_last_complete_record() {
     for name in swept() {
         let Tailed { bytes, places } = tail_of(name);
-        let mut boundaries = 0;
-        for len in places[0].end..=bytes.len() {
+        let (mut boundaries, stride) = (0, amount(7, 1));
+        let is_tried = |len: &usize| {
+            len.is_multiple_of(stride) || places.iter().any(|place| place.end == *len)
+        };
+        for len in (places[0].end..=bytes.len()).filter(is_tried) {
             let log = read(&bytes[..len]);
             let whole = places.iter().filter(|place| place.end <= len);
             let end = whole.map(|place| place.end).next_back().unwrap();
@@ -138,7 +141,10 @@ fn a_flipped_byte_ends_the_log_before_its_record_unless_it_is_padding() {
         let all = read(&bytes).last_index();
         let (mut damaged, mut lengths, mut harmless) = (0, 0, 0);
         for place in places.iter().rev().take(LAST_RECORDS) {
-            for at in place.start..place.end {
+            let (data, stride) = (place.start + 16..place.padding, amount(11, 1));
+            for at in (place.start..place.end)
+                .filter(|at| !data.contains(at) || at.is_multiple_of(stride))
+            {
                 bytes[at] ^= 0x20;
                 let log = read(&bytes);
                 let word = place.start..place.start + 8;

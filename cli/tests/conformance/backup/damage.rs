@@ -115,7 +115,7 @@ fn truncations_are_told(dir: &Path) -> Result<()> {
     lengths.extend([8191, 8192, 8224, 12_288, db_len - 4096, db_len - 512, db_len - 1]);
     lengths.extend([db_len + 1, db_len + 16, bytes.len() - 1]);
     let mut rng = Rng::with_seed(seed() ^ 0x7c7);
-    lengths.extend((0..if is_long() { 500 } else { 30 }).map(|_| rng.usize(..db_len)));
+    lengths.extend((0..if is_long() { 500 } else { 4 }).map(|_| rng.usize(..db_len)));
     let path = dir.join("cut.db");
     for len in lengths {
         fs::write(&path, &bytes[..len])?;

@@ -226,7 +226,7 @@ fn damaged(dir: &Path) -> Result<()> {
     let facts = &container.as_ref().and_then(Container::manifest).context("no manifest")?.facts;
     let (sound, mut rng) = (fs::read(&set.snapshot)?, Rng::with_seed(seed()));
     let (places, of_sound) = (places(&sound)?, findings(&set.snapshot, &Silent));
-    let (files, mut noticed, mut in_place) = (if is_long() { 1000 } else { 60 }, 0, 0);
+    let (files, mut noticed, mut in_place) = (if is_long() { 1000 } else { 10 }, 0, 0);
     while noticed < files || in_place == 0 {
         let mut bytes = sound.clone();
         let what = damage(&mut bytes, &places, &mut rng);

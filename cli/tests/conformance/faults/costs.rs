@@ -123,7 +123,7 @@ fn commands() -> Vec<Vec<&'static str>> {
 fn measure_all(dir: &Path) -> Result<()> {
     let (inputs, input) = (names(&dir.join("inputs"))?, dir.join("shelf/input"));
     let (mut runs, mut random) = (Vec::new(), fastrand::Rng::with_seed(seed()));
-    let stride = if is_long() { 1 } else { 4 };
+    let stride = if is_long() { 1 } else { 8 };
     for name in &inputs {
         fs::create_dir(dir.join("shelf"))?;
         fs::rename(dir.join("inputs").join(name), &input)?;

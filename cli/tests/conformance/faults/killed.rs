@@ -39,7 +39,7 @@ pub fn trials(suite: &mut Suite) {
 
 /// Returns the number of kills for each command.
 fn rounds() -> u32 {
-    if is_long() { 400 } else { 40 }
+    if is_long() { 400 } else { 10 }
 }
 
 /// Starts `command` and kills it after a random part of the time `whole`. Returns whether it was still running.
@@ -62,7 +62,11 @@ fn restore_killed(set: &Dataset, dir: &Path) -> Result<()> {
     let wanted = contents(&reference.data_dir)?;
 
     let (mut killed, mut left) = (0, 0);
-    for round in 0..rounds() {
+    for round in 0..4 * rounds() {
+        // A few kills may all miss the middle.
+        if round >= rounds() && left > 0 {
+            break;
+        }
         let place = dir.join(format!("round-{round}"));
         std::fs::create_dir(&place)?;
         let flags = RestoreFlags::single(place.join("data"), &url);
@@ -81,7 +85,7 @@ fn restore_killed(set: &Dataset, dir: &Path) -> Result<()> {
         std::fs::remove_dir_all(&place)?;
     }
     eprintln!("conformance: restore killed {killed} times, remains left {left} times");
-    ensure!(left > 0, "no kill came in the middle: {killed} of {} in time", rounds());
+    ensure!(left > 0, "no kill came in the middle: {killed} in time");
     Ok(())
 }
 

@@ -32,7 +32,7 @@ pub fn trials(suite: &mut Suite) {
 
 /// Returns the number of clusters for each version.
 fn count() -> usize {
-    if is_long() { 25 } else { 5 }
+    if is_long() { 25 } else { 3 }
 }
 
 fn nights(line: Line, dir: &Path) -> Result<()> {

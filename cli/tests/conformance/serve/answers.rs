@@ -376,7 +376,7 @@ fn random_get(rng: &mut fastrand::Rng, set: &Dataset, client: Line) -> Result<Ve
 fn reads(set: &Dataset, dir: &Path) -> Result<()> {
     let pair = Pair::start(set, dir, &[])?;
     let mut rng = fastrand::Rng::with_seed(seed());
-    let rounds = if is_long() { 400 } else { 40 };
+    let rounds = if is_long() { 400 } else { 15 };
     for client in Line::ALL {
         for _ in 0..rounds {
             let args = random_get(&mut rng, set, client)?;

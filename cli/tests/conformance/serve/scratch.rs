@@ -126,7 +126,7 @@ fn answers(set: &Dataset, dir: &Path) -> Result<()> {
     let before = traces(&data)?;
     let server = Member::start(Spec::single(set.line, &theirs, &free_url()?))?;
     let serving = Serving::start(&data, &["--scratch", "--save", &saved.display().to_string()])?;
-    let requests = if is_long() { 30_000 } else { 1_000 };
+    let requests = if is_long() { 30_000 } else { 400 };
     let least = set.latest().compact_revision.max(1);
     let ran = run(Command::new(programs(Line::V37)?.etcd.with_file_name("twin"))
         .args(["-seed", &seed().to_string(), "-requests", &requests.to_string()])

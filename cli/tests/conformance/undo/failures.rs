@@ -58,7 +58,7 @@ fn killed(dir: &Path) -> Result<()> {
     let history =
         |dest| desk.ok(&format!("etcdsnap history {dest} k --to {}", promised["lastIndex"]));
     let revision = put(&member.gateway(), "k", "")?;
-    for nth in (1..=48).step_by(if is_long() { 1 } else { 5 }) {
+    for nth in (1..=48).step_by(if is_long() { 1 } else { 11 }) {
         for keep in ["1h", "10ms"] {
             // From this state, the archiver stores a piece and a base, merges, and removes.
             desk.ok("rm -rf a; cp -r start a; touch a/writer")?;

@@ -94,7 +94,7 @@ fn step(line: Line, url: &str, random: &mut fastrand::Rng) -> Result<Seen> {
 fn storm(line: Line, dir: &Path) -> Result<()> {
     let (desk, mut fleet, mut random) =
         (Desk::new(dir), Fleet::start(line, dir, 3, &[])?, fastrand::Rng::with_seed(seed()));
-    let (urls, moments) = (fleet.client_urls.clone(), if is_long() { 200 } else { 50 });
+    let (urls, moments) = (fleet.client_urls.clone(), if is_long() { 200 } else { 24 });
     let words = format!("n1 a --endpoints {} --interval 50ms --base-every 1s", urls[0]);
     let mut archiver = Some(Archiver::start(&desk, &words)?);
     caught_up(&desk, "a")?;

@@ -34,9 +34,12 @@ fn every_released_command_flag_and_value_is_accepted() {
 #[test]
 fn the_program_has_every_released_command() {
     let is_name = |word: &str| word.starts_with(|first: char| first.is_ascii_lowercase());
+    let mut tried = std::collections::HashSet::new();
     for release in &RELEASES {
         let lines = release.lines("commands.txt");
-        let commands = lines.iter().filter(|line| line.split(' ').all(is_name));
+        let commands = lines
+            .iter()
+            .filter(|line| line.split(' ').all(is_name) && tried.insert(line.to_string()));
         let is_gone = |line: &&String| {
             let mut help = Program::today().command(&testdata());
             !help.arg("help").args(line.split(' ').skip(1)).output().unwrap().status.success()

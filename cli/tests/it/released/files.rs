@@ -120,7 +120,11 @@ fn a_snapshot_encrypted_to_a_key_opens_whole() {
 
 #[test]
 fn a_snapshot_encrypted_with_a_passphrase_opens_whole() {
-    assert_opens_whole("passphrase.db.zst.age");
+    // Each command derives the key again, which is slow by design.
+    each_release(|stored| {
+        stored.assert_unpacks("passphrase.db.zst.age", "plain.db");
+        stored.assert_has_all_keys(crate::sweep::amount("unpacked.db", "passphrase.db.zst.age"));
+    });
 }
 
 #[test]

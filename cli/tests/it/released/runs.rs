@@ -1,6 +1,6 @@
 //! Runs the command lines of `runs.txt`, and compares their exit codes and JSON fields with those of the release.
 
-use std::fs;
+use std::{collections::HashMap, fs, process::Output};
 
 use super::{
     desk::Desk,
@@ -8,17 +8,25 @@ use super::{
     record::{Program, Release, recorded_by_running},
 };
 
-/// Returns the fields that `program` prints in the runs of `release`, and the runs that end differently.
-fn run_all(release: &Release, program: &Program) -> (Fields, Vec<String>) {
+/// Returns the fields that `program` prints in the runs of `release`, and the runs that end differently. Releases share
+/// most of their lines, so `done` keeps the output of each.
+fn run_all(
+    release: &Release,
+    program: &Program,
+    done: &mut HashMap<String, Output>,
+) -> (Fields, Vec<String>) {
     let (desk, mut fields, mut breaks) = (Desk::new(), Fields::default(), Vec::new());
     let out = desk.path().join("out");
     for line in release.lines("runs.txt") {
         let (group, run) = line.split_once(": exit ").unwrap();
         let (code, words) = run.split_once(": ").unwrap();
-        words.split(' ').for_each(|word| desk.provide(word));
-        fs::create_dir(&out).unwrap();
-        let ran = program.command(desk.path()).args(words.split(' ')).output().unwrap();
-        fs::remove_dir_all(&out).unwrap();
+        let ran = done.entry(words.to_owned()).or_insert_with(|| {
+            words.split(' ').for_each(|word| desk.provide(word));
+            fs::create_dir(&out).unwrap();
+            let ran = program.command(desk.path()).args(words.split(' ')).output().unwrap();
+            fs::remove_dir_all(&out).unwrap();
+            ran
+        });
         let stderr = String::from_utf8_lossy(&ran.stderr);
         if ran.status.code() != Some(code.parse().unwrap()) {
             breaks
@@ -36,13 +44,14 @@ fn run_all(release: &Release, program: &Program) -> (Fields, Vec<String>) {
 
 #[test]
 fn every_released_exit_code_and_json_field_stays() {
+    let mut done = HashMap::new();
     for release in recorded_by_running() {
         release.record("fields.txt", |program| {
-            let (fields, wrong) = run_all(release, program);
+            let (fields, wrong) = run_all(release, program, &mut HashMap::new());
             assert_eq!(wrong, [""; 0], "runs.txt does not describe the release");
             fields.lines()
         });
-        let (fields, mut breaks) = run_all(release, &Program::today());
+        let (fields, mut breaks) = run_all(release, &Program::today(), &mut done);
         breaks.extend(fields.breaks(&release.lines("fields.txt")));
         release.assert_kept(&breaks);
     }
