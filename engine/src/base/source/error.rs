@@ -34,7 +34,7 @@ pub enum Error {
         kind: Kind,
     },
     /// The file does not fit into memory or the address space.
-    #[error("{} has {len_bytes} bytes, but there is memory for only {limit_bytes}", path.display())]
+    #[error("{} has {len_bytes} bytes, more than this process can hold in memory: map the file, or raise the limit", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
