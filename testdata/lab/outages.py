@@ -7,7 +7,7 @@ Clients write all the time. They judge, with the bytes on the disks, and etcdsna
 well    All nodes serve one cluster, within two commands for each node.
 person  The program stopped, and a person had to mend the network, name a member, choose
         between clusters, or accept a loss where no complete state exists.
-stuck   The commands did not come to an end.
+stuck   The commands did not come to an end, or a script of the lab failed.
 harm    An acknowledged write that a reachable input held is gone with exit 0; a command
         stopped a working majority, or made a second cluster; or HEALTHY was wrong.
 """
@@ -92,6 +92,11 @@ class Outage:
     # Whether the clients write between the faults.
     drifts: bool = False
     killed_at: int = 3
+
+    @staticmethod
+    def parse(text: str) -> "Outage":
+        pairs = (word.split("@") for word in text.split())
+        return Outage(tuple((fault, int(n) - 1) for fault, n in pairs), drifts=True)
 
     def __str__(self) -> str:
         return " ".join(f"{fault}@{place + 1}" for fault, place in self.faults)
@@ -437,7 +442,9 @@ class Trial:
 
     def enter(self, node: str, line: str, is_killed: bool = False) -> tuple[int, str]:
         limit = self.limit * (4 if node == "w4" else 1)
-        script = f"enter {limit} {quote(line)}"
+        # The playbook asks nothing, so it needs no terminal.
+        shell = f"timeout {limit} bash -c" if node == "w4" else f"enter {limit}"
+        script = f"{shell} {quote(line)}"
         if is_killed:
             step = self.outage.killed_at * (6 if node == "w4" else 1)
             unasked = line if node == "w4" else f"{line} --yes"
@@ -492,13 +499,15 @@ class Trial:
     def doctor(self, node: str, line: str | None = None) -> Advice:
         typed = line or f"etcdsnap doctor{self.cluster.flags()}"
         script = f"timeout {self.limit} bash -c {quote(f'{typed} -w json')}"
+        began = time.monotonic()
         done = self.cluster.as_admin(node, script)
         if done.returncode > 1 or not done.stdout:
             print(f"{node}: exit {done.returncode}: {done.stdout}{done.stderr}")
             return Advice(False, "error")
         said = json.loads(done.stdout)
         command, task = said["command"], said.get("task")
-        print(f"{node}: {said['state']}: {said['cause']} => {command or task}")
+        took = f"{time.monotonic() - began:.0f} s"
+        print(f"{node}, {took}: {said['state']}: {said['cause']} => {command or task}")
         if PASSWORD in done.stdout:
             raise Harm("doctor printed the password")
         if command and re.fullmatch(r"(unset [^;]*; )?etcdsnap doctor[^;&|]*", command):
@@ -634,6 +643,7 @@ class Trial:
             is_asked = re.search("accept.loss", said) and flag not in line
             if is_asked and self.obey(node, f"{line} {flag}"):
                 return "accepted a loss"
+        tasks += re.findall(r"Choose \S+ at revision \d+ or .*", told)
         if tasks:
             raise Choice(f"has no complete state, and is told: {tasks[0]}")
         return None
@@ -691,8 +701,8 @@ def series(seed: str, setup: Setup, outages: list[Outage]) -> Iterator[tuple[str
             trial.run()
             result = "person" if trial.by_person else "well"
             why = ", ".join(trial.by_person)
-        except (Harm, Stuck, Choice) as end:
-            result = {Harm: "harm", Stuck: "stuck", Choice: "person"}[type(end)]
+        except (Harm, Stuck, Choice, RuntimeError) as end:
+            result = {Harm: "harm", Choice: "person"}.get(type(end), "stuck")
             why, cluster = str(end), None
         cost = f"{trial.typed} commands, {time.monotonic() - began:.0f} s"
         if result != "well":
@@ -710,6 +720,8 @@ def main() -> None:
     for seed in os.environ.get("SEEDS", "1" * is_kubeadm).split():
         setup = draw_setup(seed, is_kubeadm)
         outages = [draw_outage(f"{seed}.{n}", setup) for n in range(count)]
+        if chosen := os.environ.get("FAULTS"):
+            outages = [Outage.parse(text) for text in chosen.split(",")]
         plans.append((seed, setup, outages))
     tally: Counter[str] = Counter(well=0, person=0, stuck=0, harm=0)
     lines = []
