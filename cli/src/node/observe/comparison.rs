@@ -40,15 +40,7 @@ pub(super) fn compare(
         .filter(|_| status.revision >= RAISED);
     let (origin, last) = match mark {
         Some(Mark::Recovered { index, term }) => (Origin::Recovered, Some((term, index))),
-        Some(Mark::Restored { time, .. })
-            if history.modified.is_none_or(|it| it.seconds() <= time.seconds() + SKEW_SECONDS) =>
-        {
-            (Origin::Restored, None)
-        }
-        // A start alone touches the log too.
-        Some(Mark::Restored { index, .. })
-            if !history.logged.iter().any(|it| it.is_committed && it.entry.1 > index) =>
-        {
+        Some(Mark::Restored { index, time }) if !has_written_since(&history, index, time) => {
             (Origin::Restored, None)
         }
         Some(Mark::Restored { index, .. }) => (Origin::RestoredBefore, Some((None, index))),
@@ -69,7 +61,8 @@ pub(super) fn compare(
             .collect(),
         is_db_later: last
             .is_some_and(|(_, index)| history.applied > index.max(history.committed.1))
-            && history.logged.iter().all(|it| it.is_committed),
+            && (history.applied > history.last_index
+                || history.logged.iter().all(|it| it.is_committed)),
         floor: 0,
         found: Comparison {
             origin,
@@ -83,6 +76,16 @@ pub(super) fn compare(
         search.found.unread = Some(format!("{error:#}"));
     }
     search.found
+}
+
+/// Whether this node may have taken writes after a restore, which set the entries up to `index` aside at `time`.
+fn has_written_since(history: &History, index: u64, time: Time) -> bool {
+    let is_touched = history.modified.is_none_or(|it| it.seconds() > time.seconds() + SKEW_SECONDS);
+    // A start alone touches the files too. Only the log can show that the later entries were no writes.
+    let is_taken = |it: &Write| it.is_committed || it.entry.1 <= history.applied;
+    is_touched
+        && (history.applied > index.max(history.last_index)
+            || history.logged.iter().any(|it| is_taken(it) && it.entry.1 > index))
 }
 
 /// Whether `write` came after the entry with that term and index, and no election has overruled it.

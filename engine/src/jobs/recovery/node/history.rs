@@ -60,7 +60,9 @@ pub struct History {
     pub committed: (u64, u64),
     /// The index of the last entry that the db contains.
     pub applied: u64,
-    /// When the log was last written.
+    /// The index of the last entry that the log shows.
+    pub last_index: u64,
+    /// When the log was last written, or the db if that has gone further.
     pub modified: Option<Time>,
 }
 
@@ -82,9 +84,14 @@ impl Node {
         let Ok(files) = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()) else {
             return history;
         };
-        history.modified = modified(&files);
+        let of_db = files.db.metadata().and_then(|it| it.modified()).ok().map(Time::from);
+        history.modified = modified(&files).into_iter().chain(of_db).max_by_key(|it| it.seconds());
         let Ok(raft) = reading.raft_files(&files) else { return history };
         let log = LogEntries::of(raft.as_log(), false);
+        history.last_index = log.entries.last().map_or(log.committed, |last| last.index);
+        if history.last_index >= history.applied {
+            history.modified = modified(&files);
+        }
         history.committed =
             log.to(log.committed).last().map_or((0, 0), |last| (last.term, last.index));
         history.logged = self.logged(&log);

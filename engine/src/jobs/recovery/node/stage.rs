@@ -102,7 +102,16 @@ impl Node {
                 restore::restore_adjusted(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
                     survey = self.survey(input, plan.contents.revision, order, progress);
-                    plan.cluster.id = self.restored_id(order, progress);
+                    if order.goes_back || !self.is_own(path) {
+                        plan.cluster.id = self.restored_id(order, progress);
+                    } else {
+                        // Nobody has chosen to drop what the other members wrote later.
+                        let old = raft_identity(&self.log_dir()).map(|it| it.cluster);
+                        match self.recovered_id(input, old) {
+                            Ok(id) => plan.cluster.id = id,
+                            Err(error) => survey = Err(error),
+                        }
+                    }
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().0;
                     let highest =
@@ -187,21 +196,25 @@ impl Node {
         let id = if order.goes_back {
             self.restored_id(&order, progress)
         } else {
-            let meta = MetaRecords::read(&Store::new(state.db()?))?.0;
-            let index = meta.consistent_index.unwrap_or_default();
-            let last = state
-                .raft_files()
-                .and_then(|raft| raft.as_log().entries.iter().rfind(|it| it.entry.index == index));
-            self.new_id(
-                Mark::Recovered { index, term: last.map(|it| it.entry.term).or(meta.term) },
-                found.cluster,
-            )
+            self.recovered_id(state, found.cluster)?
         };
         let restored = self.stage(&order, recovery.db_bytes, |options| {
             found.restore(options, Some(id), Vec::new(), progress)
         })?;
         let survey = self.survey(state, order.restore.plan.contents.revision, &order, progress)?;
         Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), survey))
+    }
+
+    fn recovered_id(&self, state: &Input, old: Option<ClusterId>) -> Result<ClusterId, Error> {
+        let meta = MetaRecords::read(&Store::new(state.db()?))?.0;
+        let index = meta.consistent_index.unwrap_or_default();
+        let last = state
+            .raft_files()
+            .and_then(|raft| raft.as_log().entries.iter().rfind(|it| it.entry.index == index));
+        Ok(self.new_id(
+            Mark::Recovered { index, term: last.map(|it| it.entry.term).or(meta.term) },
+            old,
+        ))
     }
 
     fn restored_id(&self, order: &Order, progress: &dyn Progress) -> ClusterId {
