@@ -98,13 +98,15 @@ impl Candidate {
 
     /// Whether it is only there because somebody has installed the package. Debian enables that, and it then finds its port taken.
     fn is_idle(&self) -> bool {
-        let node =
-            Launcher::read(&self.file).and_then(|launcher| Node::read(&self.file, &launcher)).ok();
+        // Settings that cannot be read may name a dir with data.
+        let Ok(node) = Launcher::read(&self.file).and_then(|it| Node::read(&self.file, &it)) else {
+            return false;
+        };
         let is_enabled = systemd::is_enabled(self.file.file_name().unwrap_or_default());
         !self.is_running
-            && !node.iter().any(|node| node.member_dir().exists() || node.staging_dir().exists())
-            && (!is_enabled
-                || node.is_some_and(|node| node.client_urls == ["http://localhost:2379"]))
+            && !node.member_dir().exists()
+            && !node.staging_dir().exists()
+            && (!is_enabled || node.client_urls == ["http://localhost:2379"])
     }
 }
 
