@@ -190,6 +190,11 @@ fn a_cluster_that_was_just_founded_says_so() {
     // A restore begins a new log on purpose.
     shown(dir.path(), "recover empty --data-dir restored", 0);
     assert!(!doctor(dir.path(), "restored", 0).0.contains("founded"));
+    let _locks = as_if_running(&dir.path().join("empty"));
+    let backup = include_bytes!("../../../testdata/released/207240a/files/plain.db");
+    fs::write(dir.path().join("backup.db"), backup).unwrap();
+    let found = said(dir.path(), "doctor empty backup.db", 1);
+    assert_eq!(commands(&found["next"])[0], "etcdsnap diff empty backup.db");
 }
 
 #[test]

@@ -364,7 +364,15 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
 /// so the state that was read may be out of date.
 fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
     let gathered = nodes.gathered;
-    let running: Vec<&Facts> = gathered.facts.iter().filter(|one| one.running).collect();
+    let mut running: Vec<&Facts> = gathered.facts.iter().filter(|one| one.running).collect();
+    // What etcd has founded on a wiped dir is not worth a snapshot if another path may have the data.
+    let is_blank = |one: &Facts| {
+        one.has(Code::NewlyFounded) || one.state.as_ref().is_some_and(|it| it.revision <= 1)
+    };
+    let has_data = |one: &Facts| !is_blank(one) && !one.has_nothing();
+    if gathered.facts.iter().any(has_data) {
+        running.retain(|one| !is_blank(one));
+    }
     let urls = |one: &Facts| -> Vec<String> {
         let members = one.state.as_ref().map(|state| state.members.as_slice()).unwrap_or_default();
         let own = members.iter().filter(|member| Some(member.id) == one.member);
