@@ -108,10 +108,13 @@ impl Host<'_> {
     /// Waits until the check of the control plane finds no trouble.
     pub(super) fn await_control_plane(&self, old: &[String]) -> Result<ControlPlane> {
         self.until(|waited| {
-            let found = control_plane::check(self);
-            let Some(trouble) = &found.trouble else { return Ok(Some(found)) };
-            if trouble.kind != TroubleKind::Down || waited > 2 * CREATION {
-                bail!("{}", trouble.cause);
+            let is_late = waited > 2 * CREATION;
+            if is_late || !control_plane::is_starting(self) {
+                let found = control_plane::check(self);
+                let Some(trouble) = &found.trouble else { return Ok(Some(found)) };
+                if trouble.kind != TroubleKind::Down || is_late {
+                    bail!("{}", trouble.cause);
+                }
             }
             let mut clients = self.node.kubelet.iter().flat_map(|it| &it.clients);
             clients.try_for_each(|pod| self.require_alive(pod, old, waited, 2)).map(|()| None)

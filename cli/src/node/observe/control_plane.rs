@@ -32,6 +32,16 @@ const PARTS: [(&str, &str, &str); 3] = [
     ("kube-scheduler", "scheduler", "scheduler.conf"),
 ];
 
+/// Whether a client of etcd may only need more time. Unlike [`check`], this asks the API server for no list.
+pub(in crate::node) fn is_starting(host: &Host<'_>) -> bool {
+    host.node.kubelet.iter().any(|kubelet| {
+        let mut troubles =
+            kubelet.clients.iter().filter_map(|pod| of_pod(host, kubelet, pod).ok()?);
+        of_manifests(host, kubelet).is_empty()
+            && troubles.next().is_some_and(|it| it.kind == TroubleKind::Down)
+    })
+}
+
 pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
     let mut found = ControlPlane::default();
     let Some(kubelet) = &host.node.kubelet else {
