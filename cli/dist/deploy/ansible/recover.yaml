@@ -187,14 +187,23 @@
       register: checked
       # Waiting does not help a node that needs a person, or that is cut off from the others.
       until: >-
-        not checked.failed or (checked.rc == 1 and checked.attempts > 1
+        checked.rc == 0 or (checked.rc == 1 and (node.state == 'no-majority' or checked.attempts > 1)
         and ((checked.stdout | from_json).state == 'no-majority' or (checked.stdout | from_json).command is none))
-      failed_when: checked.rc != 0 or (checked.stdout | from_json).clusterId != running[0].clusterId
+      failed_when: checked.rc > 1
       retries: 30
       delay: 5
       changed_when: false
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ checked }}"}}
+
+    - name: Require that
+      ansible.builtin.fail:
+        msg: >-
+          The cluster serves at {{ endpoint }}, but without {{ inventory_hostname }}, where doctor says: {{ said.cause }}.
+          {{ 'Check the network between them.' if said.state == 'no-majority' else 'Run `etcdsnap doctor` there.' }}
+      when: checked.rc != 0 or said.clusterId != running[0].clusterId
+      vars:
+        said: "{{ checked.stdout | from_json }}"
 
     - name: Remove the copies
       ansible.builtin.shell: rm -rf {{ work | quote }} {{ outbox | quote }}

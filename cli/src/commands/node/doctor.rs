@@ -27,7 +27,7 @@ use crate::{
 /// How long a usual start takes to find a leader.
 const START: Duration = Duration::from_secs(15);
 const BY_HAND: [&str; 3] = [
-    "1. on every node: etcdsnap node stop",
+    "1. if doctor says HEALTHY on another node, only mend the network. Otherwise, on every node: etcdsnap node stop",
     "2. copy their data dirs to one node, and there: etcdsnap recover COPY… BACKUP --apply --others-stopped",
     "3. on each other node, one at a time: etcdsnap node rejoin",
 ];
@@ -127,7 +127,7 @@ impl Report<'_> {
         if matches!(advice.step, Step::Playbook(_)) {
             text += &wrapped(
                 "where: ",
-                "on a machine that has Ansible and etcdsnap's package, and reaches every node by ssh",
+                "on a machine that has Ansible and etcdsnap's package, and reaches every node by ssh. Give it your backups in etcd_backups, and credentials in etcd_environment",
             );
             text.extend(
                 BY_HAND

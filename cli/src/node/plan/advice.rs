@@ -281,7 +281,9 @@ impl Adviser<'_> {
     /// For a member that serves, but must not go on with its data.
     pub(super) fn replace(&self, state: State, cause: &str) -> Advice {
         if self.seen.is_alone() {
-            self.recover(state, cause, Vec::new())
+            // Beside the remains of lost data, etcd may have begun a new history.
+            let may_be_new = state == State::Damaged && self.seen.founding.is_some();
+            self.recover(state, cause, Vec::from_iter(may_be_new.then(|| "BACKUP".into())))
         } else {
             self.rejoin(state, cause)
         }
@@ -425,6 +427,13 @@ impl Adviser<'_> {
             None => lacks_entries
                 .then_some((State::Damaged, "this member lacks entries that it has acknowledged")),
         };
+        // Sound data needs no exchange.
+        if let (Some((State::Damaged, _)), Some(fault)) = (broken, seen.fault(FaultKind::Owner))
+            && seen.data.has_log
+            && seen.files.known().is_some_and(|it| it.are_sound)
+        {
+            return Advice::of_fault(State::Damaged, fault);
+        }
         let has_leader = self.clusters().next().is_some();
         let has_others = !seen.peers.is_empty() && (!seen.is_alone() || lacks_entries);
         match broken {
@@ -483,11 +492,12 @@ impl Adviser<'_> {
             "etcd_hosts=all",
             PLAYBOOK,
         ]);
-        Advice::new(
-            State::NoMajority,
-            format!("the others have no leader, and {cause}"),
-            Step::Playbook(line),
-        )
+        // From here, a majority behind a broken network looks like one that is down.
+        let others = match seen.peers.iter().any(Peer::runs) {
+            true => "no other member shows a leader",
+            false => "the others are down or cut off from this node",
+        };
+        Advice::new(State::NoMajority, format!("{others}, and {cause}"), Step::Playbook(line))
     }
 
     /// For a node that has lost its data, and knows no member that serves it.

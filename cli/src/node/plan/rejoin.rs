@@ -60,9 +60,9 @@ pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refu
     require_release(seen, cluster)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
-            "etcd adds no member beside a silent one or a learner, and the cluster lists {}: run `etcdsnap doctor` there first, or, for a machine that is gone for good, `{}`",
-            names(absent.iter().map(|it| &it.name)),
-            request.clone().without(&["--yes"]).with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
+            "etcd adds no member beside a silent one or a learner, and the cluster lists {}: run `etcdsnap doctor` there first. If that machine is gone for good, run `{}` here",
+            names(&Vec::from_iter(absent.iter().map(|it| format!("{} at {}", it.name, names(&it.peer_urls))))),
+            request.clone().without(&["--yes", "--write-out"]).with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
     });
     // A broken member may go at once, so that two of them do not block each other.
@@ -242,7 +242,9 @@ fn judge_loss(
     (peer, cluster): (&Peer, &MemberStatus),
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    if (seen.data.has_db || seen.data.has_log)
+    // A start on a wiped dir leaves an empty db, even if it fails.
+    let has_content = seen.data.has_db && seen.data.revision.is_none_or(|it| it > 1);
+    if (has_content || seen.data.has_log)
         && peer.comparison.known().is_some_and(|it| it.lacks_history)
     {
         plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster lacks any".to_owned());
@@ -309,12 +311,12 @@ fn judge_loss(
     }
     if !losses.is_empty() && !request.has("--accept-loss") {
         let message = format!(
-            "{}; so this node may have the better data. It has {}; the others serve {}. To keep this node's data, stop the others, and recover here. \
-             To keep theirs, run `{}`",
+            "{}; so this node may have the better data. It has {}; the others serve {}. To keep only this node's data, stop the others, and recover here. \
+             To keep only theirs, run `{}`",
             losses.join("; "),
             seen.describe(),
             cluster.describe(),
-            request.clone().without(&["--yes"]).switched("--accept-loss")
+            request.clone().without(&["--yes", "--write-out"]).switched("--accept-loss")
         );
         return Err(Refusal {
             notes: plan.notes.clone().into(),
