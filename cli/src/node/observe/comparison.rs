@@ -36,7 +36,12 @@ pub(super) fn compare(
         history.stored.retain(|it| !it.is_unasked);
         history.first.take_if(|_| seen.settings.serves_kubernetes);
     }
-    let mark = Mark::of(status.cluster, seen.data.cluster, position, Time::from_seconds(seen.now))
+    // Only the log has the id of the cluster. Without it, the members in the db tell.
+    let is_listed = |id| status.members.iter().flatten().any(|it| Some(it.id) == id);
+    let has_same_members = history.applied > history.last_index
+        && seen.data.others.iter().flatten().any(|it| is_listed(it.id));
+    let own = if has_same_members { Some(status.cluster) } else { seen.data.cluster };
+    let mark = Mark::of(status.cluster, own, position, Time::from_seconds(seen.now))
         .filter(|_| status.revision >= RAISED);
     let (origin, last) = match mark {
         Some(Mark::Recovered { index, term }) => (Origin::Recovered, Some((term, index))),
@@ -44,7 +49,7 @@ pub(super) fn compare(
             (Origin::Restored, None)
         }
         Some(Mark::Restored { index, .. }) => (Origin::RestoredBefore, Some((None, index))),
-        _ if seen.data.cluster == Some(status.cluster) => (Origin::Same, None),
+        _ if own == Some(status.cluster) => (Origin::Same, None),
         _ => (Origin::Unmarked, None),
     };
     let is_ahead = origin == Origin::Same

@@ -241,7 +241,7 @@ impl Node {
 }
 
 /// Asks the db at `path` without its log. The answer counts only if no commit came between.
-fn glance<T>(
+pub(super) fn glance<T>(
     path: &Path,
     reading: &Options,
     question: impl Fn(&Store<'_>) -> Result<T, Error>,

@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     Node,
+    data::glance,
     old_dirs::modified,
     unasked::{is_routine, is_unasked},
 };
@@ -80,6 +81,11 @@ impl Node {
     pub fn history(&self, reading: &Options, progress: &dyn Progress) -> History {
         let mut history = self
             .ask(reading, progress, |store, committed| self.stored(store, committed))
+            // A member without a usable log cannot be opened as a whole.
+            .or_else(|| {
+                let db = self.member_dir().join("snap/db");
+                glance(&db, reading, |store| self.stored(store, None))
+            })
             .unwrap_or_default();
         let Ok(files) = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()) else {
             return history;
