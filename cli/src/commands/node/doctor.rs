@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long a usual start takes to find a leader.
-const START: Duration = Duration::from_secs(15);
+const START: Duration = Duration::from_secs(12);
 const BY_HAND: [&str; 3] = [
     "1. if doctor says HEALTHY on another node, only mend the network. Otherwise, on every node: etcdsnap node stop",
     "2. copy their data dirs to one node, and there: etcdsnap recover COPY… BACKUP --apply --others-stopped",
@@ -73,10 +73,12 @@ pub fn doctor(
     (options.release, options.quota_bytes) = (args.for_etcd, args.evidence.quota_backend_bytes);
     let began = Instant::now();
     let report = loop {
+        // One slow look may span an election, and must not be the last.
+        let is_last = began.elapsed() > START;
         let diagnosis = Diagnosis::new(host, options.clone(), &Told(context))?;
         let seen = observe(host, Some(&diagnosis))?;
         let advice = advise(&seen, &host.request);
-        if advice.state != State::Starting || began.elapsed() > START || context.ui.interrupted() {
+        if advice.state != State::Starting || is_last || context.ui.interrupted() {
             break Report { host, seen, diagnosis, advice };
         }
         std::thread::sleep(Duration::from_secs(1));
