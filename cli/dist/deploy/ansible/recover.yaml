@@ -146,6 +146,12 @@
       ansible.builtin.include_tasks: crash.yaml
       when: not running
 
+    - name: Require a leader
+      ansible.builtin.fail:
+        msg: The members that were started have no leader. Check the network between their peer ports, and repeat the run.
+      when: not running
+      run_once: true
+
     - name: Choose a member that serves
       ansible.builtin.set_fact:
         endpoint: "{{ running[0].clientUrl }}"
