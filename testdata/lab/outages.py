@@ -357,6 +357,8 @@ class Trial:
         self.will_interrupt = False
         # The commands that have failed since the last success, with what they said.
         self.refusals: dict[tuple[str, str], str] = {}
+        # Doctor's answers since the last command.
+        self.fresh: dict[str, Advice] = {}
         self.typed = 0
         self.allowed = 2 * cluster.setup.size
         self.by_person: list[str] = []
@@ -374,11 +376,7 @@ class Trial:
 
     def prepare(self) -> None:
         nodes = self.cluster.nodes
-        saved = at(
-            "w4",
-            f"more 1; mkdir -p /backup; ctl --endpoints {address(nodes[0])}:2379"
-            f" --command-timeout 60s snapshot save {BACKUP} >&2; keys_in {BACKUP}",
-        )
+        saved = at("w4", f"more 1; snapshot {nodes[0]} {BACKUP}")
         self.saved = set(saved.split())
         each(nodes, f"rm -rf {OBSERVATIONS}; scp -qr w4:/backup /")
         for fault, place in self.outage.faults:
@@ -546,6 +544,7 @@ class Trial:
         has_steps = re.match(r"ansible|etcdsnap (node|recover|restore) [^;&|]*$", line)
         is_killed = self.will_interrupt and bool(has_steps)
         self.will_interrupt &= not is_killed
+        self.fresh.clear()
         code, said = self.watch([node], line, is_killed)
         if is_killed and code == 137:
             return True
@@ -562,10 +561,16 @@ class Trial:
         cluster, first, idle = self.cluster, self.outage.first, 0
         while True:
             answers, has_moved = {}, False
-            for node in cluster.nodes[first:] + cluster.nodes[:first]:
-                if node in cluster.dead:
-                    continue
-                advice = answers[node] = self.consult(node)
+            turn = cluster.nodes[first:] + cluster.nodes[:first]
+            turn = [node for node in turn if node not in cluster.dead]
+            self.fresh.clear()
+            for place, node in enumerate(turn):
+                if not self.fresh:
+                    # Doctor mostly waits, so the remaining nodes are asked at once.
+                    with ThreadPoolExecutor() as pool:
+                        rest = turn[place:]
+                        self.fresh = dict(zip(rest, pool.map(self.consult, rest)))
+                advice = answers[node] = self.fresh[node]
                 command = None if advice.is_healthy else advice.command
                 if command and not re.search(r"\bMEMBER\b", command):
                     has_moved |= self.obey(*self.fill_in(node, command))
