@@ -125,17 +125,24 @@ impl<'d> Judge<'d> {
     }
 
     /// The tips without those that a restore has abandoned, in a part that nobody named, if a later backup was drawn.
-fn owed(&self) -> impl Iterator<Item = usize> {
-    let is_abandoned = |one: &Drawn<'_>, tip: usize| {
-        let is_unnamed = one.layout.is_copy || (one.input.kind == Kind::Archive && !self.life.contains(one.input.moment, tip));
-        let mut backups = self.drawn.iter().map(|it| it.input).filter(|it| it.kind != Kind::Dir);
-        is_unnamed && self.life.restore_after(tip).is_some_and(|restore| backups.any(|it| it.moment >= restore && !self.life.contains(it.moment, tip)))
-    };
-    let all = self.drawn.iter().zip(&self.shown);
-    all.flat_map(move |(one, shown)| shown.tips.iter().copied().filter(move |tip| !is_abandoned(one, *tip)))
-}
+    fn owed(&self) -> impl Iterator<Item = usize> {
+        let is_abandoned = |one: &Drawn<'_>, tip: usize| {
+            let is_unnamed = one.layout.is_copy
+                || (one.input.kind == Kind::Archive && !self.life.contains(one.input.moment, tip));
+            let mut backups =
+                self.drawn.iter().map(|it| it.input).filter(|it| it.kind != Kind::Dir);
+            is_unnamed
+                && self.life.restore_after(tip).is_some_and(|restore| {
+                    backups.any(|it| it.moment >= restore && !self.life.contains(it.moment, tip))
+                })
+        };
+        let all = self.drawn.iter().zip(&self.shown);
+        all.flat_map(move |(one, shown)| {
+            shown.tips.iter().copied().filter(move |tip| !is_abandoned(one, *tip))
+        })
+    }
 
-/// The only exception: the items that a flipped bit or a stale page has changed, if nothing that was drawn shows it.
+    /// The only exception: the items that a flipped bit or a stale page has changed, if nothing that was drawn shows it.
     fn excused(&self) -> BTreeSet<&String> {
         static NOTHING: State = State::new();
         let mut excused = BTreeSet::new();

@@ -158,12 +158,12 @@ impl Life {
     }
 
     /// The restore that ended the log of `moment`. An empty start is none.
-pub fn restore_after(&self, moment: usize) -> Option<usize> {
-    let next = (moment + 1..self.moments.len()).find(|n| self.moments[*n].entry.is_none());
-    next.filter(|n| self.moments[*n].parent != Some(0))
-}
+    pub fn restore_after(&self, moment: usize) -> Option<usize> {
+        let next = (moment + 1..self.moments.len()).find(|n| self.moments[*n].entry.is_none());
+        next.filter(|n| self.moments[*n].parent != Some(0))
+    }
 
-/// The moments that have this state.
+    /// The moments that have this state.
     pub fn with_state(&self, state: &State) -> Vec<usize> {
         (0..self.moments.len()).filter(|n| self.moments[*n].state == *state).collect()
     }

@@ -90,7 +90,9 @@ impl Shown {
                 // An earlier root page can lead to a whole earlier db, with its consistent index.
                 let index = stored.as_ref().map_or(0, |it| it.index);
                 // Without a log, the index shows no write.
-let whole = self.stale.take_if(|it| (it.index < index || input.kind == Kind::Db) && moment_of(it).is_some());
+                let whole = self.stale.take_if(|it| {
+                    (it.index < index || input.kind == Kind::Db) && moment_of(it).is_some()
+                });
                 stored = whole.or(stored);
             }
             _ => {}
