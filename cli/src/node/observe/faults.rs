@@ -132,7 +132,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     }
     if let Some(address) = node.addresses.iter().find(|it| lacks_address(**it)) {
         let naming = node.settings_files.iter().rfind(|file| {
-            fs::read_to_string(file).is_ok_and(|it| it.contains(&address.to_string()))
+            super::settings_text(file).is_ok_and(|it| it.contains(&address.to_string()))
         });
         let file = naming.unwrap_or(&node.manifest).display();
         add(

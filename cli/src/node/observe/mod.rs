@@ -131,6 +131,11 @@ fn settings(node: &Node) -> Settings {
     }
 }
 
+/// systemd takes a file whose comments are not UTF-8.
+fn settings_text(file: &Path) -> std::io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read(file)?).into_owned())
+}
+
 /// Takes the connection, because an open one would delay a stop.
 fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
     // A flag would conflict with a variable that the user has exported.
@@ -197,7 +202,7 @@ fn read_log(node: &Node, log: &str) -> Log {
         Some((
             node.settings_files
                 .iter()
-                .find(|file| fs::read_to_string(file).is_ok_and(has_word))?
+                .find(|file| settings_text(file).is_ok_and(has_word))?
                 .clone(),
             word.to_owned(),
         ))
