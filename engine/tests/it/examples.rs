@@ -120,7 +120,7 @@ fn a_db_beyond_the_memory_limit_can_be_mapped_but_not_loaded() {
         shell.env("RAYON_NUM_THREADS", "2").output().unwrap()
     };
     assert_eq!(String::from_utf8(limited("large_db").stdout).unwrap(), wanted);
-    assert!(!limited("pods").status.success());
+    assert!(!limited("list_pods").status.success());
 }
 
 fn source(name: &str) -> String {
