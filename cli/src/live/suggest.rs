@@ -74,7 +74,7 @@ mod tests {
         let typed = "snapshot save --user=root --endpoints e --encrypt R --password pw --cert=c --node-files save";
         let (_, line) =
             command(Path::new("none"), "h:1", Request::parse(typed.split(' ')).unwrap());
-        assert!(line.ends_with("client.key --user root --encrypt R --node-files save"), "{line}");
+        assert!(line.ends_with("client.key --user root --encrypt R --node-files=/ save"), "{line}");
     }
 
     #[test]
