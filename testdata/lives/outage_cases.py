@@ -107,6 +107,14 @@ def foreign_files_in_folder() -> Iterator[Variant]:
         Night("backups", tool="etcdctl", extras="cut-last"),
         "doubt",
     )
+    yield Variant(
+        "cut-last-copied", "calm", Night(tool="etcdctl", extras="cut-last cp")
+    )
+    in_tar = "cut-last pruned tar-backups"
+    yield Variant("cut-last-in-tar", "calm", Night(extras=in_tar))
+    yield Variant(
+        "cut-last-in-tar-without-log", "calm", Night("backups", extras=in_tar), "doubt"
+    )
 
 
 def second_outage_before_backup() -> Iterator[Variant]:
@@ -116,6 +124,7 @@ def second_outage_before_backup() -> Iterator[Variant]:
         yield Variant(f"{name}-old-removed", life, Night(extras="tidied"), "no lie")
         yield Variant(f"{name}-third-crash", life, Night(), outage=1)
     yield Variant("doctor", "again", Night(command="doctor"))
+    yield Variant("link", "again", Night("data", extras="inside link"))
     yield Variant("flat", "again-flat", Night(db="lost"))
     yield Variant("member.old", "archived", Night(), "by a step")
 
@@ -159,6 +168,8 @@ def mishap_stays_a_doubt() -> Iterator[Variant]:
         yield Variant(life, life, Night(), "doubt", -1)
         yield Variant(f"{life}-intact", life, Night(db="intact"), "doubt", -1)
         yield Variant(f"{life}-folder", life, Night("backups"), "doubt", -1)
+    copied = Night("backups", tool="gzip", names="rotated", extras="cp")
+    yield Variant("set-back-copied", "set-back", copied, "doubt", -1)
     yield Variant("emptied-archive", "emptied", Night("archive"), "doubt")
 
 

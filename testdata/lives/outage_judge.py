@@ -138,6 +138,8 @@ class Judge:
             if step[0] in WRITERS
             # This only lists what is left, and has no such flags.
             and not (step[0] == "salvage" and "--dry-run" in step)
+            # `save` has no such flag. Its file only holds writes to repeat.
+            and not (flag == "--drop-prefix" and "since-restore" in step[-1])
             and flag in asked
             and (flag not in step or (value and [value_of(step, flag)] != value))
         ]

@@ -82,7 +82,11 @@ class Truth:
 
     def is_settled(self, abandoned: Part) -> bool:
         """Whether the files show a restore, and a backup of the present history."""
-        if not self.has_archive and not any(
+        # Whoever names such a dir may want it back.
+        if abandoned.kind == "aside" and self.night.has("give-old"):
+            return False
+        # An archiver takes a base at once, before anybody has checked the restore.
+        if (abandoned.kind == "backup" or not self.has_archive) and not any(
             it.intact and it.moment.history is self.newest.history
             for it in self.backups
         ):
@@ -112,6 +116,9 @@ class Truth:
 
     def has_caught_up(self, lost: Part) -> bool:
         fork = self.fork(lost).number
+        if lost.kind == "backup" and not lost.intact:
+            # A cut file shows its revision at most.
+            return lost.moment.revision <= self.newest.revision
         return lost.kind == "backup" and any(
             before.number < fork < after.number and before.revision <= after.revision
             for before, after in pairwise(it.moment for it in self.backups)

@@ -244,6 +244,10 @@ impl Search<'_> {
         // The tar of macOS stores the attributes of a file under its name, with `._` in front.
         let file =
             name.rsplit('/').next().filter(|file| !file.starts_with("._")).unwrap_or_default();
+        let is_undecodable =
+            head.is_empty() && self.walk.damage.borrow().iter().any(|it| it.0 == name);
+        let is_ruined =
+            is_undecodable || (!head.is_empty() && (is_blank(head) || foreign(head).is_none()));
         let why = match file.rsplit_once('.') {
             _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
             _ if foreign(head).is_some_and(|it| it.is_segment()) => {
@@ -254,8 +258,8 @@ impl Search<'_> {
             Some((_, "piece")) => {
                 Some("an archive's log file without the folder of its run, whose name it needs")
             }
-            Some((_, "db")) if !head.is_empty() && (is_blank(head) || foreign(head).is_none()) => {
-                Some("an entry with the name of a backup, but without a meta page")
+            _ if is_ruined && names::promises_backup(file, is_undecodable) => {
+                Some(Unapplied::RUINED)
             }
             _ => None,
         };

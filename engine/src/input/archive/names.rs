@@ -125,3 +125,17 @@ pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
     };
     ends(name) || ends(data_dir(name).0)
 }
+
+/// Whether `file` has the extension of a backup, which may be packed or rotated. If nothing of it can be unpacked, so that it
+/// `is_unknown`, no extension at all is enough.
+pub(super) fn promises_backup(file: &str, is_unknown: bool) -> bool {
+    let is_outer = |part: &&str| {
+        ["age", "bz2", "gz", "lz4", "tar", "tgz", "xz", "z", "zip", "zst"].contains(part)
+            || part.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let Some((_, extensions)) = file.split_once('.') else { return false };
+    extensions
+        .rsplit('.')
+        .find(|part| !is_outer(part))
+        .map_or(is_unknown, |it| matches!(it, "db" | "snapshot"))
+}

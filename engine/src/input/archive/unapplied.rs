@@ -16,6 +16,8 @@ pub(crate) struct Unapplied {
 }
 
 impl Unapplied {
+    pub const RUINED: &str = "an entry with the name of a backup, but without a meta page";
+
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
         Self {

@@ -20,6 +20,8 @@ pub(crate) enum SiblingRole {
     Unusable(Stated),
     /// It is the last backup on one side of a fall of the revision.
     Fall { from: i64, to: i64, cause: FallCause },
+    /// Its revision is lower than that of the next one, but a copy may have mixed their times.
+    Unordered,
     /// It may be later.
     Later,
 }

@@ -1,9 +1,10 @@
-//! Finds the histories that a restore has left, among the parts that the caller did not name.
+//! Finds the histories that a restore has left, among the parts that the caller did not name, or that lie aside in a data dir.
 //!
 //! Such a part is a doubt until the present history has a backup of its own: by then, somebody has chosen to live with the restore.
 
 use super::{
     account::Ledger,
+    line::{LedgerStatus, Part},
     logs::highest_named,
     parts::{DbAndLog, Error, Input},
     proof::Proof,
@@ -24,6 +25,12 @@ impl Ledger {
     pub(super) fn may_be_abandoned(&self, from: usize) -> bool {
         let mut open = self.lines.iter().skip(from).filter(|line| line.is_open()).peekable();
         open.peek().is_some() && open.all(|line| !line.is_lost_since && !line.is_tied)
+    }
+
+    /// Whether a line from `from` on shows writes that the state lacks, and not only a lack of evidence.
+    pub(super) fn has_other_writes(&self, from: usize) -> bool {
+        let mut open = self.lines.iter().skip(from).filter(|line| line.is_open());
+        open.any(|line| line.is_forked || line.is_disputed || line.status == LedgerStatus::LeftOut)
     }
 }
 
@@ -53,21 +60,47 @@ impl Proof<'_, '_> {
 }
 
 impl Strays<'_> {
+    /// An admin who gives the old dirs of a data dir too must not lose the answer by that. The lines of `input` begin at `from`.
+    /// They stay if they show other writes, which the admin may want back.
+    pub fn given_aside(
+        &self,
+        ledger: &mut Ledger,
+        input: &Input<'_>,
+        from: usize,
+    ) -> Result<(), Error> {
+        if self.given.iter().any(|it| input.path.parent() == Some(it.path))
+            && self.owner.files().is_some()
+            && ledger.may_be_abandoned(from)
+            && !ledger.has_other_writes(from)
+            && self.is_abandoned(input, false)?
+        {
+            ledger.note(from, (input.path, Part::File), ABANDONED);
+        }
+        Ok(())
+    }
+
     /// Whether a restore has left the history of this backup or copy.
-    pub fn is_abandoned(&self, input: &Input<'_>) -> Result<bool, Error> {
+    pub fn is_abandoned(&self, input: &Input<'_>, has_other_writes: bool) -> Result<bool, Error> {
         let part = DbAndLog::of(0, input, None)?;
         let is_replaced = match self.fall {
             Some(FallCause::Restore) => true,
             Some(FallCause::StepBack | FallCause::Unknown) => false,
-            Some(FallCause::Order) | None => {
-                self.has_later_backup(&part, input.opened.ok().and_then(last_written))
-            }
+            Some(FallCause::Order) | None => self.has_later_backup(
+                &part,
+                input.opened.ok().and_then(last_written),
+                has_other_writes,
+            ),
         };
         Ok(is_replaced && part.db.map_or(Ok(true), |db| self.proof.has_parted_from(&db))?)
     }
 
     /// Whether the state contains a backup from after a restore that followed `part`, which was last written at `time`.
-    fn has_later_backup(&self, part: &DbAndLog<'_>, time: Option<Time>) -> bool {
+    fn has_later_backup(
+        &self,
+        part: &DbAndLog<'_>,
+        time: Option<Time>,
+        has_other_writes: bool,
+    ) -> bool {
         let stated = |db: &Stored<'_>, time| Stated {
             time,
             revision: Some(db.revision),
@@ -85,15 +118,21 @@ impl Strays<'_> {
             },
             (None, None) => return false,
         };
+        // A restore by etcdutl keeps the ids and the revision, but no cluster begins its first log with one.
+        let has_first_log =
+            part.log.as_ref().is_some_and(|log| log.restored.is_none() && log.has(1));
+        let is_restored = has_first_log && self.proof.restored().is_some();
+        let may_be_source = part.db.is_some() && !has_other_writes;
         let backups = self.proof.witnesses.iter().filter(|one| one.voice().is_none());
         backups
             .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
             .any(|(db, opened)| {
                 let new = stated(db, last_written(opened));
                 let is_above = old.revision > Some(0)
-                    && Some(db.least_start()) > old.revision
+                    && Some(if may_be_source { db.revision } else { db.least_start() })
+                        > old.revision
                     && !old.is_surely_after(&new);
-                new.follows_restore(&[&old])
+                (new.follows_restore(&[&old]) || (is_restored && new.is_surely_after(&old)))
                     && old.members.is_disjoint(&db.removed)
                     && (is_above || new.is_surely_after(&old))
             })

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::input::{
     archive::Holds,
-    inventory::EntryKind,
+    inventory::{Entry, EntryKind},
     member::{FallCause, Sibling, SiblingRole, Stated},
 };
 
@@ -41,6 +41,7 @@ impl Strays<'_> {
             SiblingRole::Fall { cause, .. } => {
                 Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
             }
+            SiblingRole::Unordered => self.unordered(ledger, entry)?,
             _ => self.entry(ledger, entry)?,
         }
         let is_unread =
@@ -66,6 +67,24 @@ impl Strays<'_> {
         Ok(())
     }
 
+    /// Without a log, a lower backup may be the latest one, from after a restore or a step back. Its records then differ.
+    fn unordered(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
+        let mut own = Ledger::default();
+        let mut why = "it was not read, because a log continues a backup with a higher revision";
+        if self.proof.own_log().next().is_none() {
+            self.entry(&mut own, entry)?;
+            why = "it has a lower revision, and no key contradicts the state";
+        }
+        let line = match own.open().find(|it| it.is_forked) {
+            Some(_) => LedgerLine::unknown(
+                "it has another history than the state, and the times of the files do not show which is the later one",
+            ),
+            None => LedgerLine::skipped(why),
+        };
+        ledger.add(&entry.path, Part::File, line);
+        Ok(())
+    }
+
     /// Whether a backup lies between the one that was taken in its place and the state.
     fn has_passed(&self, stated: &Stated) -> bool {
         let (state, taken) = (self.proof.state, self.owner.known_revisions().map(|it| it.0));
@@ -87,10 +106,14 @@ impl Strays<'_> {
                 .max(),
             ..Stated::default()
         };
+        // If even the backup that the logs continue looks later than they are, a copy has set the times.
+        let is_copied =
+            Stated { time: last_written(self.owner), ..Stated::default() }.is_surely_after(&logs);
         let is_later = match role {
             SiblingRole::Unusable(stated) => {
                 stated.revision.is_some()
                     || (entry.kind == EntryKind::File(Holds::Backup)
+                        && !is_copied
                         && stated.is_surely_after(&logs))
             }
             SiblingRole::Later => entry.bytes.is_none() && entry.lost_target().is_none(),

@@ -138,7 +138,9 @@ impl Strays<'_> {
                 }
             }
         }
-        let source = match self.owner.open_beside(path, self.options.access) {
+        // A rebuilt state lies in no folder.
+        let in_folder = |_| self.options.unpacking.source(path, self.options.access);
+        let source = match self.owner.open_beside(path, self.options.access).or_else(in_folder) {
             Ok(source) => source,
             Err(error) => {
                 ledger.unread(path, &error.to_string());
@@ -250,7 +252,9 @@ impl Strays<'_> {
         let input = Input { path, opened: Ok(opened), is_sound };
         let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
         let is_whole = ledger.other(self.proof, &input, run.as_ref(), self.options)?;
-        if ledger.may_be_abandoned(from) && self.is_abandoned(&input)? {
+        if ledger.may_be_abandoned(from)
+            && self.is_abandoned(&input, ledger.has_other_writes(from))?
+        {
             ledger.note(from, (path, Part::File), ABANDONED);
             ledger.is_unbounded = was_unbounded;
         }

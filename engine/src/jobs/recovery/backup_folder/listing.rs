@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use super::{BackupFolder, clusters};
 use crate::{
     base::{progress::Progress, staging::final_name},
     error::{Cause, Error},
-    input::archive::{self, HEAD, Holds},
+    input::archive::{self, HEAD, Holds, PackedTree, Unapplied},
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory},
     input::member::{Opened, Options, Stated},
@@ -27,7 +28,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let (options, unpacking) = (reading.for_file(), &reading.unpacking);
+        let unpacking = &reading.unpacking;
         let tree = match error.cause() {
             Cause::Locate(datadir::Error::NoDatabase { nearby, .. })
                 if !nearby.is_in_member(path) =>
@@ -40,7 +41,32 @@ impl BackupFolder {
             }
             _ => return None,
         };
-        let mut entries = Inventory::new(unpacking, progress).below(path).ok()?;
+        Self::below(path, tree, reading, progress)
+    }
+
+    /// Lists the tar or zip archive at `path` if it has a ruined backup beside the one that was `opened`.
+    pub fn around(
+        path: &Path,
+        opened: &Opened,
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Option<Self> {
+        let has_ruin = opened.unapplied.iter().any(|it| it.why == Unapplied::RUINED);
+        if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
+            return None;
+        }
+        let tree = reading.unpacking.unpack_tree(path, Path::new(""), progress).ok()??;
+        Self::below(path, Some(tree), reading, progress).filter(|it| it.count() > 1)
+    }
+
+    fn below(
+        path: &Path,
+        tree: Option<Arc<PackedTree>>,
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Option<Self> {
+        let options = reading.for_file();
+        let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
         entries.retain(|it| {
             it.kind != EntryKind::Member
                 || sibling_backups::instead_of(&it.path, &options, progress).is_empty()

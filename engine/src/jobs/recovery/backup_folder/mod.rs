@@ -101,12 +101,14 @@ impl BackupFolder {
         let mut all =
             chosen.map(|(timeline, at, ())| self.siblings(&timeline, at)).unwrap_or_default();
         all.retain(|it| {
-            matches!(
-                it.role,
-                SiblingRole::Skipped(_)
-                    | SiblingRole::Foreign(_)
-                    | SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. }
-            )
+            it.entry.lost_target().is_some()
+                || matches!(
+                    it.role,
+                    SiblingRole::Skipped(_)
+                        | SiblingRole::Unordered
+                        | SiblingRole::Foreign(_)
+                        | SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. }
+                )
         });
         all
     }

@@ -79,6 +79,13 @@ impl Timeline<'_> {
                 };
                 SiblingRole::Fall { from, to, cause }
             }
+            (Some(from), Some((_, next, to)), _)
+                if from < to
+                    && !one.is_dated
+                    && ![next, chosen].iter().any(|it| it.is_surely_after(one)) =>
+            {
+                SiblingRole::Unordered
+            }
             (Some(_), Some(_), _) => SiblingRole::Skipped(
                 "it was not read, because a later backup has at least its revision",
             ),
@@ -172,7 +179,7 @@ mod tests {
                 Some(SiblingRole::Skipped(_) | SiblingRole::Foreign(_)) => 's',
                 Some(SiblingRole::Unusable(_)) => 'u',
                 Some(SiblingRole::Fall { .. }) => 'f',
-                Some(SiblingRole::Later) => 'l',
+                Some(SiblingRole::Later | SiblingRole::Unordered) => 'l',
             });
             assert_eq!(String::from_iter(roles), expected, "{revisions:?}");
         }

@@ -17,7 +17,7 @@ use crate::{
     base::{ids::ClusterId, progress::Progress},
     error::Error,
     input::inventory::EntryKind,
-    input::member::{Opened, Options},
+    input::member::{Opened, Options, Sibling, SiblingRole},
     jobs::{reading::input::refused, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
 };
@@ -38,6 +38,8 @@ pub(super) struct Search {
 /// The state that a restored log may continue.
 pub(super) struct Rebuilt {
     state: Opened,
+    /// The damaged backups that it does not account for. The restored log may.
+    later: Vec<Sibling>,
     pub source: RestoreSource,
     /// What the caller gave.
     pub paths: Vec<GivenPath>,
@@ -50,7 +52,8 @@ impl Rebuilt {
         reading: (&Options, bool),
         progress: &dyn Progress,
     ) -> Result<Examined, Error> {
-        let backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
+        let mut backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
+        backup.siblings.clone_from(&self.later);
         Ok(Examined::of(path, backup, reading, progress)?)
     }
 }
@@ -237,6 +240,10 @@ impl Examiner<'_> {
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
+        let siblings = examined.iter().flat_map(|one| &one.opened).flat_map(|it| &it.siblings);
+        let mut later = Vec::from_iter(
+            siblings.filter(|it| matches!(it.role, SiblingRole::Unusable(_))).cloned(),
+        );
         let state =
             recovered.built.take().or_else(|| examined.get_mut(recovered.base)?.opened.take());
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {
@@ -251,6 +258,10 @@ impl Examiner<'_> {
             return Ok(None);
         }
         let mut ledger = recovery.ledger.clone();
+        later.retain(|it| {
+            ledger.iter().any(|line| line.is_open() && it.entry.path == Path::new(&line.path))
+        });
+        ledger.retain(|line| later.iter().all(|it| it.entry.path != Path::new(&line.path)));
         for line in &mut ledger {
             (line.place, line.is_tied) = (place, false);
             if line.is_open()
@@ -268,6 +279,6 @@ impl Examiner<'_> {
             highest: recovery.highest_revision,
         };
         let path = recovery.logs.last().unwrap_or(&recovery.base).into();
-        Ok(Some((path, Rebuilt { state, source, paths: self.given_paths(&first.0) })))
+        Ok(Some((path, Rebuilt { state, later, source, paths: self.given_paths(&first.0) })))
     }
 }

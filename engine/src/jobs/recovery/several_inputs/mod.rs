@@ -187,6 +187,7 @@ impl<'e> Examiner<'e> {
                 },
             };
             match result {
+                Ok(one) if self.becomes_folder(place, &one) => {}
                 Ok(one) => examined.extend(self.with_backups(place, one).map(|one| (place, one))),
                 Err(error) if self.progress.interrupted() => return Err(error),
                 Err(error) => self.list_or_refuse(place, error),
@@ -211,6 +212,15 @@ impl<'e> Examiner<'e> {
                 path.is_dir(),
             )
         })
+    }
+
+    /// A tar with one readable backup opens as that backup. If it has ruined ones too, the rules of a folder must judge them.
+    fn becomes_folder(&mut self, place: usize, one: &Examined) -> bool {
+        let slot =
+            self.slots.get_mut(place).filter(|it| it.folder.is_none() && self.preference.is_some());
+        let Some((slot, opened)) = slot.zip(one.opened.as_ref()) else { return false };
+        slot.folder = BackupFolder::around(&slot.path, opened, &slot.reading, self.progress);
+        slot.folder.is_some()
     }
 
     /// The backups in the data dir at `place` that no other input names.

@@ -98,9 +98,19 @@ pub(super) fn next(
                     "check the members of cluster {id} separately, which leaves out the other inputs"
                 )
             };
-            let each = clusters
-                .iter()
-                .map(|(id, places)| step(why(id.to_string()), doctor(gathered, places)));
+            // A member without its db needs the backup that fits it.
+            let with_backups = |members: &[usize]| {
+                let own = checked.choices.iter().find(|it| members.contains(&it.place));
+                let is_backup = |place: &&usize| {
+                    !members.contains(place)
+                        && gathered.facts.get(**place).is_some_and(|it| it.is_file)
+                };
+                let backups = own.into_iter().flat_map(|it| &it.places).filter(is_backup);
+                Vec::from_iter(members.iter().chain(backups).copied())
+            };
+            let each = clusters.iter().map(|(id, places)| {
+                step(why(id.to_string()), doctor(gathered, &with_backups(places)))
+            });
             next.extend("check each cluster alone", each);
         }
         Kinship::Histories { groups, .. } => {
@@ -547,7 +557,7 @@ fn since_restore(gathered: &Gathered<'_>, number: usize, one: &Facts, steps: &mu
 
     let lacking = one.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
-        "the log of {} continues the backup that it was restored from: pass that backup too, if you have not. Without it, save what was written since the restore{lacking}",
+        "the log of {} continues the backup that it was restored from: pass that backup too, if you have not. Without it, save what was written since the restore, which lacks all older keys{lacking}",
         one.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));
