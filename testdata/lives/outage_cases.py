@@ -27,6 +27,14 @@ PLOTS = {
         "purge day day day day restore:4:0 day day work outage day day work outage",
         "3.7",
     ),
+    "unbumped-old": Plot(
+        "purge day day day restore:2:0:old work restore:2:0:old day day work outage"
+    ),
+    "recovered-twice": Plot(
+        "purge day day work recover:apply day work recover:apply day work outage",
+        "3.7",
+        plain=True,
+    ),
     "set-back": Plot(
         "purge day day work configure image day day day set_back work outage day work outage"
     ),
@@ -130,6 +138,8 @@ def second_outage_before_backup() -> Iterator[Variant]:
 
 
 def history_left_behind() -> Iterator[Variant]:
+    yield Variant("etcdutl-member.old", "unbumped-old", Night(db="intact"))
+    yield Variant("twice-cut-last", "recovered-twice", Night(extras="cut-last"))
     for name, outage in ("recovered", 1), ("restored", 2):
         yield Variant(name, "archived", Night("archive"), outage=outage)
         yield Variant(
@@ -154,6 +164,7 @@ def abandoned_backup_wins() -> Iterator[Variant]:
         yield Variant(f"{life}-with-log", life, Night())
         yield Variant(f"{life}-etcdctl", life, Night(tool="etcdctl"))
         yield Variant(f"{life}-folder", life, Night("backups"), "latest or choice")
+    yield Variant("bumped-copied", "bumped", Night(tool="gzip", extras="cp"))
     yield Variant("unbumped-overtaken", "unbumped", Night(), outage=1)
 
 

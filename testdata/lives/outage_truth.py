@@ -86,7 +86,7 @@ class Truth:
         if abandoned.kind == "aside" and self.night.has("give-old"):
             return False
         # An archiver takes a base at once, before anybody has checked the restore.
-        if (abandoned.kind == "backup" or not self.has_archive) and not any(
+        if (abandoned.kind != "archive") and not any(
             it.intact and it.moment.history is self.newest.history
             for it in self.backups
         ):

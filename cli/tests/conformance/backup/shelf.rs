@@ -42,7 +42,7 @@ fn by_file_time(dir: &Path) -> Result<()> {
     ensure!(gone == ["plain-1.db", "secret-1.age", "secret-2.age", "secret-3.age"], "{gone:?}");
     ensure!(dir.join("b/older/plain-0.db").exists(), "a subfolder was pruned");
     let told = desk.run("etcdsnap restore b --data-dir new")?.stderr_text();
-    ensure!(told.contains("4 clusters or series") && !told.contains("next:"), "{told}");
+    ensure!(told.contains("3 clusters or series") && !told.contains("next:"), "{told}");
 
     desk.ok("mkdir c; tar cf c/all-1.tar s.db b/plain-5.db; tar cf c/all-2.tar s.db; cp s.age c/secret-1.age
         age -r $(age-keygen -y key) < /dev/null > c/secret-2.age; touch -d 2026-01-01 c/*-1.*")?;

@@ -12,7 +12,7 @@ use crate::{
     input::container::Container,
     input::in_place::Wanted,
     input::inventory::Entry,
-    input::shelf::Name,
+    input::shelf::{Name, near_named_day},
     keyspace::mvcc::KeySpace,
     keyspace::schema::{MetaRecords, Store, members::members},
 };
@@ -51,7 +51,7 @@ impl Stated {
         let mut stated = Self {
             path: path.clone(),
             bytes: entry.bytes.unwrap_or_default(),
-            time: name.map(|it| it.time).or(entry.modified),
+            time: name.map(|it| it.time).or(entry.modified.map(|time| near_named_day(path, time))),
             is_dated: name.is_some(),
             revision: name.map(|it| it.revision),
             cluster: name.map(|it| it.cluster),

@@ -4,6 +4,8 @@
 
 use super::{
     account::Ledger,
+    align::Fit,
+    dbs::KIN,
     line::{LedgerStatus, Part},
     logs::highest_named,
     parts::{DbAndLog, Error, Input},
@@ -30,11 +32,29 @@ impl Ledger {
     /// Whether a line from `from` on shows writes that the state lacks, and not only a lack of evidence.
     pub(super) fn has_other_writes(&self, from: usize) -> bool {
         let mut open = self.lines.iter().skip(from).filter(|line| line.is_open());
-        open.any(|line| line.is_forked || line.is_disputed || line.status == LedgerStatus::LeftOut)
+        open.any(|line| {
+            (line.is_forked && line.kind != Part::Log)
+                || line.is_disputed
+                || line.status == LedgerStatus::LeftOut
+        })
     }
 }
 
 impl Proof<'_, '_> {
+    /// Whether a restore began the state's log, and `old` has nothing of it. That shows a restore which kept the ids and the revision.
+    fn is_before_restored_log(&self, old: &DbAndLog<'_>) -> Result<bool, Error> {
+        if self.restored().is_none()
+            || old.log.as_ref().is_none_or(|log| self.shared(log).is_some())
+        {
+            return Ok(false);
+        }
+        let Some(db) = &old.db else {
+            return Ok(old.log.as_ref().is_some_and(|log| log.has(1) || log.restored.is_some()));
+        };
+        let newest = Compared::of((db, db.revision), self.state, self.progress)?.newest;
+        Ok(db.record(newest)?.is_none_or(|it| !self.has_logged(&it.kv)))
+    }
+
     /// Whether the records allow that the state left the history of `old` by a restore: they have a common past, and `old` has nothing
     /// that was written since.
     pub fn has_parted_from(&self, old: &Stored<'_>) -> Result<bool, Error> {
@@ -55,7 +75,10 @@ impl Proof<'_, '_> {
             shares_later |= has_begun && shares_last;
         }
         let found = Compared::of((old, old.revision), self.state, self.progress)?;
-        Ok(found.records + found.creations > 0 && !shares_later && !shares_last)
+        // A cluster that has started empty creates its first keys at the same revisions again.
+        let has_common_past = found.records >= KIN
+            || (found.records > 0 && found.first.is_none_or(|it| it > found.newest));
+        Ok(has_common_past && !shares_later && !shares_last)
     }
 }
 
@@ -85,22 +108,20 @@ impl Strays<'_> {
         let is_replaced = match self.fall {
             Some(FallCause::Restore) => true,
             Some(FallCause::StepBack | FallCause::Unknown) => false,
-            Some(FallCause::Order) | None => self.has_later_backup(
-                &part,
-                input.opened.ok().and_then(last_written),
-                has_other_writes,
-            ),
+            Some(FallCause::Order) | None => {
+                self.has_later_backup(input, &part, has_other_writes)?
+            }
         };
         Ok(is_replaced && part.db.map_or(Ok(true), |db| self.proof.has_parted_from(&db))?)
     }
 
-    /// Whether the state contains a backup from after a restore that followed `part`, which was last written at `time`.
+    /// Whether the state contains a backup from after a restore that followed `part`.
     fn has_later_backup(
         &self,
+        input: &Input<'_>,
         part: &DbAndLog<'_>,
-        time: Option<Time>,
         has_other_writes: bool,
-    ) -> bool {
+    ) -> Result<bool, Error> {
         let stated = |db: &Stored<'_>, time| Stated {
             time,
             revision: Some(db.revision),
@@ -108,6 +129,7 @@ impl Strays<'_> {
             members: db.members.clone(),
             ..Stated::default()
         };
+        let time = input.opened.ok().and_then(last_written);
         let old = match (&part.db, &part.log) {
             (Some(db), _) => stated(db, time),
             (None, Some(log)) => Stated {
@@ -116,26 +138,44 @@ impl Strays<'_> {
                 members: log.owner.into_iter().collect(),
                 ..Stated::default()
             },
-            (None, None) => return false,
+            (None, None) => return Ok(false),
         };
-        // A restore by etcdutl keeps the ids and the revision, but no cluster begins its first log with one.
-        let has_first_log =
-            part.log.as_ref().is_some_and(|log| log.restored.is_none() && log.has(1));
-        let is_restored = has_first_log && self.proof.restored().is_some();
+        // People set the earlier member aside, so only its time can speak against that order.
+        let is_aside = part.log.is_some()
+            && !input.path.ends_with("member")
+            && input
+                .path
+                .parent()
+                .is_some_and(|dir| self.options.unpacking.is_member(&dir.join("member")));
+        let has_own_time = !is_aside || input.path.exists();
+        let is_before_log = is_aside && self.proof.is_before_restored_log(part)?;
         let may_be_source = part.db.is_some() && !has_other_writes;
         let backups = self.proof.witnesses.iter().filter(|one| one.voice().is_none());
-        backups
+        for (db, opened) in backups
             .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
-            .any(|(db, opened)| {
-                let new = stated(db, last_written(opened));
-                let is_above = old.revision > Some(0)
-                    && Some(if may_be_source { db.revision } else { db.least_start() })
-                        > old.revision
-                    && !old.is_surely_after(&new);
-                (new.follows_restore(&[&old]) || (is_restored && new.is_surely_after(&old)))
-                    && old.members.is_disjoint(&db.removed)
-                    && (is_above || new.is_surely_after(&old))
-            })
+        {
+            let new = stated(db, last_written(opened));
+            if (has_own_time && old.is_surely_after(&new)) || !old.members.is_disjoint(&db.removed)
+            {
+                continue;
+            }
+            let is_above = match old.revision.filter(|it| *it > 0) {
+                Some(revision) => {
+                    revision < if may_be_source { db.revision } else { db.least_start() }
+                }
+                None => {
+                    is_aside
+                        && old.members.is_disjoint(&db.members)
+                        && self.proof.state.members == db.members
+                }
+            };
+            if (new.follows_restore(&[&old]) && (is_above || new.is_surely_after(&old)))
+                || (is_before_log && self.proof.fit(db, (db.index, db.revision))? == Fit::Yes)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A cluster that started empty does not repeat so many records of an earlier one.
-const KIN: u64 = 8;
+pub(super) const KIN: u64 = 8;
 
 impl Proof<'_, '_> {
     /// The line of the db of `holder`, and how far the state has its log: at least up to `reach`.

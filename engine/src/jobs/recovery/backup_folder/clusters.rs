@@ -84,7 +84,7 @@ pub(super) fn related(
     all.iter().map(is_related).collect()
 }
 
-fn has_ids(series: &Series) -> bool {
+pub(super) fn has_ids(series: &Series) -> bool {
     series.iter().any(|one| one.cluster.is_some() || !one.members.is_empty())
 }
 

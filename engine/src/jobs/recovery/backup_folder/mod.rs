@@ -202,11 +202,17 @@ impl BackupFolder {
     }
 
     fn undecided(&self) -> Error {
-        let latest =
-            self.series.iter().rev().filter_map(|series| Some(series.last()?.path.display()));
+        let latest = self.series.iter().rev().filter_map(|series| {
+            Some(series.iter().rfind(|it| it.bytes > 0).or(series.last())?.path.display())
+        });
+        let plural = if self.series.iter().all(clusters::has_ids) {
+            "clusters"
+        } else {
+            "clusters or series"
+        };
         let message = format!(
             "it contains backups of {}, and no data dir shows which one you want, so choose one; the newest of each: {}",
-            counted(self.series.len() as u64, "cluster", "clusters"),
+            counted(self.series.len() as u64, "cluster", plural),
             listed(latest, NAMED)
         );
         Error::new(Cause::Option(message.into())).at(&self.path)

@@ -84,11 +84,17 @@ impl Doubts<'_> {
         let has_loss = |path: &str| self.recovery.left_out.iter().any(|it| it.held_by == path);
         let mut unused = self.paths(Origin::Input);
         let is_given = |path: &str| self.request.iter().any(|it| it.taken == [Path::new(path)]);
+        // The folder would bring such a file back.
+        let is_in_folder = |path: &Path| {
+            path.is_file()
+                && self.request.iter().any(|it| it.path != path && path.starts_with(&it.path))
+        };
         unused.retain(|path| {
             used().all(|it| it != path)
                 && !has_loss(path)
                 && !self.is_evidence(path)
                 && is_given(path)
+                && !is_in_folder(path.as_ref())
         });
         let (gone, rest): (Vec<_>, Vec<_>) = self
             .request
@@ -154,9 +160,9 @@ impl Doubts<'_> {
             .iter()
             .filter(|line| line.is_open())
             .map(|line| line.path.as_str());
-        let mut gone = Vec::from_iter(
-            open.filter(|path| rest.iter().all(|it| !Path::new(path).starts_with(&it.path))),
-        );
+        let mut gone = Vec::from_iter(open.filter(|path| {
+            rest.iter().all(|it| !Path::new(path).join("member").starts_with(&it.path))
+        }));
         gone.dedup();
         if paths.iter().any(|path| gone.contains(path))
             && !gone.iter().any(|path| self.is_evidence(path))
