@@ -102,6 +102,32 @@ fn a_complete_wal_replaces_a_truncated_db_but_no_other_wal_does() {
     is_refused(&[]);
 }
 
+#[test]
+fn a_free_root_that_points_to_one_leaf_hides_no_other_leaf() {
+    let dir = unpack("crashed-36");
+    let [db, saved] = ["s.db", "saved.db"].map(|name| dir.path().join(name));
+    json(&["save", text(&dir.path().join("data")), text(&db), "-w", "json", "-q"]);
+    let wanted = json(&["status", text(&db), "-w", "json", "-q"]);
+    let mut bytes = fs::read(&db).unwrap();
+    let number = |at: usize| usize::from_le_bytes(bytes[at..][..8].try_into().unwrap());
+    let root = 4096 * number(32);
+    let pointer = root + bytes[root..].windows(3).position(|name| name == b"key").unwrap() + 3;
+    let mut last = number(pointer);
+    while bytes[4096 * last + 8] == 1 {
+        last = number(4096 * last + 16 * usize::from(bytes[4096 * last + 10]) + 8);
+    }
+    bytes[pointer..][..8].copy_from_slice(&last.to_le_bytes());
+    bytes[..2 * 4096].fill(0);
+    fs::write(&db, bytes).unwrap();
+    let (code, said) = salvage(&db, &saved);
+    assert_eq!(
+        (code, &said["keys"]["live"]),
+        (Some(1), &wanted["totalKey"]),
+        "{}",
+        said["records"]
+    );
+}
+
 /// Changes bytes near the end of the WAL, so that it can no longer replace the db.
 fn damage_wal(data: &Path) {
     let files = fs::read_dir(data.join("member/wal")).unwrap().map(|file| file.unwrap().path());

@@ -27,6 +27,12 @@ pub(super) struct KeyTree<'a> {
 }
 
 impl<'a> KeyTree<'a> {
+    /// Returns the first record.
+    pub(super) fn start(&self, pages: &Pages<'a>) -> Option<RecordKey> {
+        let first = || pages.leaf(*self.tree.leaves.first()?, self.high_water_mark);
+        revision(self.inline.or_else(first)?.ends()?.0)
+    }
+
     /// Returns the last record.
     pub(super) fn end(&self, pages: &Pages<'a>) -> Option<RecordKey> {
         let last = || pages.leaf(*self.tree.leaves.last()?, self.high_water_mark);

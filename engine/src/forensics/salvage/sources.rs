@@ -99,6 +99,14 @@ impl<'a> Sources<'a> {
             true => gaps.iter().map(|gap| gap.from).chain(end).max(),
             false => trust.committed_to.min(end),
         };
+        // A free root can point to a page that has since become a small part of a later tree.
+        let start = tree.as_ref().filter(|_| !trust.of_meta).and_then(|tree| tree.start(&pages));
+        if let Some(start) =
+            start.filter(|it| it.revision.main > trust.scheduled.max(1).saturating_add(1))
+            && gaps.first().is_none_or(|gap| start < gap.from)
+        {
+            gaps.insert(0, Range { from: START, to: Some(start) });
+        }
         let newest = tree.as_ref().filter(|_| trust.confirmed);
         let high_water_mark = newest.map_or(u64::MAX, |tree| tree.high_water_mark);
         match &tree {
