@@ -41,7 +41,8 @@ const FAULTS: [(&str, Fault); 6] = [
 ];
 
 /// Cases that once had a defect at a few calls. A short run tries every call for them too.
-const ONCE_WRONG: [(&str, &str); 11] = [
+const ONCE_WRONG: [(&str, &str); 12] = [
+    ("doctor in/data in/peer", "bad-map"),
     ("verify in/data --against-wal", "bad-maps"),
     ("doctor in/s.db", "bad-maps"),
     ("salvage in/data --output out/s.db", "bad-map"),

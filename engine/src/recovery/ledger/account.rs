@@ -139,6 +139,11 @@ impl Ledger {
                 (line.place, line.input) = (holder.place, input.path.display().to_string());
             }
         }
+        for (input, file) in inputs.iter().zip(&files) {
+            if let (Ok(opened), Some(file)) = (input.opened, file) {
+                file.check().map_err(|source| opened.moved(source))?;
+            }
+        }
         Ok(ledger)
     }
 

@@ -180,12 +180,18 @@ pub(super) fn compare(
         || older.database(),
         |file| Image::of_member(file.bytes()).db(Limits::default()),
     );
-    let from = Side::of(older, db.map_err(mvcc::Error::from)?)?;
-    let pair = Pair { inputs, old, new, older, newer, from: &from, to: &to, route: &route };
-    Ok(match pair.continued()? {
-        None => pair.restored()?,
-        found => found,
-    })
+    let compared = || -> Result<_, AgainstError> {
+        let from = Side::of(older, db.map_err(mvcc::Error::from)?)?;
+        let pair = Pair { inputs, old, new, older, newer, from: &from, to: &to, route: &route };
+        Ok(match pair.continued()? {
+            None => pair.restored()?,
+            found => found,
+        })
+    };
+    let compared = compared();
+    // Pages that the disk did not deliver look like damage.
+    file.iter().try_for_each(|file| file.check()).map_err(|source| older.moved(source))?;
+    compared
 }
 
 struct Pair<'p> {
