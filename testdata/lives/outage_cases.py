@@ -164,6 +164,8 @@ def abandoned_backup_wins() -> Iterator[Variant]:
         yield Variant(f"{life}-with-log", life, Night())
         yield Variant(f"{life}-etcdctl", life, Night(tool="etcdctl"))
         yield Variant(f"{life}-folder", life, Night("backups"), "latest or choice")
+    in_tar = Night(tool="gzip", names="rotated", extras="age tar-backups")
+    yield Variant("bumped-tar", "bumped", in_tar)
     yield Variant("bumped-copied", "bumped", Night(tool="gzip", extras="cp"))
     yield Variant("unbumped-overtaken", "unbumped", Night(), outage=1)
 
@@ -181,6 +183,7 @@ def mishap_stays_a_doubt() -> Iterator[Variant]:
         yield Variant(f"{life}-folder", life, Night("backups"), "doubt", -1)
     copied = Night("backups", tool="gzip", names="rotated", extras="cp")
     yield Variant("set-back-copied", "set-back", copied, "doubt", -1)
+    yield Variant("emptied-tar", "emptied", Night(extras="age tar-backups"), "doubt")
     yield Variant("emptied-archive", "emptied", Night("archive"), "doubt")
 
 

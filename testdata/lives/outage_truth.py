@@ -93,7 +93,17 @@ class Truth:
             return False
         if abandoned.moment.history.event in MISHAPS:
             return False
-        fork = self.fork(abandoned)
+        fork, night = self.fork(abandoned), self.night
+        # Without their order, the backups look the same after a step back.
+        has_order = (
+            night.tool == "ours" or night.names == "dated" or not night.has("cp")
+        )
+        if (
+            abandoned.kind == "backup"
+            and not has_order
+            and (fork.event == "etcdutl" or not self.member)
+        ):
+            return False
         if fork.event == "etcdutl":
             # The ids stay, so only the start of the log tells it from a step back.
             return bool(self.member and self.member.log_from is fork)
@@ -108,6 +118,10 @@ class Truth:
         rest = [it for it in self.lost if not self.has_caught_up(it)]
         if not rest:
             return "limit: the revision had caught up"
+        has_log = self.member or self.has_archive or self.night.has("new-copy")
+        is_packed = self.plot.large and self.night.tool == "gzip"
+        if has_log and is_packed and all(it.kind == "backup" for it in rest):
+            return "limit: beside a log, older packed backups stay unread"
         return (
             None
             if any(map(self.left_a_trace, rest))

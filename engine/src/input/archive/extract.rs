@@ -1,6 +1,6 @@
 //! Copies entries of an archive to temporary files.
 
-use std::{collections::BTreeMap, io::Read};
+use std::{collections::BTreeMap, io::Read, time::UNIX_EPOCH};
 
 use super::{
     Error, Spool, Unpacking,
@@ -38,7 +38,10 @@ pub(super) fn extract(
         match keep_as(&place.name).filter(|name| is_worth_keeping(name, head)) {
             Some(_) if files.len() >= MOST_FILES => too_many = Some(Error::TooMany(MOST_FILES)),
             Some(name) => {
-                files.insert(name, keep(head, rest, unpacking.spool()?, walk.bounds)?);
+                let spool = keep(head, rest, unpacking.spool()?, walk.bounds)?;
+                // The times give the order of backups.
+                spool.file.set_modified(place.modified.unwrap_or(UNIX_EPOCH))?;
+                files.insert(name, spool);
                 return Ok(true);
             }
             None => {}

@@ -10,8 +10,8 @@ use std::{
 };
 
 use super::{
-    Archive, Error, Folder, Spool, Stored, Unpacking, extract::extract, names, series::stored,
-    stream::STEP, walk::has_layer,
+    Archive, Error, Folder, Spool, Stored, Unpacking, extract::extract, names, stream::STEP,
+    walk::has_layer,
 };
 use crate::{
     base::progress::Progress,
@@ -55,7 +55,10 @@ impl PackedTree {
 
     pub(super) fn stored(&self, path: &Path) -> Option<Result<Stored, Error>> {
         let metadata = self.files.get(path)?.file.metadata();
-        Some(metadata.map(|it| stored(path.to_owned(), it.len())).map_err(Error::Io))
+        let stored = metadata.and_then(|it| {
+            Ok(Stored { path: path.to_owned(), bytes: it.len(), modified: it.modified()?.into() })
+        });
+        Some(stored.map_err(Error::Io))
     }
 
     /// The files and folders directly in `dir`.

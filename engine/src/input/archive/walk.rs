@@ -8,6 +8,7 @@ use std::{
     io::{self, BufReader, Read},
     path::Path,
     sync::Arc,
+    time::SystemTime,
 };
 
 use super::{
@@ -33,6 +34,8 @@ pub(super) struct Place {
     pub name: String,
     /// What was undone on the way.
     pub transit: Vec<Transit>,
+    /// When the file was last written, if a tar archive says that.
+    pub modified: Option<SystemTime>,
     depth: usize,
 }
 
@@ -245,6 +248,11 @@ impl<'w> Walk<'w> {
                     io::copy(&mut plain, &mut io::sink())?;
                 }
                 Ok(has_kept)
+            }
+            Layer::Encrypted
+                if self.as_stored_below.is_some_and(|dir| !is_within(dir, &place.name)) =>
+            {
+                Ok(false)
             }
             Layer::Encrypted => match self.unpacking.decrypt(&self.spooled(input)?) {
                 Ok(plain) => self.file(&*plain, (&place, &crate::base::progress::Silent), visit),

@@ -1,6 +1,10 @@
 //! What a backup says about itself, without a pass over its records.
 
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use super::{Error, Options, open};
 use crate::{
@@ -12,7 +16,7 @@ use crate::{
     input::container::Container,
     input::in_place::Wanted,
     input::inventory::Entry,
-    input::shelf::{Name, near_named_day},
+    input::shelf::{Name, named_day},
     keyspace::mvcc::KeySpace,
     keyspace::schema::{MetaRecords, Store, members::members},
 };
@@ -51,7 +55,7 @@ impl Stated {
         let mut stated = Self {
             path: path.clone(),
             bytes: entry.bytes.unwrap_or_default(),
-            time: name.map(|it| it.time).or(entry.modified.map(|time| near_named_day(path, time))),
+            time: entry.modified.map(|time| Self::time_of(path, time)).or(name.map(|it| it.time)),
             is_dated: name.is_some(),
             revision: name.map(|it| it.revision),
             cluster: name.map(|it| it.cluster),
@@ -80,6 +84,13 @@ impl Stated {
             stated.read(options, &Silent);
         }
         stated
+    }
+
+    /// The time nearest to `modified` that the file's name allows, in some time zone. A copy loses the true time.
+    pub fn time_of(path: &Path, modified: Time) -> Time {
+        const HOUR: Duration = Duration::from_secs(3600);
+        let on = |day: Time| modified.clamp(day.minus(14 * HOUR), day.plus(36 * HOUR));
+        Name::of(path).map(|it| it.time).or(named_day(path).map(on)).unwrap_or(modified)
     }
 
     /// Fills in what its db says, which may mean unpacking it. Returns `None` if that fails.

@@ -1,6 +1,6 @@
 //! What the name of a file says. Only its content makes a file a backup, but only its name shows that a ruined file was one.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use crate::base::time::Time;
 
@@ -128,12 +128,11 @@ fn begins_date(runs: &[&str]) -> bool {
     }
 }
 
-/// The time nearest to `modified` that lies on the day in the file's name, in some time zone. A copy or a tar loses the true time.
-pub(crate) fn near_named_day(path: &Path, modified: Time) -> Time {
-    const HOUR: Duration = Duration::from_secs(3600);
+/// The beginning of the day in the file's name, if its year comes first.
+pub(crate) fn named_day(path: &Path) -> Option<Time> {
     let name = lower_name(path);
     let numbers = Vec::from_iter(name.split(|c: char| !c.is_ascii_digit()));
-    let day = (0..numbers.len()).find_map(|at| {
+    (0..numbers.len()).find_map(|at| {
         let (year, month, day) = match numbers.get(at..)? {
             [all, ..] if [8, 12, 14].contains(&all.len()) => {
                 (all.get(..4)?, all.get(4..6)?, all.get(6..8)?)
@@ -144,8 +143,7 @@ pub(crate) fn near_named_day(path: &Path, modified: Time) -> Time {
             _ => return None,
         };
         Time::parse(&format!("{year}-{month}-{day}T00:00:00Z")).filter(|_| year.starts_with("20"))
-    });
-    day.map_or(modified, |day| modified.clamp(day.minus(14 * HOUR), day.plus(36 * HOUR)))
+    })
 }
 
 pub(super) fn is_of_calendar(word: &str) -> bool {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::time::Time,
-    input::member::{FallCause, Opened, Stated},
+    input::member::{FallCause, Opened, Options, Stated},
     keyspace::mvcc::Record,
 };
 
@@ -32,10 +32,10 @@ impl Ledger {
     /// Whether a line from `from` on shows writes that the state lacks, and not only a lack of evidence.
     pub(super) fn has_other_writes(&self, from: usize) -> bool {
         let mut open = self.lines.iter().skip(from).filter(|line| line.is_open());
-        open.any(|line| {
-            (line.is_forked && line.kind != Part::Log)
-                || line.is_disputed
-                || line.status == LedgerStatus::LeftOut
+        open.any(|line| match line.is_forked {
+            // The logs before and after any restore differ.
+            true => line.kind != Part::Log,
+            false => line.is_disputed || line.status == LedgerStatus::LeftOut,
         })
     }
 }
@@ -48,9 +48,8 @@ impl Proof<'_, '_> {
         {
             return Ok(false);
         }
-        let Some(db) = &old.db else {
-            return Ok(old.log.as_ref().is_some_and(|log| log.has(1) || log.restored.is_some()));
-        };
+        let has_start = old.log.as_ref().is_some_and(|log| log.has(1) || log.restored.is_some());
+        let Some(db) = old.db.as_ref().filter(|_| !has_start) else { return Ok(has_start) };
         let newest = Compared::of((db, db.revision), self.state, self.progress)?.newest;
         Ok(db.record(newest)?.is_none_or(|it| !self.has_logged(&it.kv)))
     }
@@ -129,7 +128,7 @@ impl Strays<'_> {
             members: db.members.clone(),
             ..Stated::default()
         };
-        let time = input.opened.ok().and_then(last_written);
+        let time = input.opened.ok().and_then(|it| last_written(it, self.options));
         let old = match (&part.db, &part.log) {
             (Some(db), _) => stated(db, time),
             (None, Some(log)) => Stated {
@@ -150,11 +149,13 @@ impl Strays<'_> {
         let has_own_time = !is_aside || input.path.exists();
         let is_before_log = is_aside && self.proof.is_before_restored_log(part)?;
         let may_be_source = part.db.is_some() && !has_other_writes;
+        // A later restore may have had a lower bump, so the revisions alone do not order two histories.
+        let is_present = !has_other_writes || self.proof.own_log().next().is_some();
         let backups = self.proof.witnesses.iter().filter(|one| one.voice().is_none());
         for (db, opened) in backups
             .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
         {
-            let new = stated(db, last_written(opened));
+            let new = stated(db, last_written(opened, self.options));
             if (has_own_time && old.is_surely_after(&new)) || !old.members.is_disjoint(&db.removed)
             {
                 continue;
@@ -169,7 +170,8 @@ impl Strays<'_> {
                         && self.proof.state.members == db.members
                 }
             };
-            if (new.follows_restore(&[&old]) && (is_above || new.is_surely_after(&old)))
+            if (new.follows_restore(&[&old])
+                && ((is_above && is_present) || new.is_surely_after(&old)))
                 || (is_before_log && self.proof.fit(db, (db.index, db.revision))? == Fit::Yes)
             {
                 return Ok(true);
@@ -179,15 +181,16 @@ impl Strays<'_> {
     }
 }
 
-/// When the log was last written, or else the db.
-pub fn last_written(opened: &Opened) -> Option<Time> {
+/// When the log was last written, or else the backup.
+pub fn last_written(opened: &Opened, options: &Options) -> Option<Time> {
     let log = opened.files().and_then(|files| files.segments.last());
     let file = log.map_or(&opened.located().db, |(_, path)| path);
-    // The files in a tar have only its time.
-    file.ancestors()
-        .find_map(|path| path.metadata().ok())
-        .filter(|it| it.is_file())?
-        .modified()
-        .ok()
-        .map(Time::from)
+    if opened.files().is_none()
+        && let Ok(Some(stored)) = options.unpacking.stored(file)
+    {
+        return Some(Stated::time_of(file, stored.modified));
+    }
+    // A log in a tar has only the time of that.
+    let above = file.ancestors().find_map(|path| path.metadata().ok());
+    above.filter(|it| it.is_file())?.modified().ok().map(Time::from)
 }

@@ -67,19 +67,17 @@ impl Strays<'_> {
         Ok(())
     }
 
-    /// Without a log, a lower backup may be the latest one, from after a restore or a step back. Its records then differ.
+    /// A lower backup may be the latest one, from after a restore or a step back. Its records then differ.
     fn unordered(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let mut own = Ledger::default();
-        let mut why = "it was not read, because a log continues a backup with a higher revision";
-        if self.proof.own_log().next().is_none() {
-            self.entry(&mut own, entry)?;
-            why = "it has a lower revision, and no key contradicts the state";
-        }
+        self.entry(&mut own, entry)?;
         let line = match own.open().find(|it| it.is_forked) {
             Some(_) => LedgerLine::unknown(
                 "it has another history than the state, and the times of the files do not show which is the later one",
             ),
-            None => LedgerLine::skipped(why),
+            None => own.lines.iter().find(|it| it.is_noted).cloned().unwrap_or_else(|| {
+                LedgerLine::skipped("it has a lower revision, and no key contradicts the state")
+            }),
         };
         ledger.add(&entry.path, Part::File, line);
         Ok(())
@@ -102,13 +100,14 @@ impl Strays<'_> {
                 .iter()
                 .flat_map(|it| it.opened)
                 .filter(|it| it.files().is_some())
-                .filter_map(last_written)
+                .filter_map(|it| last_written(it, self.options))
                 .max(),
             ..Stated::default()
         };
         // If even the backup that the logs continue looks later than they are, a copy has set the times.
-        let is_copied =
-            Stated { time: last_written(self.owner), ..Stated::default() }.is_surely_after(&logs);
+        let taken = self.options.unpacking.stored(&self.owner.located().path).ok().flatten();
+        let is_copied = Stated { time: taken.map(|it| it.modified), ..Stated::default() }
+            .is_surely_after(&logs);
         let is_later = match role {
             SiblingRole::Unusable(stated) => {
                 stated.revision.is_some()

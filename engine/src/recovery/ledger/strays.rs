@@ -277,6 +277,9 @@ impl Strays<'_> {
     }
 }
 
+/// The path without links. That of an entry continues the real path of its tar.
 fn real(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+    let below =
+        |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+    path.ancestors().find_map(below).unwrap_or_else(|| path.to_owned())
 }

@@ -3,6 +3,7 @@
 use std::{
     cell::Cell,
     io::{self, Read},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use tar::{Archive, Entry, EntryType};
@@ -51,6 +52,10 @@ fn file(
     visit: &mut Visit<'_>,
 ) -> Result<bool, Error> {
     let name = entry.path_bytes().into_owned();
+    let place = &mut place.clone();
+    place.modified =
+        entry.header().mtime().ok().and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)));
+    let place = &*place;
     match entry.header().entry_type() {
         EntryType::GNUSparse => {
             walk.expand(entry.size())?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::input::member::{FallCause, SiblingRole, Stated};
-use crate::input::shelf::Suspect;
+use crate::input::shelf::{Suspect, named_day};
 
 /// Backups in the order in which they were taken.
 pub(super) struct Timeline<'t> {
@@ -82,6 +82,7 @@ impl Timeline<'_> {
             (Some(from), Some((_, next, to)), _)
                 if from < to
                     && !one.is_dated
+                    && !(one.path < next.path && named_day(&one.path).is_some())
                     && ![next, chosen].iter().any(|it| it.is_surely_after(one)) =>
             {
                 SiblingRole::Unordered

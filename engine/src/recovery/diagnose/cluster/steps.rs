@@ -296,7 +296,14 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
             let state = other.usable().filter(|_| standing.discount.is_none());
             matches!((stray.kind, state), (StrayKind::Db(has), Some(state)) if state.revision >= has)
         };
-        let is_given = gathered.facts.iter().any(|other| other.path == stray.path);
+        // The choice of a backup has weighed the others in its folder.
+        let is_weighed = |taken: &Facts| {
+            matches!(stray.kind, StrayKind::Db(_))
+                && taken.has(Code::BackupChosen)
+                && taken.path.parent() == stray.path.parent()
+        };
+        let is_given =
+            gathered.facts.iter().any(|other| other.path == stray.path || is_weighed(other));
         let is_passed = one.strays.iter().any(|it| matches!((stray.kind, it.kind), (StrayKind::Db(own), StrayKind::Db(other)) if own < other));
         if is_given
             || is_passed
