@@ -25,6 +25,11 @@
         quiet: true
       any_errors_fatal: true
 
+    # A group has its hosts in the order in which their tasks happened to end.
+    - name: Keep the order of the inventory
+      ansible.builtin.set_fact:
+        etcdsnap_order: "{{ ansible_play_hosts_all }}"
+
     - name: Sort the nodes
       ansible.builtin.group_by:
         key: "etcdsnap_{{ 'off' if called is unreachable else 'up' }}"
@@ -48,7 +53,7 @@
     work: "{{ etcd_work_dir | default('/var/lib/etcdsnap') }}/etcdsnap-playbook"
     copies: "{{ hostvars[first].etcd_work_dir | default('/var/lib/etcdsnap') }}/etcdsnap-playbook/copies"
     outbox: "{{ etcd_work_dir | default('/var/lib') }}/etcdsnap-outbox"
-    nodes: "{{ groups.etcdsnap_up }}"
+    nodes: "{{ etcdsnap_order | select('in', groups.etcdsnap_up) | list }}"
     absent: "{{ groups.etcdsnap_off | default([]) }}"
     first: "{{ etcd_first | default(nodes[0]) }}"
     node_flags: "{{ etcd_node_flags | default([]) }}"
