@@ -106,6 +106,8 @@ impl Auth {
                 AuthRecord::Revision(revision) => loaded.revision = revision,
             }
         }
+        // A server stores this when it starts, unless it fails before, as after the loss of its db.
+        loaded.revision = loaded.revision.max(1);
         for user in error::all(auth::users(store)?)? {
             for role in &user.roles {
                 loaded.holders.entry(role.clone()).or_default().insert(user.name.clone());
@@ -182,4 +184,24 @@ impl Auth {
 /// Like the server, use a binary search in the sorted list of roles.
 fn has_root_role(user: &User) -> bool {
     user.roles.binary_search_by(|role| role.as_slice().cmp(ROOT)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::limits::Limits,
+        formats::bolt::{
+            Db, TxId,
+            write::{Options, Writer},
+        },
+    };
+
+    #[test]
+    fn the_db_of_a_failed_start_has_the_first_auth_revision() {
+        let writer = Writer::new(std::io::Cursor::new(Vec::new()), Options::default()).unwrap();
+        let (file, _) = writer.finish().unwrap().seal(TxId(1)).unwrap();
+        let store = Store::new(Db::from_bytes(file.get_ref(), Limits::default()).unwrap());
+        assert_eq!(Auth::load(&store).unwrap().revision, 1);
+    }
 }
