@@ -132,7 +132,8 @@ def second_outage_before_backup() -> Iterator[Variant]:
         yield Variant(f"{name}-old-removed", life, Night(extras="tidied"), "no lie")
         yield Variant(f"{name}-third-crash", life, Night(), outage=1)
     yield Variant("doctor", "again", Night(command="doctor"))
-    yield Variant("link", "again", Night("data", extras="inside link"))
+    yield Variant("link", "again", Night("data", extras="inside link age"))
+    yield Variant("copied-first", "again-plain", Night(extras="new-copy"))
     yield Variant("flat", "again-flat", Night(db="lost"))
     yield Variant("member.old", "archived", Night(), "by a step")
 

@@ -20,8 +20,8 @@ use crate::{
     base::finding::{self, Code, Finding, Place, Severity, counted, listed},
     base::progress::Progress,
     error::{Cause, Error},
-    input::archive::PackedTree,
-    input::inventory::Entry,
+    input::archive::{Holds, PackedTree},
+    input::inventory::{Entry, EntryKind},
     input::member::{FallCause, Options, Sibling, SiblingRole},
     recovery::diagnose::cluster::Examined,
 };
@@ -102,6 +102,8 @@ impl BackupFolder {
             chosen.map(|(timeline, at, ())| self.siblings(&timeline, at)).unwrap_or_default();
         all.retain(|it| {
             it.entry.lost_target().is_some()
+                || (matches!(it.entry.kind, EntryKind::File(Holds::Secret | Holds::Foreign))
+                    && !it.entry.is_closed_backup())
                 || matches!(
                     it.role,
                     SiblingRole::Skipped(_)

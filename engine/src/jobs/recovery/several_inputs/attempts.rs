@@ -43,7 +43,10 @@ impl Examiner<'_> {
             let next = self.attempt(known)?;
             let revision = |it: &Attempt| recovery(it).map(|it| it.revision);
             let is_read = self.slots.iter().skip(count).all(|slot| slot.refused.is_none());
+            let is_later =
+                |it: &Examined| !it.facts.is_file && self.search.later.contains(&it.facts.cluster);
             if is_read
+                && !next.0.iter().any(is_later)
                 && (is_whole(&next)
                     || recovery(&best).is_none()
                     || revision(&next) > revision(&best))

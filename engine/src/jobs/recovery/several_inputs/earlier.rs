@@ -32,13 +32,14 @@ pub(super) struct Search {
     older: Vec<PathBuf>,
     /// Number of states that were built so far.
     states: usize,
-    is_nested: bool,
+    /// The clusters that came after the wanted state. Empty for the caller's own inputs.
+    pub later: Vec<Option<ClusterId>>,
 }
 
 /// The state that a restored log may continue.
 pub(super) struct Rebuilt {
     state: Opened,
-    /// The damaged backups that it does not account for. The restored log may.
+    /// The damaged backups and the copies that it does not account for. The restored log may.
     later: Vec<Sibling>,
     pub source: RestoreSource,
     /// What the caller gave.
@@ -112,7 +113,7 @@ impl Examiner<'_> {
         first: &Attempt,
         known: Known,
     ) -> Result<Option<Attempt>, Error> {
-        if !self.search.is_nested {
+        if self.search.later.is_empty() {
             self.search.states = 0;
         }
         let mut likely = None;
@@ -228,7 +229,7 @@ impl Examiner<'_> {
         let search = Search {
             older: older.iter().skip(1).cloned().collect(),
             states: self.search.states + 1,
-            is_nested: true,
+            later: self.search.later.iter().copied().chain([member.facts.cluster]).collect(),
         };
         let mut before = Self {
             slots,
@@ -242,7 +243,9 @@ impl Examiner<'_> {
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
         let siblings = examined.iter().flat_map(|one| &one.opened).flat_map(|it| &it.siblings);
         let mut later = Vec::from_iter(
-            siblings.filter(|it| matches!(it.role, SiblingRole::Unusable(_))).cloned(),
+            siblings
+                .filter(|it| matches!(it.role, SiblingRole::Unusable(_) | SiblingRole::Later))
+                .cloned(),
         );
         let state =
             recovered.built.take().or_else(|| examined.get_mut(recovered.base)?.opened.take());
