@@ -236,5 +236,10 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
         .clone()
         .or_else(unknown_flag)
         .or_else(expired)
-        .or_else(|| (!is_held).then(|| failing("kubelet"))?)
+        // After a boot, its first start can come before containerd is ready. The next one succeeds.
+        .or_else(|| {
+            (!is_held)
+                .then(|| failing("kubelet"))?
+                .filter(|why| !why.contains("server is not initialized yet"))
+        })
 }
