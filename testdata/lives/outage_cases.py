@@ -43,6 +43,14 @@ PLOTS = {
         "3.4",
         plain=True,
     ),
+    # With this seed, later writes replace every key that differed.
+    "set-back-archived": Plot(
+        "day:20 image day:10 day:22 work:13 outage work image day:33"
+        " set_back work:22 outage day:23 day:12 day:22 work:21 outage recover:apply:lost work:13 outage",
+        "3.4",
+        1000,
+        archiver=True,
+    ),
     "emptied": Plot("day day day wipe day work outage", "3.5", archiver=True),
 }
 
@@ -185,6 +193,9 @@ def mishap_stays_a_doubt() -> Iterator[Variant]:
     copied = Night("backups", tool="gzip", names="rotated", extras="cp")
     yield Variant("set-back-copied", "set-back", copied, "doubt", -1)
     yield Variant("emptied-tar", "emptied", Night(extras="age tar-backups"), "doubt")
+    yield Variant(
+        "set-back-archive", "set-back-archived", Night("archive"), "doubt", -1
+    )
     yield Variant("emptied-archive", "emptied", Night("archive"), "doubt")
 
 

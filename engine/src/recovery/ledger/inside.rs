@@ -42,6 +42,7 @@ impl Ledger {
                 let is_later = opened.own_run().is_some_and(|own| own.history < run.history);
                 let (first, is_replaced) =
                     (self.lines.len(), || opened.is_restored_after(run, options));
+                let next = || opened.revision_after(run, options);
                 let opened = end.as_ref().ok_or("");
                 if !self.other(
                     proof,
@@ -63,6 +64,18 @@ impl Ledger {
                     && proof.has_parted_from(&Stored::of(end)?)?
                 {
                     self.note(first, (&run.path, Part::History), ABANDONED);
+                }
+                // A compaction can erase each trace of a step back from the state, but not from the archive.
+                if let Some((from, _)) = end.as_ref().and_then(Opened::known_revisions)
+                    && from < proof.state.compacted
+                    && !self.lines.iter().skip(first).any(LedgerLine::is_open)
+                    && let Some(to) = next().filter(|to| *to < from && !is_replaced())
+                {
+                    let why = format!(
+                        "the revision in this archive falls from {from} to {to}, as after an empty start or on a machine that was set back"
+                    );
+                    self.lines.truncate(first);
+                    self.add(&run.path, Part::History, LedgerLine::unknown(why));
                 }
             }
         }

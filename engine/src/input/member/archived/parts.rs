@@ -148,6 +148,13 @@ impl Opened {
             .is_some_and(|next| next.follows_restore(&Vec::from_iter(&earlier)))
     }
 
+    /// The revision of the first base in the history that follows that of `run`.
+    pub(crate) fn revision_after(&self, run: &Run, options: &Options) -> Option<i64> {
+        let runs = self.archived.iter().flat_map(|it| it.runs.iter());
+        runs.filter(|it| it.history > run.history)
+            .find_map(|it| Some(it.contents(&options.unpacking).ok()?.bases.first()?.revision))
+    }
+
     fn is_from(&self, run: &Run) -> bool {
         self.located.db.starts_with(&run.path)
     }

@@ -97,7 +97,15 @@ impl BackupFolder {
 
     /// The files that would not be taken for `member`, in whose data dir they lie. The others stay its stray files.
     pub fn passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
-        let chosen = self.choose((&[member], Preference::Present), progress, |_| (true, ()));
+        let may_open = |path: &Path| {
+            !self
+                .series
+                .iter()
+                .flatten()
+                .any(|it| it.path == path && it.is_read && it.revision.is_none())
+        };
+        let chosen =
+            self.choose((&[member], Preference::Present), progress, |path| (may_open(path), ()));
         let mut all =
             chosen.map(|(timeline, at, ())| self.siblings(&timeline, at)).unwrap_or_default();
         all.retain(|it| {

@@ -68,6 +68,12 @@ impl Timeline<'_> {
             .find_map(|(at, it)| Some((at, it, it.revision?)));
         let unless_copied =
             |is_sure: bool| if is_sure { FallCause::Unknown } else { FallCause::Order };
+        let is_in_order = |next: &Stated| {
+            one.is_dated
+                || (one.path < next.path && named_day(&one.path).is_some())
+                || next.is_surely_after(one)
+                || chosen.is_surely_after(one)
+        };
         Some(match (one.revision, next, chosen.revision) {
             _ if self.unusable.contains(&at) => SiblingRole::Unusable(Stated::clone(one)),
             (Some(from), Some((after, next, to)), _) if to < from => {
@@ -79,12 +85,7 @@ impl Timeline<'_> {
                 };
                 SiblingRole::Fall { from, to, cause }
             }
-            (Some(from), Some((_, next, to)), _)
-                if from < to
-                    && !one.is_dated
-                    && !(one.path < next.path && named_day(&one.path).is_some())
-                    && ![next, chosen].iter().any(|it| it.is_surely_after(one)) =>
-            {
+            (Some(from), Some((_, next, to)), _) if from < to && !is_in_order(next) => {
                 SiblingRole::Unordered
             }
             (Some(_), Some(_), _) => SiblingRole::Skipped(
