@@ -1,8 +1,8 @@
 //! Replaces this node's member in a running cluster. Each change looks at the members first, so it can be repeated.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
     ids::MemberId,
     jobs::node::write_joining,
@@ -88,21 +88,9 @@ impl Host<'_> {
 
     pub(super) fn promote(&self, journal: &Journal) -> Result<String> {
         let id = self.data()?.member.context("the WAL is gone")?;
-        let mut reached = Instant::now();
         self.change(journal, LONG, |cluster| {
             let members = cluster.list()?;
             if members.iter().any(|it| it.id == id && it.is_learner) {
-                // A large db needs the long wait, but no data passes a firewall.
-                let voters = members.iter().filter(|it| !it.is_learner);
-                let urls = Vec::from_iter(voters.flat_map(|it| &it.peer_urls).map(String::as_str));
-                if urls.iter().any(|url| self.dialer.is_listening(url)) {
-                    reached = Instant::now();
-                } else if reached.elapsed() > PATIENCE {
-                    return Ok(Err(anyhow!(
-                        "the learner gets no data, because this node cannot connect to {}: check the network and the firewalls",
-                        urls.join(" or ")
-                    )));
-                }
                 let Nothing {} = cluster
                     .remote
                     .ask("/etcdserverpb.Cluster/MemberPromote", OfMember { id: id.0 })?;
@@ -112,8 +100,22 @@ impl Host<'_> {
             } else {
                 ""
             };
-            Ok(Ok(format!("promoted member {id}{disarmed}")))
-        })?
+            Ok(format!("promoted member {id}{disarmed}"))
+        })
+    }
+
+    /// A learner may need minutes for a large db. Behind a firewall, it would wait that long for nothing.
+    pub(super) fn reach_voters(&self, journal: &Journal) -> Result<()> {
+        let members = self.change(journal, LONG, |cluster| cluster.list())?;
+        let voters = members.iter().filter(|it| !it.is_learner);
+        let urls = Vec::from_iter(voters.flat_map(|it| &it.peer_urls).map(String::as_str));
+        self.until(|waited| match urls.iter().any(|url| self.dialer.is_listening(url)) {
+            false if waited > PATIENCE => bail!(
+                "the learner gets no data, because this node cannot connect to {}: check the network and the firewalls",
+                urls.join(" or ")
+            ),
+            is_reached => Ok(is_reached.then_some(())),
+        })
     }
 
     /// Repeats `work` until it succeeds, on the leader if that is known. With authentication on, a follower of some releases cannot promote.

@@ -261,6 +261,7 @@ impl<'h> Run<'h> {
                 format!("started {unit}.service")
             }
             (Action::Promote, Some(journal), _) => {
+                host.reach_voters(journal)?;
                 // A voter that cannot serve would take the majority from a cluster of two.
                 host.await_etcd(&self.old_containers)?.context("the other members have stopped")?;
                 host.promote(journal)?
