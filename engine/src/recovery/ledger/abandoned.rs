@@ -134,6 +134,7 @@ impl Strays<'_> {
             (None, Some(log)) => Stated {
                 time,
                 revision: Some(highest_named(log)),
+                index: (highest_named(log) > 0).then_some(log.promised),
                 members: log.owner.into_iter().collect(),
                 ..Stated::default()
             },
@@ -156,7 +157,11 @@ impl Strays<'_> {
             .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
         {
             let new = stated(db, last_written(opened, self.options));
-            if (has_own_time && old.is_surely_after(&new)) || !old.members.is_disjoint(&db.removed)
+            // One copy may have given both their times, whatever the name of the backup says.
+            let copied = self.options.unpacking.stored(&opened.located().db).ok().flatten();
+            let copy =
+                Stated { time: copied.map(|it| it.modified).max(new.time), ..Stated::default() };
+            if (has_own_time && old.is_surely_after(&copy)) || !old.members.is_disjoint(&db.removed)
             {
                 continue;
             }

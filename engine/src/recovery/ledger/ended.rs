@@ -60,6 +60,8 @@ impl Proof<'_, '_> {
         }
         let is_shown = match (fit(self.state, revision, &log.entries)?, counted) {
             (Fit::No, _) => false,
+            // Beside a mere backup, this may be the present log, which has reached that revision by chance.
+            (Fit::Open, _) if self.own_log().next().is_none() => false,
             (_, Some((_, most))) => revision <= most,
             (fit, None) => fit == Fit::Yes,
         };
