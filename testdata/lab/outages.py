@@ -630,6 +630,9 @@ class Trial:
                     break
                 return "named the dead member"
         if told and self.reconnect():
+            for node, advice in answers.items():
+                if then := re.search("and then run `([^`]*)`", advice.task or ""):
+                    self.obey(node, then[1])
             return "brought back the silent nodes"
         if cluster.learner and (cluster.learner in told or address("cp9") in told):
             for node in cluster.survey(cluster.alive):
