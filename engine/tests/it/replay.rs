@@ -222,7 +222,7 @@ pub mod made {
     fn permissions_are_checked_as_of_each_request() {
         let enable =
             InternalRaftRequest { auth_enable: Some(EmptyRequest {}), ..Default::default() };
-        // An empty db has the auth revision 0. Seven changes before auth is enabled make it 7.
+        // A server begins with the auth revision 1. Seven changes before auth is enabled make it 8.
         let mut requests = vec![
             user("root"),
             role("root"),
@@ -235,21 +235,21 @@ pub mod made {
         ];
         let before = requests.len();
         requests.extend([
-            by("alice", 7, lease(5)),
-            by("alice", 7, put(b"b", 5)),
-            by("alice", 7, put(b"z", 0)),
-            by("alice", 6, put(b"b", 0)),
+            by("alice", 8, lease(5)),
+            by("alice", 8, put(b"b", 5)),
+            by("alice", 8, put(b"z", 0)),
+            by("alice", 7, put(b"b", 0)),
             by("", 0, put(b"b", 0)),
-            by("root", 7, put(b"z", 5)),
-            by("alice", 7, put(b"c", 5)),
-            by("alice", 7, delete(b"a", b"\0")),
-            by("alice", 7, delete(b"a", b"m")),
-            by("alice", 7, user("bob")),
-            by("root", 7, user("bob")),
+            by("root", 8, put(b"z", 5)),
+            by("alice", 8, put(b"c", 5)),
+            by("alice", 8, delete(b"a", b"\0")),
+            by("alice", 8, delete(b"a", b"m")),
+            by("alice", 8, user("bob")),
+            by("root", 8, user("bob")),
             // Auth has changed, so servers reject users that authenticated before. Only 3.4 rejects root too, and
             // only for leases.
-            by("alice", 7, put(b"b", 0)),
-            by("root", 7, revoke(5)),
+            by("alice", 8, put(b"b", 0)),
+            by("root", 8, revoke(5)),
         ]);
         let (outcomes, revision) = applied(Line::V3_6, &requests);
         let refused = |refusal| Outcome::Refused(refusal);
