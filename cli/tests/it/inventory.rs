@@ -61,6 +61,28 @@ fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
 }
 
 #[test]
+fn a_member_without_a_db_is_found_alike_in_a_directory_and_a_tar() {
+    for member in ["data/member", "data/member.old", "data"] {
+        let dir = case("member-set-aside-no-backup");
+        let dir = dir.path();
+        shown(dir, "save data/member.bak copy.db", 0);
+        sh(
+            dir,
+            &format!(
+                "mv data/member.bak old; rm -r data old/snap/db; mkdir -p {member}; mv old/* copy.db {member}"
+            ),
+        );
+        // A tar reader sees no empty folder.
+        sh(dir, &format!("touch {member}/snap/unused.snap; tar cSf data.tar data"));
+        for input in [member, "data.tar"] {
+            let keys = shown(dir, &format!("keys {input}"), 0);
+            assert!(keys.lines().count() >= 60, "{member}: {keys}");
+        }
+        assert_eq!(in_all_forms(dir, "", 0).map(|it| state(&it)), [(61, 60); 3], "{member}");
+    }
+}
+
+#[test]
 fn a_snapshot_beside_the_member_counts_only_if_it_is_newer() {
     let dir = case("newer-users-same-revision");
     let dir = dir.path();

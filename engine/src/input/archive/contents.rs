@@ -1,7 +1,7 @@
 //! Finds the one backup among the files that a walk visits, and keeps it in temporary files.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::Read,
     path::{Path, PathBuf},
 };
@@ -10,7 +10,7 @@ use super::{
     Error, Plaintext, Spool, Unapplied, Unpacking,
     bounds::db_bytes,
     extract::{extract, is_worth_keeping, keep},
-    names::{self, MemberFile, SeriesFile},
+    names::{self, SeriesFile},
     series::SeriesFiles,
     stream::{Cursor, is_database, is_delta},
     transit::Transit,
@@ -22,7 +22,7 @@ use crate::{
     base::progress::Progress,
     base::source::{Access, Pieces},
     input::container::{Checked, ReadAt},
-    input::datadir::{foreign, is_blank},
+    input::datadir::{MemberFile, Tree as _, foreign, is_blank},
     keyspace::schema::{Program, program},
     keyspace::snapshot::{Digest, Image, TRAILER},
 };
@@ -86,7 +86,7 @@ impl Candidate {
         }
     }
 
-    fn is_member(&self) -> bool {
+    fn has_member_files(&self) -> bool {
         self.series.0 == 0 && !self.files.contains_key("")
     }
 
@@ -331,7 +331,7 @@ impl Search<'_> {
             }
         }
         match (all.pop(), all.is_empty()) {
-            (Some(only), true) if only.1.is_kept() || only.1.is_member() => Ok(only),
+            (Some(only), true) if only.1.is_kept() || only.1.has_member_files() => Ok(only),
             (None, _) => Err(Error::NoSuchEntry {
                 wanted: self.wanted.unwrap_or_default().to_owned(),
                 names,
@@ -364,7 +364,7 @@ impl Search<'_> {
             }
         };
         let has_more = |names: &Vec<String>| names.iter().any(|entry| keep_as(entry).is_some());
-        if !member.is_member() || !self.notable.as_ref().is_none_or(has_more) {
+        if !member.has_member_files() || !self.notable.as_ref().is_none_or(has_more) {
             return Ok(BTreeMap::new());
         }
         // The inventory lists these.
@@ -495,7 +495,9 @@ impl Search<'_> {
 /// Removes the candidates that lie in the `folder` of a member. As in a directory, they are its stray files.
 fn drop_nested(all: &mut Vec<(String, Candidate)>, folder: fn(&str) -> &str) {
     let is_owner = |(name, one): &&(String, Candidate)| {
-        one.is_member() && (one.has_db() || names::top(name) != name)
+        let dir = Path::new(name);
+        let tree = BTreeSet::from_iter(one.files.keys().map(|file| dir.join(file)));
+        tree.is_member(dir) || tree.is_data_dir(Path::new(names::top(name)))
     };
     let owners = Vec::from_iter(all.iter().filter(is_owner).map(|(name, _)| name.clone()));
     all.retain(|(name, _)| {

@@ -4,14 +4,13 @@ use std::path::Path;
 
 use super::{
     Archive, Error, Unpacking,
-    names::MemberFile,
     stream::{is_armoured, is_database, is_delta, is_encrypted},
     walk::Walk,
 };
 use crate::{
     base::progress::{Progress, Silent},
     input::container::is_container,
-    input::datadir::{Advice, Foreign, foreign, is_blank},
+    input::datadir::{Advice, Foreign, MemberFile, foreign, is_blank},
 };
 
 /// How many bytes are read to recognise a file. They include both meta pages.

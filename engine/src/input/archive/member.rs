@@ -6,16 +6,13 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use super::{
-    Archive, Error, PackedTree, Spool, Unapplied, Unpacked, Unpacking,
-    names::{self, MemberFile},
-};
+use super::{Archive, Error, PackedTree, Spool, Unapplied, Unpacked, Unpacking, names};
 use crate::{
     base::finding::Finding,
     base::progress::Silent,
     base::source::Access,
     input::container::Checked,
-    input::datadir::{Kind, Located},
+    input::datadir::{Kind, Located, MemberFile},
 };
 
 /// The members that are unpacked at present.

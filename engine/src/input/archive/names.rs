@@ -1,6 +1,6 @@
 //! The names of entries. They appear in messages and never reach the file system.
 
-use crate::{formats::wal::SegmentName, input::datadir::Kind};
+use crate::input::datadir::{Kind, MemberFile};
 
 /// Appends the name of an entry to that of its archive, without `.`, `..`, control characters and needless slashes.
 pub(super) fn joined(outer: &str, entry: &[u8]) -> String {
@@ -15,32 +15,6 @@ pub(super) fn joined(outer: &str, entry: &[u8]) -> String {
 pub(super) fn is_within(name: &str, outer: &str) -> bool {
     let rest = name.strip_prefix(outer);
     outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-/// An entry that has the name of a member's file.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct MemberFile<'n> {
-    /// The member dir, or the directory of a log that lies elsewhere.
-    pub member: &'n str,
-    /// The path in a member dir.
-    pub file: String,
-}
-
-impl<'n> MemberFile<'n> {
-    pub const DB: &'static str = "snap/db";
-
-    pub fn of(name: &'n str) -> Option<Self> {
-        let split = |name: &'n str| name.rsplit_once('/').unwrap_or(("", name));
-        let (folder, file) = split(name);
-        let is_of_snap = file == "db" || file.ends_with(".snap") || file.ends_with(".snap.db");
-        let (member, within) = match split(folder) {
-            (member, "snap") if is_of_snap => (member, "snap"),
-            _ if SegmentName::parse(file).is_none() => return None,
-            (member, "wal") => (member, "wal"),
-            _ => (folder, "wal"),
-        };
-        Some(Self { member, file: format!("{within}/{file}") })
-    }
 }
 
 /// An entry that has the name of a file in a continuous archive, or in a folder of etcd-backup-restore.

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     base::progress::Progress,
     base::source::{self, Access, Pieces, Source},
-    input::datadir::{self, Kind, Located, MemberFiles, Tree},
+    input::datadir::{self, Located, MemberFiles, Tree},
 };
 
 /// The trees that are unpacked at present.
@@ -87,9 +87,7 @@ impl PackedTree {
         if self.files.contains_key(path) {
             return Some(Located::file(path));
         }
-        let kind = self.member_at(path).or(self.has_log(path).then_some(Kind::MemberDir))?;
-        let dir = if kind == Kind::DataDir { path.join("member") } else { path.to_owned() };
-        Some(Located { path: path.to_owned(), db: dir.join("snap/db"), member: Some((kind, dir)) })
+        self.named_member(path)
     }
 }
 

@@ -15,13 +15,16 @@ use super::{
     Error, Unpacking,
     bounds::Bounds,
     compression::Compression,
-    names::{MemberFile, SeriesFile, is_within},
+    names::{SeriesFile, is_within},
     stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
     transit::{LineFeeds, Transit},
 };
 use crate::{
     base::{progress::Progress, source::Pieces},
-    input::{container::ReadAt, datadir::is_tar},
+    input::{
+        container::ReadAt,
+        datadir::{MemberFile, is_tar},
+    },
 };
 
 /// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer than half as many.

@@ -163,7 +163,7 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
 }
 
 /// The raft index in the file name of a db that a leader sent.
-fn received(name: &str) -> Option<u64> {
+pub(super) fn received(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".snap.db")?;
     let hex = digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     if digits.len() == 16 && hex { u64::from_str_radix(digits, 16).ok() } else { None }

@@ -17,7 +17,7 @@ pub use member::{MemberFiles, size_bytes};
 pub use nearby::{Near, Nearby, data_dir_of};
 pub use running::is_running;
 pub(crate) use running::{foreign_lock, is_in_use};
-pub(crate) use tree::{Tree, is_member};
+pub(crate) use tree::{MemberFile, Tree, is_member};
 
 use std::{
     io,
@@ -138,27 +138,14 @@ pub fn locate(path: &Path) -> Result<Located, Error> {
     if !metadata.is_dir() {
         return Ok(Located::file(path));
     }
-    for (kind, member) in
-        [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_path_buf())]
-    {
-        let db = member.join("snap").join("db");
-        if is_there(&db)? {
-            return Ok(Located { path: path.to_path_buf(), db, member: Some((kind, member)) });
-        }
+    // The rule takes a folder that it cannot read for an empty one. These calls report that.
+    if !is_there(&path.join("member").join(MemberFile::DB))? {
+        is_there(&path.join(MemberFile::DB))?;
     }
-    // Accept a member without a db, because its WAL may contain everything.
-    for (kind, member) in
-        [(Kind::DataDir, path.join("member")), (Kind::MemberDir, path.to_path_buf())]
-    {
-        let is_member = match kind {
-            Kind::DataDir => member.join("snap").is_dir() || member.join("wal").is_dir(),
-            _ => MemberFiles::list(&member, None)?.is_some(),
-        };
-        if is_member {
-            let db = member.join("snap").join("db");
-            return Ok(Located { path: path.to_path_buf(), db, member: Some((kind, member)) });
-        }
+    if let Some(located) = tree::Disk.named_member(path) {
+        return Ok(located);
     }
+    MemberFiles::list(path, None)?;
     Err(Error::NoDatabase { path: path.to_path_buf(), nearby: Box::new(Nearby::of(path)) })
 }
 

@@ -1,12 +1,42 @@
-//! The rule that finds a member, in a directory and in an unpacked archive.
+//! The rule that finds a member, in a directory and in an archive.
 
-use std::{fs, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
-use super::Kind;
-use crate::formats::wal::SegmentName;
+use super::{Kind, Located, member::received};
+use crate::formats::{snapfile::SnapfileName, wal::SegmentName};
 
 /// Maximum number of directory entries to read.
 pub(super) const ENTRIES: usize = 4096;
+
+/// An entry of an archive that has the name of a member's file. [`Tree`] decides whether such files make a member.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MemberFile<'n> {
+    /// The member dir, or the directory of a log that lies elsewhere.
+    pub member: &'n str,
+    /// The path in a member dir.
+    pub file: String,
+}
+
+impl<'n> MemberFile<'n> {
+    pub const DB: &'static str = "snap/db";
+
+    pub fn of(name: &'n str) -> Option<Self> {
+        let split = |name: &'n str| name.rsplit_once('/').unwrap_or(("", name));
+        let (folder, file) = split(name);
+        let is_of_snap = file == "db" || file.ends_with(".snap") || file.ends_with(".snap.db");
+        let (member, within) = match split(folder) {
+            (member, "snap") if is_of_snap => (member, "snap"),
+            _ if SegmentName::parse(file).is_none() => return None,
+            (member, "wal") => (member, "wal"),
+            _ => (folder, "wal"),
+        };
+        Some(Self { member, file: format!("{within}/{file}") })
+    }
+}
 
 /// Files and folders.
 pub(crate) trait Tree {
@@ -27,7 +57,7 @@ pub(crate) trait Tree {
     fn is_member(&self, dir: &Path) -> bool {
         let is_named =
             dir.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"member"));
-        self.is_file(&dir.join("snap/db"))
+        self.is_file(&dir.join(MemberFile::DB))
             || ((is_named || self.is_dir(&dir.join("snap"))) && self.has_log(dir))
     }
 
@@ -36,6 +66,54 @@ pub(crate) trait Tree {
         let data_dir = self.is_member(&path.join("member")).then_some(Kind::DataDir);
         data_dir.or_else(|| self.is_member(path).then_some(Kind::MemberDir))
     }
+
+    /// Whether `dir` has the folders of a member, whatever is left in them.
+    fn is_data_dir(&self, dir: &Path) -> bool {
+        self.is_dir(&dir.join("member/snap")) || self.is_dir(&dir.join("member/wal"))
+    }
+
+    /// The member that a caller means by the folder `path`. It needs no db, because its WAL may contain everything.
+    fn named_member(&self, path: &Path) -> Option<Located> {
+        let inner = path.join("member");
+        let has_db = |member: &Path| {
+            let db = member.join(MemberFile::DB);
+            self.is_file(&db) || self.is_dir(&db)
+        };
+        let is_snapshot = |file: &Path| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            SnapfileName::parse(&name).is_some() || received(&name).is_some()
+        };
+        let (kind, member) = if has_db(&inner) || (self.is_data_dir(path) && !has_db(path)) {
+            (Kind::DataDir, inner)
+        } else if has_db(path)
+            || self.has_log(path)
+            || self.has_child(&path.join("snap"), is_snapshot)
+        {
+            (Kind::MemberDir, path.to_owned())
+        } else {
+            return None;
+        };
+        Some(Located {
+            path: path.to_owned(),
+            db: member.join(MemberFile::DB),
+            member: Some((kind, member)),
+        })
+    }
+}
+
+/// The files of a tree that is only known by its names.
+impl Tree for BTreeSet<PathBuf> {
+    fn is_file(&self, path: &Path) -> bool {
+        self.contains(path)
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        self.iter().any(|file| file != path && file.starts_with(path))
+    }
+
+    fn has_child(&self, dir: &Path, is_wanted: fn(&Path) -> bool) -> bool {
+        self.iter().any(|file| file.parent() == Some(dir) && is_wanted(file))
+    }
 }
 
 /// The local file system.
@@ -43,7 +121,7 @@ pub(super) struct Disk;
 
 impl Tree for Disk {
     fn is_file(&self, path: &Path) -> bool {
-        path.is_file()
+        path.metadata().is_ok_and(|it| !it.is_dir())
     }
 
     fn is_dir(&self, path: &Path) -> bool {
