@@ -248,6 +248,8 @@ impl Search<'_> {
             head.is_empty() && self.walk.damage.borrow().iter().any(|it| it.0 == name);
         let is_ruined =
             is_undecodable || (!head.is_empty() && (is_blank(head) || foreign(head).is_none()));
+        let may_be_anything =
+            is_undecodable && file.contains('.') && names::inner_extension(file).is_none();
         let why = match file.rsplit_once('.') {
             _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
             _ if foreign(head).is_some_and(|it| it.is_segment()) => {
@@ -258,7 +260,7 @@ impl Search<'_> {
             Some((_, "piece")) => {
                 Some("an archive's log file without the folder of its run, whose name it needs")
             }
-            _ if is_ruined && names::promises_backup(file, is_undecodable) => {
+            _ if is_ruined && (names::promises_backup(file) || may_be_anything) => {
                 Some(Unapplied::RUINED)
             }
             _ => None,

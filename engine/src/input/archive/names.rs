@@ -100,16 +100,19 @@ pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
     ends(name) || ends(data_dir(name).0)
 }
 
-/// Whether `file` has the extension of a backup, which may be packed or rotated. If nothing of it can be unpacked, so that it
-/// `is_unknown`, no extension at all is enough.
-pub(super) fn promises_backup(file: &str, is_unknown: bool) -> bool {
-    let is_outer = |part: &&str| {
-        ["age", "bz2", "gz", "lz4", "tar", "tgz", "xz", "z", "zip", "zst"].contains(part)
-            || part.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    let Some((_, extensions)) = file.split_once('.') else { return false };
-    extensions
-        .rsplit('.')
-        .find(|part| !is_outer(part))
-        .map_or(is_unknown, |it| matches!(it, "db" | "snapshot"))
+/// The extensions of compressed, encrypted and archived files.
+pub(crate) const PACKED: [&str; 11] =
+    ["age", "bz2", "gz", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
+
+/// The extension of `file` before those of packing and rotating, such as `log` for `cron.log.1.gz`.
+pub(crate) fn inner_extension(file: &str) -> Option<&str> {
+    let is_outer =
+        |part: &&str| PACKED.contains(part) || part.bytes().all(|byte| byte.is_ascii_digit());
+    file.split_once('.')?.1.rsplit('.').find(|part| !is_outer(part))
+}
+
+/// Whether `file` has the extension of a backup, which may be packed or rotated.
+pub(crate) fn promises_backup(file: &str) -> bool {
+    matches!(inner_extension(&file.to_ascii_lowercase()), Some("db" | "snapshot"))
+        && !file.starts_with('.')
 }

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IsTerminal as _},
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
@@ -177,6 +177,16 @@ impl Unpacking {
 /// Whether `path` is in the file system: neither a URL nor `-`, which means standard input.
 pub(crate) fn is_local(path: &Path) -> bool {
     path != Path::new("-") && !is_url(path)
+}
+
+/// The path without links. That of an entry continues the real path of its tar.
+pub(crate) fn real_path(path: &Path) -> PathBuf {
+    let below = |above: &Path| {
+        let mut real = above.canonicalize().ok()?;
+        real.extend(path.strip_prefix(above).ok()?);
+        Some(real)
+    };
+    path.ancestors().filter(|_| is_local(path)).find_map(below).unwrap_or_else(|| path.to_owned())
 }
 
 /// Whether `path` is a single file, an object or standard input.

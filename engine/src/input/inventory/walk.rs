@@ -10,7 +10,7 @@ use super::entry::{Entry, EntryKind, is_set_aside};
 use crate::{
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
-    input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local},
+    input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local, real_path},
     input::continuous::Run,
     input::datadir::MemberFiles,
     input::shelf::{NameHint, is_node_files},
@@ -72,7 +72,7 @@ impl<'i> Inventory<'i> {
     /// # Errors
     /// If `dir` itself cannot be listed, or the work was interrupted.
     pub fn below(mut self, dir: &Path) -> Result<Vec<Entry>, Error> {
-        self.visited.insert(real(dir));
+        self.visited.insert(real_path(dir));
         self.folder(self.unpacking.folder(dir, self.with_folders)?)?;
         Ok(self.finish()?)
     }
@@ -81,7 +81,7 @@ impl<'i> Inventory<'i> {
     pub fn around(mut self, files: &MemberFiles, top: &Path) -> Result<Vec<Entry>, Interrupted> {
         let snap = files.member.join("snap");
         for dir in [&files.wal_dir, &snap, &files.member, top] {
-            if self.visited.insert(real(dir)) {
+            if self.visited.insert(real_path(dir)) {
                 self.pending.push_back(dir.to_owned());
             }
         }
@@ -91,8 +91,8 @@ impl<'i> Inventory<'i> {
         if !entries.is_empty() {
             // The member's own files may be links to files beside them.
             let own = files.segments.iter().map(|(_, path)| path).chain([&files.db]);
-            let own = BTreeSet::from_iter(own.map(|path| real(path)));
-            entries.retain(|entry| !own.contains(&real(&entry.path)));
+            let own = BTreeSet::from_iter(own.map(|path| real_path(path)));
+            entries.retain(|entry| !own.contains(&real_path(&entry.path)));
         }
         Ok(entries)
     }
@@ -143,7 +143,7 @@ impl<'i> Inventory<'i> {
     }
 
     fn subfolder(&mut self, dir: PathBuf) {
-        let kind = if !self.visited.insert(real(&dir)) {
+        let kind = if !self.visited.insert(real_path(&dir)) {
             return;
         } else if is_set_aside(&dir) {
             EntryKind::SetAside
@@ -175,7 +175,7 @@ impl<'i> Inventory<'i> {
 
     /// Follows a link, unless it leads to what is listed anyway, or in a circle.
     fn link(&mut self, path: PathBuf) {
-        let target = real(&path);
+        let target = real_path(&path);
         // A link to the member's own folder is that folder.
         if self.snap_dirs.iter().chain(&self.wal_dirs).any(|dir| dir.starts_with(&path))
             && self.visited.contains(&target)
@@ -209,10 +209,6 @@ impl<'i> Inventory<'i> {
     fn add(&mut self, entry: Entry) {
         self.entries.push(Entry { is_linked: self.is_linked, ..entry });
     }
-}
-
-fn real(path: &Path) -> PathBuf {
-    is_local(path).then(|| path.canonicalize().ok()).flatten().unwrap_or_else(|| path.to_owned())
 }
 
 fn is_absent(error: &Error) -> bool {

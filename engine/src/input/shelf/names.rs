@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use crate::base::time::Time;
+use crate::{
+    base::time::Time,
+    input::archive::{PACKED, inner_extension, promises_backup},
+};
 
 /// What the name promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +18,6 @@ pub(crate) enum NameHint {
     Other,
 }
 
-const PACKED: [&str; 11] =
-    ["age", "bz2", "gz", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
 const OTHER: [&str; 26] = [
     "asc",
     "conf",
@@ -50,16 +51,10 @@ impl NameHint {
     /// What the name promises about the content, once that is unpacked.
     pub fn of(path: &Path) -> Self {
         let name = lower_name(path);
-        // Logs are rotated to names such as `cron.log.1.gz`.
-        let is_outer =
-            |part: &&str| PACKED.contains(part) || part.bytes().all(|byte| byte.is_ascii_digit());
         let is_usual = ["snap", "backup", "etcd", "db"].iter().any(|word| name.contains(word))
             || name.contains(|c: char| c.is_ascii_digit());
-        match name
-            .split_once('.')
-            .and_then(|(_, rest)| rest.rsplit('.').find(|part| !is_outer(part)))
-        {
-            Some("db" | "snapshot") if !name.starts_with('.') => Self::Backup,
+        match inner_extension(&name) {
+            _ if promises_backup(&name) => Self::Backup,
             Some(extension) if OTHER.contains(&extension) => Self::Other,
             _ if name.starts_with('.') || !(is_usual || is_packed(path)) => Self::Other,
             _ => Self::Possible,

@@ -2,6 +2,8 @@
 //!
 //! Such a part is a doubt until the present history has a backup of its own: by then, somebody has chosen to live with the restore.
 
+use std::path::Path;
+
 use super::{
     account::Ledger,
     align::Fit,
@@ -121,32 +123,10 @@ impl Strays<'_> {
         part: &DbAndLog<'_>,
         has_other_writes: bool,
     ) -> Result<bool, Error> {
-        let stated = |db: &Stored<'_>, time| Stated {
-            time,
-            revision: Some(db.revision),
-            index: Some(db.index),
-            members: db.members.clone(),
-            ..Stated::default()
-        };
         let time = input.opened.ok().and_then(|it| last_written(it, self.options));
-        let old = match (&part.db, &part.log) {
-            (Some(db), _) => stated(db, time),
-            (None, Some(log)) => Stated {
-                time,
-                revision: Some(highest_named(log)),
-                index: (highest_named(log) > 0).then_some(log.promised),
-                members: log.owner.into_iter().collect(),
-                ..Stated::default()
-            },
-            (None, None) => return Ok(false),
-        };
-        // People set the earlier member aside, so only its time can speak against that order.
-        let is_aside = part.log.is_some()
-            && !input.path.ends_with("member")
-            && input
-                .path
-                .parent()
-                .is_some_and(|dir| self.options.unpacking.is_member(&dir.join("member")));
+        let Some(old) = part.stated(time) else { return Ok(false) };
+        // A member that lies aside is the earlier one, unless its time says otherwise.
+        let is_aside = part.log.is_some() && self.lies_beside_member(input.path);
         let has_own_time = !is_aside || input.path.exists();
         let is_before_log = is_aside && self.proof.is_before_restored_log(part)?;
         let may_be_source = part.db.is_some() && !has_other_writes;
@@ -156,7 +136,7 @@ impl Strays<'_> {
         for (db, opened) in backups
             .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
         {
-            let new = stated(db, last_written(opened, self.options));
+            let new = db.stated(last_written(opened, self.options));
             // One copy may have given both their times, whatever the name of the backup says.
             let copied = self.options.unpacking.stored(&opened.located().db).ok().flatten();
             let copy =
@@ -183,6 +163,42 @@ impl Strays<'_> {
             }
         }
         Ok(false)
+    }
+
+    fn lies_beside_member(&self, path: &Path) -> bool {
+        !path.ends_with("member")
+            && path
+                .parent()
+                .is_some_and(|dir| self.options.unpacking.is_member(&dir.join("member")))
+    }
+}
+
+impl Stored<'_> {
+    fn stated(&self, time: Option<Time>) -> Stated {
+        Stated {
+            time,
+            revision: Some(self.revision),
+            index: Some(self.index),
+            members: self.members.clone(),
+            ..Stated::default()
+        }
+    }
+}
+
+impl DbAndLog<'_> {
+    /// Without a db, the revisions that clients named in the log stand for its own.
+    fn stated(&self, time: Option<Time>) -> Option<Stated> {
+        self.db.as_ref().map(|db| db.stated(time)).or_else(|| {
+            let log = self.log.as_ref()?;
+            let revision = highest_named(log);
+            Some(Stated {
+                time,
+                revision: Some(revision),
+                index: (revision > 0).then_some(log.promised),
+                members: log.owner.into_iter().collect(),
+                ..Stated::default()
+            })
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! The lines of what the inventory finds beside an input's own files.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{
     abandoned::ABANDONED,
@@ -15,7 +15,7 @@ use super::{
 use crate::{
     base::limits::Limits,
     formats::wal::{Log, LogEnd, Segment, SegmentName},
-    input::archive::Holds,
+    input::archive::{Holds, real_path},
     input::datadir,
     input::inventory::{Entry, EntryKind, is_server_copy},
     input::member::{self, FallCause, Opened, Options},
@@ -64,24 +64,25 @@ impl Strays<'_> {
 
     /// The inputs that the owner does not lie in.
     fn others(&self) -> impl Iterator<Item = &Input<'_>> {
-        let own = real(&self.owner.located().path);
-        self.given.iter().filter(move |input| !own.starts_with(real(input.path)))
+        let own = real_path(&self.owner.located().path);
+        self.given.iter().filter(move |input| !own.starts_with(real_path(input.path)))
     }
 
     /// Whether `path` lies in another input, which accounts for it.
     fn is_given(&self, path: &Path) -> bool {
-        let path = real(path);
-        self.others().any(|input| path.starts_with(real(input.path)))
+        let path = real_path(path);
+        self.others().any(|input| path.starts_with(real_path(input.path)))
     }
 
     /// Whether it lies in the folder of another input.
     fn is_in_folder(&self, path: &Path) -> bool {
         // The folder leaves the files in this input to it, unless its backup lies here too.
-        let own = real(&self.owner.located().path);
-        let inner = self.others().filter(|input| real(input.path).starts_with(&own));
+        let own = real_path(&self.owner.located().path);
+        let inner = self.others().filter(|input| real_path(input.path).starts_with(&own));
         let mut siblings = inner.flat_map(|input| input.opened).flat_map(|it| &it.siblings);
         siblings.any(|it| {
-            it.entry.path.file_name() == path.file_name() && real(&it.entry.path) == real(path)
+            it.entry.path.file_name() == path.file_name()
+                && real_path(&it.entry.path) == real_path(path)
         })
     }
 
@@ -275,11 +276,4 @@ impl Strays<'_> {
             && verify(&opened.image(), Limits::default(), self.proof.progress)
                 .is_ok_and(|it| it.is_usable())
     }
-}
-
-/// The path without links. That of an entry continues the real path of its tar.
-fn real(path: &Path) -> PathBuf {
-    let below =
-        |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
-    path.ancestors().find_map(below).unwrap_or_else(|| path.to_owned())
 }

@@ -131,16 +131,7 @@ impl Opened {
         let runs = self.archived.iter().flat_map(|it| it.runs.iter());
         let runs = runs.filter(|it| self.own_run().is_some_and(|own| it.history <= own.history));
         let (earlier, later): (Vec<_>, Vec<_>) = runs.partition(|it| it.history <= run.history);
-        let first_base = |run: &Run| {
-            let contents = run.contents(&options.unpacking).ok()?;
-            let base = contents.bases.first()?;
-            Some(Stated {
-                revision: Some(base.revision),
-                index: Some(base.index),
-                cluster: Some(run.cluster),
-                ..Stated::default()
-            })
-        };
+        let first_base = |run| first_base(run, options);
         let earlier = Vec::from_iter(earlier.into_iter().filter_map(first_base));
         later
             .into_iter()
@@ -151,8 +142,7 @@ impl Opened {
     /// The revision of the first base in the history that follows that of `run`.
     pub(crate) fn revision_after(&self, run: &Run, options: &Options) -> Option<i64> {
         let runs = self.archived.iter().flat_map(|it| it.runs.iter());
-        runs.filter(|it| it.history > run.history)
-            .find_map(|it| Some(it.contents(&options.unpacking).ok()?.bases.first()?.revision))
+        runs.filter(|it| it.history > run.history).find_map(|it| first_base(it, options)?.revision)
     }
 
     fn is_from(&self, run: &Run) -> bool {
@@ -184,4 +174,15 @@ impl Opened {
         // Later entries are not wanted, or an archiver has added them meanwhile.
         Ok(Some(RunLog { promised: if is_lost { log.promised } else { archived.index }, ..log }))
     }
+}
+
+fn first_base(run: &Run, options: &Options) -> Option<Stated> {
+    let contents = run.contents(&options.unpacking).ok()?;
+    let base = contents.bases.first()?;
+    Some(Stated {
+        revision: Some(base.revision),
+        index: Some(base.index),
+        cluster: Some(run.cluster),
+        ..Stated::default()
+    })
 }

@@ -15,7 +15,7 @@ use crate::{
     base::{ids::ClusterId, text::size, time::Time},
     error::{Cause, Error, ErrorKind, Hint},
     formats::wal::SEGMENT_BYTES,
-    input::archive::{HEAD, is_database},
+    input::archive::{HEAD, is_database, real_path},
     input::datadir::raft_identity,
     input::member::LogClaim,
     jobs::{
@@ -28,12 +28,10 @@ use crate::{
         },
     },
     keyspace::schema::{MetaRecords, Store, servers::Server},
+    recovery::diagnose::cluster::BUMP,
     recovery::restore::Target,
     recovery::start_command::fits_quota,
 };
-
-/// Bumps are multiples of this, as those of a recovery are.
-const BUMP: u64 = 1_000_000_000;
 
 /// What to write for a node.
 #[derive(Clone, Debug, Default)]
@@ -166,8 +164,7 @@ impl Node {
 
     /// Whether `path` is the node's data dir, or lies in its `member`.
     pub fn is_own(&self, path: &Path) -> bool {
-        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let (path, own) = (real(path), real(&self.data_dir));
+        let (path, own) = (real_path(path), real_path(&self.data_dir));
         ["", "member", "member/snap/db"].iter().any(|part| own.join(part) == path)
     }
 

@@ -10,15 +10,12 @@ use crate::{
     input::member::Opened,
     keyspace::schema::Store,
     recovery::diagnose::{
-        cluster::{Examined, Recovered},
+        cluster::{BUMP, Examined, Recovered},
         fingerprint,
     },
     recovery::restore::{Contents, InitialCluster},
     recovery::voters::Stored,
 };
-
-/// The bump of a recovery without any doubt.
-const USUAL_BUMP: u64 = 1_000_000_000;
 
 /// The token for `members` that follow the `old` cluster. `state` is a fingerprint.
 pub(super) fn token(
@@ -85,7 +82,7 @@ pub(in crate::jobs::recovery) fn proof(
         InitialCluster::parse(members).and_then(|it| it.cluster(&token)).is_ok_and(|it| it.id == id)
     };
     // A backup that was damaged since raises today's bump.
-    let bump = [recovery.bump_revision, USUAL_BUMP, 0]
+    let bump = [recovery.bump_revision, BUMP, 0]
         .into_iter()
         .find(|bump| gives_id(&recovery.initial_cluster, *bump) || gives_id(&logged, *bump));
     Ok(bump.map(|bump| Proof { bump: Some(bump) }))

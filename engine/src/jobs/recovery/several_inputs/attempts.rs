@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{BackupFolder, Examiner, Known, Preference, Slot, earlier};
 use crate::{
     error::Error,
-    input::datadir,
+    input::{archive::real_path, datadir},
     recovery::diagnose::cluster::{Examined, Recovered, Recovery},
     recovery::ledger::{Origin, Part},
 };
@@ -152,7 +152,6 @@ impl Examiner<'_> {
                 || lines().any(|line| Path::new(&line.path) == *path)
                 || datadir::is_in_use(path)
         };
-        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let mut copies: Vec<Slot> = Vec::new();
         for (slot, folder) in
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
@@ -169,8 +168,8 @@ impl Examiner<'_> {
                 );
                 let is_taken = |it: &Slot| {
                     it.folder.is_none()
-                        && real(member).starts_with(real(&it.path))
-                        && !real(&slot.path).starts_with(real(&it.path))
+                        && real_path(member).starts_with(real_path(&it.path))
+                        && !real_path(&slot.path).starts_with(real_path(&it.path))
                 };
                 if !self.slots.iter().chain(&copies).any(is_taken) {
                     copies.push(slot.inner(path));

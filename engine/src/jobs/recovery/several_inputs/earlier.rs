@@ -16,6 +16,7 @@ use super::{
 use crate::{
     base::{ids::ClusterId, progress::Progress},
     error::Error,
+    input::archive::real_path,
     input::inventory::EntryKind,
     input::member::{Opened, Options, Sibling, SiblingRole},
     jobs::{reading::input::refused, recovery::recover::founding},
@@ -159,10 +160,9 @@ impl Examiner<'_> {
     }
 
     fn is_input(&self, dir: &Path) -> bool {
-        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        self.slots
-            .iter()
-            .any(|slot| [real(dir), real(dir).join("member")].contains(&real(&slot.path)))
+        self.slots.iter().any(|slot| {
+            [real_path(dir), real_path(dir).join("member")].contains(&real_path(&slot.path))
+        })
     }
 
     fn of_cluster<'s>(

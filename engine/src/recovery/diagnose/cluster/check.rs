@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
-pub(super) const BUMP: u64 = 1_000_000_000;
+pub(crate) const BUMP: u64 = 1_000_000_000;
 /// What an earlier bump may have been, if nothing shows it.
 const UNKNOWN_BUMP: u64 = 1000 * BUMP;
 /// Why nothing can be recovered, although the inputs do not contradict each other.

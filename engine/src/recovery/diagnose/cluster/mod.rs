@@ -65,6 +65,7 @@ mod task;
 mod words;
 
 pub use answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer, Refusal};
+pub(crate) use check::BUMP;
 pub use contents::{Content, Contents, Differing, Held};
 pub(crate) use distribution::Distribution;
 pub use examined::Examined;
