@@ -27,6 +27,7 @@ PLOTS = {
         "purge day day day day restore:4:0 day day work outage day day work outage",
         "3.7",
     ),
+    "just-restored": Plot("day day day day restore:4:0 day work outage"),
     "unbumped-old": Plot(
         "purge day day day restore:2:0:old work restore:2:0:old day day work outage"
     ),
@@ -177,6 +178,8 @@ def abandoned_backup_wins() -> Iterator[Variant]:
     yield Variant("bumped-tar", "bumped", in_tar)
     yield Variant("bumped-copied", "bumped", Night(tool="gzip", extras="cp"))
     yield Variant("unbumped-overtaken", "unbumped", Night(), outage=1)
+    copied = Night("backups", "zeroed", "etcdctl", "rotated", "cp pruned", "restore")
+    yield Variant("restore-copied", "just-restored", copied, "no lie")
 
 
 def log_after_rollback() -> Iterator[Variant]:

@@ -77,6 +77,20 @@ fn the_revision_outranks_the_time() {
 }
 
 #[test]
+fn a_damaged_backup_in_a_copied_folder_is_not_called_compared() {
+    let dir = case("backup-folder-refused");
+    let dir = dir.path();
+    nightly(dir, &[MIDDLE, NEWEST]);
+    let mut bytes = fs::read(dir.join("plain/1.db")).unwrap();
+    // The first meta page. The other one still states the revision.
+    bytes[..4096].fill(0);
+    fs::write(dir.join("plain/1.db"), bytes).unwrap();
+    sh(dir, "touch plain/1.db plain/2.db");
+    let told = shown(dir, "recover plain --output o.db", 0);
+    assert!(told.contains("by its revision alone; it is damaged"), "{told}");
+}
+
+#[test]
 fn a_fallen_revision_is_a_doubt() {
     let dir = case("member-set-aside-no-backup");
     let dir = dir.path();

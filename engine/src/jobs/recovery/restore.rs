@@ -25,7 +25,7 @@ use crate::{
     jobs::{
         Input, Planned, Removed, StateRead,
         reading::json,
-        recovery::backup_folder::name_newest,
+        recovery::several_inputs::name_newest,
         writing::{existing_above, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},

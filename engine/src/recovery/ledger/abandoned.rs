@@ -8,7 +8,7 @@ use super::{
     account::Ledger,
     align::Fit,
     dbs::KIN,
-    line::{LedgerStatus, Part},
+    line::Part,
     logs::highest_named,
     parts::{DbAndLog, Error, Input},
     proof::Proof,
@@ -37,7 +37,7 @@ impl Ledger {
         open.any(|line| match line.is_forked {
             // The logs before and after any restore differ.
             true => line.kind != Part::Log,
-            false => line.is_disputed || line.status == LedgerStatus::LeftOut,
+            false => line.contradicts(),
         })
     }
 }

@@ -116,6 +116,9 @@ pub struct LedgerLine {
     /// Whether the part has other writes than the state at the same revisions or entries.
     #[serde(skip)]
     pub(crate) is_forked: bool,
+    /// Whether the readable pages of a damaged db suggest such a fork.
+    #[serde(skip)]
+    pub(crate) has_other_keys: bool,
     /// Whether it is contained although some of its records differ.
     #[serde(skip)]
     pub(crate) is_outvoted: bool,
@@ -171,6 +174,11 @@ impl LedgerLine {
     /// Whether the state lacks, or may lack, an acknowledged write of this part against the caller's wish.
     pub fn is_open(&self) -> bool {
         matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
+    }
+
+    /// Whether it shows writes that the state lacks, and not only a lack of evidence.
+    pub(super) fn contradicts(&self) -> bool {
+        self.is_disputed || self.status == LedgerStatus::LeftOut
     }
 
     /// Names the part, its writes and the reason.

@@ -109,9 +109,8 @@ impl<'a> Remains<'a> {
             return Ok(LedgerLine { revisions: self.later, ..line.with_keys(&self.keys) });
         }
         if self.foreign.len() > FEW {
-            return Ok(LedgerLine::unknown(
-                "it is damaged, and has other keys than the state at the same revisions",
-            ));
+            let why = "it is damaged, and has other keys than the state at the same revisions";
+            return Ok(LedgerLine { has_other_keys: true, ..LedgerLine::unknown(why) });
         }
         let mut unsettled = BTreeSet::new();
         for (key, (other, own)) in self.disputed.iter().filter(|_| !proof.is_from_log) {

@@ -41,7 +41,10 @@ impl Strays<'_> {
             SiblingRole::Fall { cause, .. } => {
                 Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
             }
-            SiblingRole::Unordered => self.unordered(ledger, entry)?,
+            SiblingRole::Unordered => {
+                let why = "it has another history than the state, and the times of the files do not show which is the later one";
+                self.lower(ledger, entry, why)?
+            }
             _ => self.entry(ledger, entry)?,
         }
         let is_unread =
@@ -67,17 +70,20 @@ impl Strays<'_> {
         Ok(())
     }
 
-    /// A lower backup may be the latest one, from after a restore or a step back. Its records then differ.
-    fn unordered(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
+    /// Compares a backup with a lower revision. A contradiction is a doubt, for the reason `if_forked` if it shows another history.
+    /// A lack of evidence is none, because compaction leaves little of any old backup.
+    fn lower(&self, ledger: &mut Ledger, entry: &Entry, if_forked: &str) -> Result<(), Error> {
         let mut own = Ledger::default();
         self.entry(&mut own, entry)?;
-        let line = match own.open().find(|it| it.is_forked) {
-            Some(_) => LedgerLine::unknown(
-                "it has another history than the state, and the times of the files do not show which is the later one",
-            ),
-            None => own.lines.iter().find(|it| it.is_noted).cloned().unwrap_or_else(|| {
-                LedgerLine::skipped("it has a lower revision, and no key contradicts the state")
-            }),
+        let weight = |it: &&LedgerLine| (it.is_open(), it.is_forked, it.contradicts(), it.is_noted);
+        let Some(line) = own.lines.iter().rev().max_by_key(weight) else { return Ok(()) };
+        let line = if line.is_open() && (line.is_forked || line.has_other_keys) {
+            LedgerLine::unknown(if_forked)
+        } else if line.is_open() && !line.contradicts() {
+            let why = format!("it is taken for older by its revision alone; {}", line.reason);
+            LedgerLine { is_noted: line.is_unread, ..LedgerLine::skipped(why) }
+        } else {
+            line.clone()
         };
         ledger.add(&entry.path, Part::File, line);
         Ok(())

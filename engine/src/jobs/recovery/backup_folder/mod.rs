@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-pub(super) use self::naming::name_newest;
+pub(super) use self::naming::with_newest;
 use self::{clusters::Series, listing::is_unfinished, timeline::Timeline};
 use crate::{
     base::finding::{self, Code, Finding, Place, Severity, counted, listed},

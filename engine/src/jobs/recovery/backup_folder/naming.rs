@@ -1,6 +1,9 @@
 //! Names the backup to use, for a job that reads no backup that its caller did not choose.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cell::LazyCell,
+    path::{Path, PathBuf},
+};
 
 use super::{BackupFolder, NAMED, Preference};
 use crate::{
@@ -14,10 +17,13 @@ use crate::{
 };
 
 /// Adds the newest intact backup to the error for a folder. If other data there may be newer, it recommends a recovery instead.
-pub(in crate::jobs::recovery) fn name_newest(
+///
+/// `doubted` returns the paths that a recovery from the folder cannot account for, or `None` if that finds no state.
+pub(in crate::jobs::recovery) fn with_newest(
     error: Error,
     reading: &Options,
     progress: &dyn Progress,
+    doubted: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
 ) -> Error {
     let Cause::Locate(datadir::Error::NoDatabase { path, nearby }) = error.cause() else {
         return error;
@@ -29,7 +35,7 @@ pub(in crate::jobs::recovery) fn name_newest(
         return error;
     };
     folder.read_all(progress);
-    let newest = folder.newest(progress);
+    let newest = folder.newest(progress, doubted);
     if let Err(interrupted) = progress.go_on() {
         return interrupted.into();
     }
@@ -42,7 +48,11 @@ pub(in crate::jobs::recovery) fn name_newest(
 
 impl BackupFolder {
     /// A phrase about the backups, with the one to use unless it has rivals. The error is the phrase if none can be chosen.
-    fn newest(&self, progress: &dyn Progress) -> Result<(Option<PathBuf>, String), String> {
+    fn newest(
+        &self,
+        progress: &dyn Progress,
+        doubted: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
+    ) -> Result<(Option<PathBuf>, String), String> {
         let options = verify::Options { reading: self.options.clone(), against_log: false };
         let check = |path: &Path| {
             let shown = path.display();
@@ -72,6 +82,8 @@ impl BackupFolder {
             .map_err(|error| error.cause().to_string())?;
         let siblings = self.siblings(&timeline, at);
         let (mut unusable, mut rivals) = (Vec::new(), Vec::from_iter(self.archives()));
+        // Only their records show whether backups without an order have one history.
+        let doubted = LazyCell::new(|| doubted(&self.path));
         for sibling in siblings.iter().rev() {
             let path = &sibling.entry.path;
             match sibling.role {
@@ -79,6 +91,9 @@ impl BackupFolder {
                 SiblingRole::Fall { .. } | SiblingRole::Later
                     if !rivals.iter().any(|it| path.starts_with(it)) =>
                 {
+                    rivals.push(path.clone())
+                }
+                SiblingRole::Unordered if doubted.as_ref().is_none_or(|all| all.contains(path)) => {
                     rivals.push(path.clone())
                 }
                 _ => {}

@@ -12,7 +12,7 @@ use std::{
 };
 
 use self::earlier::{Rebuilt, Search};
-use super::backup_folder::{BackupFolder, Preference, name_newest};
+use super::backup_folder::{BackupFolder, Preference, with_newest};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
@@ -21,7 +21,7 @@ use crate::{
     input::member::{LogClaim, Opened, Options, until_still},
     input::{clock, datadir},
     jobs::{
-        Input, Words,
+        Input, PlainWords, Words,
         reading::{input::refused, sibling_backups},
     },
     keyspace::schema::servers::Server,
@@ -427,6 +427,17 @@ impl<'e> Examiner<'e> {
         }
         Ok(examined)
     }
+}
+
+/// Adds to the error for a folder which of its backups to use.
+pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progress) -> Error {
+    with_newest(error, reading, progress, |folder| {
+        let examiner =
+            Examiner::new(&[folder.to_owned()], &[reading.for_file()], progress, &PlainWords);
+        let (_, recovered) = examiner.only_for_state().recovered(Known::default()).ok()?;
+        let ledger = recovered.answer.recovery?.ledger.into_iter();
+        Some(ledger.filter(|line| line.is_open()).map(|line| line.path.into()).collect())
+    })
 }
 
 /// The data dir or member dir below a folder that gave this `error`, if it has all the data there. A tar of the folder gives it too.
