@@ -52,6 +52,7 @@ PLOTS = {
         1000,
         archiver=True,
     ),
+    "caught-up": Plot("day image day:10 day:10 set_back configure day:40 day outage"),
     "emptied": Plot("day day day wipe day work outage", "3.5", archiver=True),
 }
 
@@ -195,6 +196,8 @@ def mishap_stays_a_doubt() -> Iterator[Variant]:
         yield Variant(f"{life}-folder", life, Night("backups"), "doubt", -1)
     copied = Night("backups", tool="gzip", names="rotated", extras="cp")
     yield Variant("set-back-copied", "set-back", copied, "doubt", -1)
+    for tool in "ours", "etcdctl", "gzip":
+        yield Variant(f"caught-up-{tool}", "caught-up", Night(tool=tool), "doubt")
     yield Variant("emptied-tar", "emptied", Night(extras="age tar-backups"), "doubt")
     yield Variant(
         "set-back-archive", "set-back-archived", Night("archive"), "doubt", -1

@@ -115,9 +115,9 @@ class Truth:
 
     def limit(self) -> str | None:
         """The limit in recovery.md that hides all lost writes, if there is one."""
-        rest = [it for it in self.lost if not self.has_caught_up(it)]
+        rest = [it for it in self.lost if not self.is_covered(it)]
         if not rest:
-            return "limit: the revision had caught up"
+            return "limit: the next backup hides a step back"
         has_log = self.member or self.has_archive or self.night.has("new-copy")
         is_packed = self.plot.large and self.night.tool == "gzip"
         if has_log and is_packed and all(it.kind == "backup" for it in rest):
@@ -128,14 +128,32 @@ class Truth:
             else "limit: a step back left no trace"
         )
 
-    def has_caught_up(self, lost: Part) -> bool:
-        fork = self.fork(lost).number
-        if lost.kind == "backup" and not lost.intact:
+    def is_covered(self, lost: Part) -> bool:
+        """Whether the next backup has passed its revision, and no record shows a fork."""
+        if lost.kind != "backup":
+            return False
+        if not lost.intact:
             # A cut file shows its revision at most.
             return lost.moment.revision <= self.newest.revision
-        return lost.kind == "backup" and any(
-            before.number < fork < after.number and before.revision <= after.revision
-            for before, after in pairwise(it.moment for it in self.backups)
+        fork = self.fork(lost).number
+        for before, after in pairwise(it.moment for it in self.backups):
+            if before.number < fork < after.number:
+                return before.revision <= after.revision and (
+                    # A restore since then explains any difference.
+                    any(
+                        it.event in RESTORES and it.number > before.number
+                        for it in after.lineage
+                    )
+                    or not self.has_other_record(before)
+                )
+        return False
+
+    def has_other_record(self, old: Moment) -> bool:
+        """Whether the newest state keeps a write from before `old` that this lacks."""
+        revisions = {key: it.revision for key, it in old.keys.items()}
+        return self.newest.compacted < old.revision or any(
+            it.revision <= old.revision and it.revision != revisions.get(key)
+            for key, it in self.newest.keys.items()
         )
 
     def left_a_trace(self, lost: Part) -> bool:

@@ -126,9 +126,19 @@ impl<'a> Bucket<'a> {
     /// # Errors
     /// If a page on the path to them is damaged.
     pub(crate) fn last_items(&self, count: usize) -> Result<Vec<Item<'a>>, Error> {
+        self.items_before(None, count)
+    }
+
+    /// Like [`Bucket::last_items`], but only those with a lower key than `end`.
+    pub(crate) fn items_before(
+        &self,
+        end: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Item<'a>>, Error> {
         let mut items = Vec::new();
         let mut add = |leaf: &Leaf<'a>| -> Result<bool, Error> {
-            for index in (0..leaf.count()).rev().take(count.saturating_sub(items.len())) {
+            let lower = end.map_or(Ok(leaf.count()), |end| leaf.lower_bound(end))?;
+            for index in (0..lower).rev().take(count.saturating_sub(items.len())) {
                 items.push(leaf.item(index)?);
             }
             Ok(items.len() >= count)
@@ -155,7 +165,8 @@ impl<'a> Bucket<'a> {
                     }
                 }
                 Node::Branch(branch) => {
-                    for index in 0..branch.count() {
+                    let last = end.map(|end| branch.child_for(end)).transpose()?;
+                    for index in 0..last.map_or(branch.count(), |last| last + 1) {
                         pending.push(branch.child_page(index)?);
                     }
                 }

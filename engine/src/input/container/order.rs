@@ -1,13 +1,18 @@
 //! The revisions of the live records. They follow each block of the index in a frame that zstd skips, so a reader need not
 //! know them. They are a hint: whoever uses them must confirm them with the pages.
 
-use std::{io, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::Range,
+};
 
 use prost::encoding::{decode_varint, encode_varint};
 
 use super::{
     Container, Contents, Entry, index,
     layout::{SECTION_MAGIC, SKIPPABLE_HEAD, Section, length},
+    read::section,
     zstd,
 };
 use crate::keyspace::schema::{RecordKey, Revision};
@@ -31,23 +36,46 @@ pub(super) fn frame(block: &[Entry<'_>], contents: Contents<'_>) -> Option<Vec<u
     Some([&SECTION_MAGIC.to_le_bytes()[..], &length(payload.len()).ok()?, &payload].concat())
 }
 
-/// The revision and the bytes of each record in a section `KEYS`.
-fn records(section: &[u8]) -> Option<Vec<(Revision, Range<u64>)>> {
+/// What `pick` takes from the entries of a section `KEYS` and their revisions.
+fn records<T>(section: &[u8], pick: impl Fn(Revision, Entry<'_>) -> Option<T>) -> Option<Vec<T>> {
     let stored = Section::Keys.payload(section)?;
     let mut rest = stored.get(zstd::frame_bytes(stored)? + SKIPPABLE_HEAD as usize..)?;
     let mut number = || decode_varint(&mut rest).ok().map(u64::cast_signed);
-    let block = index::decompress(stored)?;
-    let entries = index::decode(&block)?.into_iter();
-    entries.map(|it| Some((Revision { main: number()?, sub: number()? }, it.record))).collect()
+    let (block, mut picked) = (index::decompress(stored)?, Vec::new());
+    for entry in index::decode(&block)? {
+        picked.extend(pick(Revision { main: number()?, sub: number()? }, entry));
+    }
+    Some(picked)
 }
 
 impl Container {
+    /// Whether each of these keys is live with its revision. Returns `None` if the index lacks the revisions, or cannot be read.
+    pub(crate) fn has_live(&self, writes: &BTreeMap<&[u8], Revision>) -> Option<bool> {
+        let directory = section(&*self.file, &self.frames, Section::Directory).ok()??;
+        let firsts = index::decode(&directory)?;
+        let block = |key: &&[u8]| firsts.partition_point(|first| first.key <= *key).checked_sub(1);
+        let mut found = 0;
+        for number in BTreeSet::from_iter(writes.keys().filter_map(block)) {
+            let section = self.file.read(self.frames.blocks().get(number)?.clone()).ok()?;
+            // Numbers are faster to compare than keys with long prefixes.
+            let is_wanted = |revision, entry: Entry<'_>| {
+                writes.iter().find(|it| *it.1 == revision && *it.0 == entry.key)
+            };
+            found += records(&section, is_wanted)?.len();
+        }
+        Some(found == writes.len())
+    }
+
     /// The bytes of the snapshot that hold each live record, in the order of the revisions. Returns `None` if the index lacks
     /// these, is damaged, or lists more than the snapshot can hold.
     pub(crate) fn live_records(&self) -> io::Result<Option<impl Iterator<Item = Range<u64>>>> {
         let (mut all, mut room) = (Vec::new(), self.plain_bytes());
         for place in self.frames.blocks() {
-            let Some(records) = records(&self.file.read(place.clone())?) else { return Ok(None) };
+            let section = self.file.read(place.clone())?;
+            let Some(records) = records(&section, |revision, it| Some((revision, it.record)))
+            else {
+                return Ok(None);
+            };
             for (_, record) in &records {
                 let len = (record.end - record.start).saturating_add(KEY_BYTES);
                 if record.end > self.plain_bytes() || len > room {

@@ -268,7 +268,11 @@ fn has_sum(sums: &[u8], number: u64, bytes: &[u8]) -> bool {
 }
 
 /// Reads one of [`Section::LAST`]. Returns `None` if it is damaged or missing.
-fn section(file: &dyn ReadAt, frames: &Frames, section: Section) -> io::Result<Option<Vec<u8>>> {
+pub(super) fn section(
+    file: &dyn ReadAt,
+    frames: &Frames,
+    section: Section,
+) -> io::Result<Option<Vec<u8>>> {
     let Some(place) = frames.place(section) else { return Ok(None) };
     Ok(section.payload(&file.read(place)?).map(<[u8]>::to_vec))
 }

@@ -22,6 +22,8 @@ pub(crate) enum SiblingRole {
     Fall { from: i64, to: i64, cause: FallCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
     Unordered,
+    /// The `next` backup has at least its revision, and shows no restore. But the revision may have fallen and caught up.
+    Earlier { own: Stated, next: Box<Stated> },
     /// It may be later.
     Later,
 }

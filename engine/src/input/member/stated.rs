@@ -1,7 +1,7 @@
 //! What a backup says about itself, without a pass over its records.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -17,8 +17,8 @@ use crate::{
     input::in_place::Wanted,
     input::inventory::Entry,
     input::shelf::{Name, named_day},
-    keyspace::mvcc::KeySpace,
-    keyspace::schema::{MetaRecords, Store, members::members},
+    keyspace::mvcc::{KeySpace, Record},
+    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, members::members},
 };
 
 /// A larger file is not unpacked or copied only to learn its revision.
@@ -61,8 +61,7 @@ impl Stated {
             cluster: name.map(|it| it.cluster),
             ..Self::default()
         };
-        let archive = Archive::open(path, unpacking, &Silent).ok().flatten();
-        let container = archive.and_then(|it| it.container().ok()?);
+        let container = stated.container(options);
         if let Some(facts) = container.as_ref().and_then(Container::manifest).map(|it| &it.facts) {
             return Self {
                 time: Some(facts.created),
@@ -105,6 +104,31 @@ impl Stated {
         opened.check().ok()?;
         (self.revision, self.index, self.members) = (Some(revision), index, members);
         Some(())
+    }
+
+    fn container(&self, options: &Options) -> Option<Container> {
+        Archive::open(&self.path, &options.unpacking, &Silent).ok()??.container().ok()?
+    }
+
+    /// Whether it has each of these keys with its revision. Returns `None` if it cannot be read, or was not worth unpacking so far.
+    pub fn has_writes(
+        &self,
+        writes: &BTreeMap<&[u8], Revision>,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Option<bool> {
+        if !self.is_read {
+            return self.container(options)?.has_live(writes);
+        }
+        let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
+        let space = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
+        let mut has_all = true;
+        for (&key, &revision) in writes {
+            let item =
+                space.bucket()?.item(&RecordKey { revision, tombstone: false }.encode()).ok()?;
+            has_all &= item.is_some_and(|it| Record::decode(&it).is_ok_and(|it| it.kv.key == key));
+        }
+        opened.check().ok().map(|()| has_all)
     }
 
     /// Whether both have one cluster id, or else a member in common. `None` if they do not say.

@@ -41,6 +41,7 @@ impl Strays<'_> {
             SiblingRole::Fall { cause, .. } => {
                 Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
             }
+            SiblingRole::Earlier { own, next } => self.earlier(ledger, entry, own, next)?,
             SiblingRole::Unordered => {
                 let why = "it has another history than the state, and the times of the files do not show which is the later one";
                 self.lower(ledger, entry, why)?
@@ -67,6 +68,28 @@ impl Strays<'_> {
                 );
             }
         }
+        Ok(())
+    }
+
+    /// Reading every backup would lengthen the outage. So a sample decides whether the history of the state begins with the `next` one.
+    fn earlier(
+        &self,
+        ledger: &mut Ledger,
+        entry: &Entry,
+        own: &Stated,
+        next: &Stated,
+    ) -> Result<(), Error> {
+        let lacks_sample = |backup: &Stated| -> Result<bool, Error> {
+            let writes = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
+            Ok(!writes.is_empty()
+                && backup.has_writes(&writes, self.options, self.proof.progress) == Some(false))
+        };
+        if lacks_sample(own)? && !lacks_sample(next)? {
+            let why = "the later backups have another history, as after an empty start or on a machine that was set back, and nothing shows which history you want";
+            return Strays { fall: Some(FallCause::Unknown), ..*self }.lower(ledger, entry, why);
+        }
+        let why = "it was not compared in full, because a later backup has at least its revision";
+        ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
         Ok(())
     }
 

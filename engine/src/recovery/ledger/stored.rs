@@ -1,13 +1,13 @@
 //! A db, and its place in a history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::subjects::{Subject, Subjects};
 use crate::{
     base::ids::MemberId,
     formats::bolt::{self, Bucket, Db, Item},
     input::member::Opened,
-    keyspace::mvcc::{Error, KeySpace, Record},
+    keyspace::mvcc::{Error, KeySpace, Record, is_readable},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
 };
 
@@ -99,6 +99,29 @@ impl<'a> Stored<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// The keys of its last puts up to `revision`. A db of the same history at that revision has them all, whatever either has compacted.
+    pub fn last_puts(&self, revision: i64) -> Result<BTreeMap<&'a [u8], Revision>, Error> {
+        /// Two histories may write one busy key at the same revision.
+        const PUTS: usize = 3;
+        /// Maximum number of records to search.
+        const RECORDS: usize = 256;
+        let revision = Revision { main: revision.saturating_add(1), sub: 0 };
+        let end = RecordKey { revision, tombstone: false }.encode();
+        let items =
+            self.space.bucket().map(|it| it.items_before(Some(&end), RECORDS)).transpose()?;
+        let (mut seen, mut puts) = (BTreeSet::new(), BTreeMap::new());
+        for item in items.iter().flatten() {
+            let Record { key, kv } = Record::decode(item)?;
+            if is_readable(kv.key) && seen.insert(kv.key) && !key.tombstone {
+                puts.insert(kv.key, key.revision);
+            }
+            if puts.len() == PUTS {
+                break;
+            }
+        }
+        Ok(puts)
     }
 
     /// The comparable bytes of a record in any bucket.

@@ -115,6 +115,7 @@ impl BackupFolder {
                 || matches!(
                     it.role,
                     SiblingRole::Skipped(_)
+                        | SiblingRole::Earlier { .. }
                         | SiblingRole::Unordered
                         | SiblingRole::Foreign(_)
                         | SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. }

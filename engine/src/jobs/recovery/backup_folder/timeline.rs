@@ -88,8 +88,16 @@ impl Timeline<'_> {
             (Some(from), Some((_, next, to)), _) if from < to && !is_in_order(next) => {
                 SiblingRole::Unordered
             }
+            (Some(_), Some((after, next, _)), _)
+                if !next.follows_restore(self.backups.get(..after)?) =>
+            {
+                SiblingRole::Earlier {
+                    own: Stated::clone(one),
+                    next: Box::new(Stated::clone(next)),
+                }
+            }
             (Some(_), Some(_), _) => SiblingRole::Skipped(
-                "it was not read, because a later backup has at least its revision",
+                "it was not read, because the next backup follows a restore and has at least its revision",
             ),
             _ if chosen.is_surely_after(one) => {
                 SiblingRole::Skipped("it was not compared, because it is older by its time")
@@ -178,7 +186,9 @@ mod tests {
             let taken = timeline.highest(0).unwrap();
             let roles = (0..revisions.len()).map(|at| match timeline.role(at, taken) {
                 None => 'T',
-                Some(SiblingRole::Skipped(_) | SiblingRole::Foreign(_)) => 's',
+                Some(
+                    SiblingRole::Skipped(_) | SiblingRole::Foreign(_) | SiblingRole::Earlier { .. },
+                ) => 's',
                 Some(SiblingRole::Unusable(_)) => 'u',
                 Some(SiblingRole::Fall { .. }) => 'f',
                 Some(SiblingRole::Later | SiblingRole::Unordered) => 'l',
