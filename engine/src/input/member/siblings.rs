@@ -21,7 +21,7 @@ pub(crate) enum SiblingRole {
     /// It is the last backup on one side of a fall of the revision.
     Fall { from: i64, to: i64, cause: FallCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
-    Unordered,
+    Unordered(Stated),
     /// The `next` backup has at least its revision, and shows no restore. But the revision may have fallen and caught up.
     Earlier { own: Stated, next: Box<Stated> },
     /// It may be later.

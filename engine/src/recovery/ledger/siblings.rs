@@ -42,7 +42,11 @@ impl Strays<'_> {
                 Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
             }
             SiblingRole::Earlier { own, next } => self.earlier(ledger, entry, own, next)?,
-            SiblingRole::Unordered => {
+            SiblingRole::Unordered(own) if self.may_follow_state(own) => {
+                let why = "it is from after a restore that the state does not show, and the times of the files do not show which is the later one";
+                ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
+            }
+            SiblingRole::Unordered(_) => {
                 let why = "it has another history than the state, and the times of the files do not show which is the later one";
                 self.lower(ledger, entry, why)?
             }
@@ -110,6 +114,15 @@ impl Strays<'_> {
         };
         ledger.add(&entry.path, Part::File, line);
         Ok(())
+    }
+
+    /// Whether only a lower backup shows a restore. The state may have compacted every record that would show the fork.
+    fn may_follow_state(&self, lower: &Stated) -> bool {
+        let state = self.proof.state;
+        lower.follows_restore(&[])
+            && state.least_start() == 1
+            && lower.revision <= Some(state.compacted)
+            && self.proof.own_log().next().is_none()
     }
 
     /// Whether a backup lies between the one that was taken in its place and the state.

@@ -116,7 +116,7 @@ impl BackupFolder {
                     it.role,
                     SiblingRole::Skipped(_)
                         | SiblingRole::Earlier { .. }
-                        | SiblingRole::Unordered
+                        | SiblingRole::Unordered(_)
                         | SiblingRole::Foreign(_)
                         | SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. }
                 )

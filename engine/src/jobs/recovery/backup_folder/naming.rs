@@ -93,7 +93,9 @@ impl BackupFolder {
                 {
                     rivals.push(path.clone())
                 }
-                SiblingRole::Unordered if doubted.as_ref().is_none_or(|all| all.contains(path)) => {
+                SiblingRole::Unordered(_)
+                    if doubted.as_ref().is_none_or(|all| all.contains(path)) =>
+                {
                     rivals.push(path.clone())
                 }
                 _ => {}

@@ -86,7 +86,7 @@ impl Timeline<'_> {
                 SiblingRole::Fall { from, to, cause }
             }
             (Some(from), Some((_, next, to)), _) if from < to && !is_in_order(next) => {
-                SiblingRole::Unordered
+                SiblingRole::Unordered(Stated::clone(one))
             }
             (Some(_), Some((after, next, _)), _)
                 if !next.follows_restore(self.backups.get(..after)?) =>
@@ -191,7 +191,7 @@ mod tests {
                 ) => 's',
                 Some(SiblingRole::Unusable(_)) => 'u',
                 Some(SiblingRole::Fall { .. }) => 'f',
-                Some(SiblingRole::Later | SiblingRole::Unordered) => 'l',
+                Some(SiblingRole::Later | SiblingRole::Unordered(_)) => 'l',
             });
             assert_eq!(String::from_iter(roles), expected, "{revisions:?}");
         }
