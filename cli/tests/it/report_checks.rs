@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
-    facts::case,
+    facts::{case, unpack},
     parts::sh,
     recover::{said, shown},
 };
@@ -57,4 +57,21 @@ fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
     );
     let results = results(dir, "data", 1);
     assert_eq!([results["pages"], results["keyspace"]], ["failed", "skipped"]);
+}
+
+#[test]
+fn a_damaged_wal_does_not_hide_an_edit_that_its_intact_part_shows() {
+    let dir = unpack("kube-36");
+    let dir = dir.path();
+    shown(dir, "save data original.db", 0);
+    sh(
+        dir,
+        "printf damage | dd of=$(ls data/member/wal/*.wal) bs=1 seek=1300000 conv=notrunc status=none",
+    );
+    let told = shown(dir, "verify data", 1);
+    assert!(told.contains("cannot confirm all values") && !told.contains("against-wal"), "{told}");
+    sh(dir, "LC_ALL=C sed -i s/alice/alicf/g data/member/snap/db");
+    assert_eq!(results(dir, "data", 1)["against-wal"], "failed");
+    shown(dir, "recover data --output recovered.db", 0);
+    shown(dir, "diff original.db recovered.db", 0);
 }

@@ -102,6 +102,9 @@ pub fn say_compared(context: &Context, compared: Compared) {
         Compared::Newest => {
             "the WAL lacks its beginning, so older values were not compared with it"
         }
+        Compared::Oldest => {
+            "the WAL is damaged, so newer values may not have been compared with it"
+        }
         _ => "the values were not compared with a WAL",
     };
     context

@@ -196,7 +196,7 @@ fn loss(broken: &replay::Broken) -> String {
         ),
         (true, _) => {
             format!(
-                "the db contains the entries that were lost there: everything up to entry {good_to} is good"
+                "the db contains the entries that were lost there: no write up to entry {good_to} is missing, but the log cannot confirm all values"
             )
         }
         (false, Some((first, last))) if first == last => {

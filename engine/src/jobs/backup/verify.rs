@@ -342,6 +342,8 @@ fn against(
     let Some(against) = logical_damage(input, reading, progress)? else { return Ok(None) };
     let detail = if against.findings.iter().any(|it| it.code == Code::StrayData) {
         "a part of the log was set aside, and the state lacks its entries"
+    } else if input.report().is_some_and(|it| it.broken.is_some()) {
+        "the log is damaged; the db differs from what its intact part wrote"
     } else if against.is_whole {
         match against.findings.is_empty() {
             true => "the db equals the state that the log produces",

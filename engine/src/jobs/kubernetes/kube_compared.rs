@@ -25,6 +25,8 @@ pub enum Compared {
     Newest,
     /// No log could be compared.
     Nothing,
+    /// The log is damaged, so it has only the oldest values.
+    Oldest,
 }
 
 /// Checks the digest of `input`, and compares it with its log. `reading` must be the options that it was opened with.
@@ -36,6 +38,7 @@ pub(super) fn changed_values(
     let against = against_log(input, reading, progress)?;
     let compared = match &against {
         Some(against) if against.is_whole => Compared::All,
+        Some(_) if input.report().is_some_and(|it| it.broken.is_some()) => Compared::Oldest,
         Some(_) => Compared::Newest,
         None if input.report().is_some_and(|it| it.base == Base::Empty) => Compared::All,
         None => Compared::Nothing,

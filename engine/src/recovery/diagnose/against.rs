@@ -5,7 +5,7 @@ use std::{borrow::Cow, cmp::Ordering};
 use super::{
     Way, compare,
     compare::is_same_but_value,
-    records,
+    damaged_log, records,
     replayed::{Mismatch, Newer, if_applied},
 };
 use crate::{
@@ -45,6 +45,7 @@ pub struct Against {
 }
 
 /// Compares the state in `opened` with its log. Returns `None` if the log cannot be applied to the db, or the db is damaged.
+/// A damaged log only gives a result if its intact beginning shows a changed value.
 ///
 /// A check of the pages does not detect a changed value, but the log shows what was written. If the db has other revisions
 /// than a log with all entries since the first gives it, the files do not show which is right. It is a note if a
@@ -57,16 +58,35 @@ pub fn against_log(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let own = |report: &&Report| {
-        report.base == Base::Db && report.broken.is_none() && report.consistent_index > 0
-    };
+    let own = |report: &&Report| report.base == Base::Db && report.consistent_index > 0;
     let report = opened.report().filter(own);
     let is_sound = opened.db_state() == Some(DbState::Sound);
     let (Some(report), Some(wal), true) = (report, opened.wal(), is_sound) else { return Ok(None) };
+    if report.broken.is_some() {
+        return before_damage(opened, options, progress);
+    }
     if wal.is_complete() {
         return whole(opened, report, options, progress);
     }
     rest(opened, report)
+}
+
+fn before_damage(
+    opened: &Opened,
+    options: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<Against>, AgainstError> {
+    let changed = damaged_log::right_records(opened, options, progress)?;
+    let count = changed.len() as u64;
+    let first =
+        Vec::from_iter(changed.iter().take(NAMED).map(|it| name(&it.key, it.at.revision.main)));
+    let message = format!(
+        "{} from what the intact beginning of the log wrote: {}",
+        counted(count, "record in the db differs", "records in the db differ"),
+        first_of(count, &first)
+    );
+    let findings = vec![Finding::damage(Code::WriteNotInDb, Place::File, message)];
+    Ok((count > 0).then_some(Against { is_whole: false, findings, ways: None }))
 }
 
 /// Compares the newest records with the entries since the beginning of the log, or since a forced start.

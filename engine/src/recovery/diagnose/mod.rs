@@ -9,6 +9,7 @@ mod against;
 pub mod cluster;
 mod compare;
 mod contents;
+mod damaged_log;
 mod deprecated;
 mod founded;
 mod guesses;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::{AgainstError, against_log};
+use super::{AgainstError, against_log, damaged_log};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
     input::member::{self, Opened, Options},
     input::replay::matching::differences,
-    keyspace::schema::Store,
+    keyspace::schema::{RecordKey, Store},
 };
 
 /// The state of a member with every value that its log proves.
@@ -17,7 +17,7 @@ pub(super) struct Proven {
     pub opened: Opened,
     /// The options that give this state.
     pub options: Options,
-    /// One finding for each record that got its value from a log without its beginning.
+    /// One finding for each record that got its value from an incomplete log.
     pub repairs: Vec<Finding>,
     /// The differences that remain.
     pub unsettled: Vec<Finding>,
@@ -32,7 +32,12 @@ impl Proven {
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
         let mut repairs = Vec::new();
-        if opened.wal().is_some_and(|wal| wal.is_complete()) {
+        if opened.report().is_some_and(|report| report.broken.is_some()) {
+            for right in damaged_log::right_records(opened, &options, progress)? {
+                repairs.push(repair(&right.key, right.at, "the intact beginning"));
+                options.values.push((right.at.encode().to_vec(), right.record));
+            }
+        } else if opened.wal().is_some_and(|wal| wal.is_complete()) {
             options.from_wal = true;
         } else if let (Some(raft), Some(report), Ok(db)) =
             (opened.raft_files(), opened.report(), opened.database())
@@ -40,15 +45,7 @@ impl Proven {
             for right in
                 differences::right_values(&Store::new(db), raft.as_log(), report.applied_to())?
             {
-                let place =
-                    Place::Revision { main: right.at.revision.main, sub: right.at.revision.sub };
-                let message = format!(
-                    "{} at revision {} gets the value that entry {} of the log wrote",
-                    right.key.escape_ascii(),
-                    right.at.revision.main,
-                    right.entry
-                );
-                repairs.push(Finding::damage(Code::WriteNotInDb, place, message));
+                repairs.push(repair(&right.key, right.at, &format!("entry {}", right.entry)));
                 options.values.push((right.at.encode().to_vec(), right.record));
             }
         }
@@ -58,4 +55,17 @@ impl Proven {
         unsettled.retain(|finding| finding.severity == Severity::Damage);
         Ok(Self { opened, options, repairs, unsettled })
     }
+}
+
+fn repair(key: &[u8], RecordKey { revision, .. }: RecordKey, part: &str) -> Finding {
+    let message = format!(
+        "{} at revision {} gets the value that {part} of the log wrote",
+        key.escape_ascii(),
+        revision.main
+    );
+    Finding::damage(
+        Code::WriteNotInDb,
+        Place::Revision { main: revision.main, sub: revision.sub },
+        message,
+    )
 }

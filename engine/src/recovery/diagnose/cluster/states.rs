@@ -87,7 +87,9 @@ impl States {
 /// With two ways to read a member, its files do not show which is right.
 fn is_repairable(one: &Facts) -> bool {
     let ways = one.ways();
-    one.differs_from_log() && one.usable().is_some() && matches!(ways, [Way::Plain | Way::FromWal])
+    one.differs_from_log()
+        && one.usable().is_some()
+        && matches!(ways, [Way::Plain | Way::FromWal | Way::To(_)])
 }
 
 /// The last entry in a state, if all members have the same contents after that.
