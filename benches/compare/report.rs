@@ -56,7 +56,7 @@ impl Report {
             .other_work
             .map_or("unknown".to_owned(), |share| format!("{:.0}% of the cores", 100.0 * share));
         let mut blocks = self.answer.blocks();
-        blocks.insert(1, Block::Line(format!("SHA-256 with {stream}, in compressed snapshots with {spans}; other work: {other_work}")));
+        blocks.insert(1, Block::Line(format!("instructions for SHA-256: {stream}, in compressed snapshots {spans}; other work: {other_work}")));
         blocks
     }
 }
