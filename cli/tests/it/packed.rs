@@ -44,6 +44,11 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
     assert_eq!(told.matches(": sound").count(), 2, "{told}");
     assert!(told.contains("empty (0 bytes)") && told.contains("nothing but zeros"), "{told}");
 
+    // The two sound ones have different histories, and one copy gave them their times.
+    let told = shown(dir, "restore snapshots --data-dir new", 2);
+    assert!(told.ends_with("next: etcdsnap recover snapshots --data-dir new\n"), "{told}");
+    fs::remove_file(dir.join(listed["backups"][0]["path"].as_str().unwrap())).unwrap();
+
     let newest_sound = listed["backups"][1]["path"].as_str().unwrap();
     let told = shown(dir, "restore snapshots --data-dir new", 2);
     assert!(told.contains("newer, but unusable"), "{told}");
