@@ -161,11 +161,11 @@ impl File {
 
     /// Returns what `carve` says about the record at revision `main`.
     fn fate(&self, main: i64) -> (State, Tier) {
-        let keys = (0..=u8::MAX).map(|key| vec![key]);
-        let fates = Fates::read(&self.bytes, keys, Limits::default(), &Silent).unwrap();
+        let fates = |key| Fates::read(&self.bytes, [key], Limits::default(), &Silent).unwrap();
         let (carver, mut fate) = (Carver::new(&self.bytes, Limits::default(), &Silent), None);
         let carved = carver.unwrap().run(&Silent, &mut |record| {
-            fate = (record.revision.revision.main == main).then(|| fates.of(record));
+            fate = (record.revision.revision.main == main)
+                .then(|| fates(record.key.clone()).of(record));
             fate.is_none()
         });
         carved.unwrap();
@@ -422,4 +422,13 @@ fn the_rest_of_a_leaf_hides_nothing_in_the_middle_of_the_history() {
     let file = file.with(6, &[b'v'; 3000]);
     assert_eq!(file.without(left).salvaged(), ((2..=9).collect(), vec![]));
     assert!(file.without(right).doubts(2));
+}
+
+#[test]
+fn a_key_with_a_hole_is_not_called_deleted() {
+    let long_key = [&[0x0a, 0x80, 5][..], &[b'k'; 5 * 128]].concat();
+    let free = [vec![(revision(5, 0, true), long_key)]];
+    let (file, _) = File::of(&[puts(2..=4), puts(6..=8)], &free, [7, 7]);
+    assert_eq!(file.fate(5), (State::Deleted, Tier::Certain));
+    assert_eq!(file.without_sector(4, 1).fate(5), (State::Unknown, Tier::Unknown));
 }

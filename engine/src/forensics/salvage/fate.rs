@@ -9,7 +9,7 @@ use super::{
     Carved, Certainty, Error, Options, Plan, Survey,
     intact::{Intact, intact},
     merge::{Merged, merge},
-    record::{END, has_hole},
+    record::{END, has_hole, stored_key},
 };
 use crate::{
     base::{limits::Limits, progress::Progress},
@@ -120,7 +120,10 @@ impl<'a> Fates<'a> {
 
     /// Judges a record that was carved from the same bytes.
     pub fn of(&self, record: &Carved<'a>) -> (State, Tier) {
-        let judged = match self.newest.get(&record.key).filter(|_| !record.conflicts) {
+        // A hole in the key gives a name that no client wrote, so its absence proves no deletion.
+        let has_lost_key = stored_key(record.message).is_some_and(|key| has_hole(self.bytes, key));
+        let is_judged = !record.conflicts && !has_lost_key;
+        let judged = match self.newest.get(&record.key).filter(|_| is_judged) {
             Some(Some(newest)) if *newest >= record.revision => {
                 self.by_newest(record.revision, *newest)
             }

@@ -83,6 +83,11 @@ pub(super) const END: RecordKey =
 
 /// Reads the client's key from the beginning of a record whose end may be missing.
 pub(super) fn user_key(value: &[u8]) -> Option<Vec<u8>> {
+    stored_key(value).map(<[u8]>::to_vec)
+}
+
+/// The same key as a part of `value`.
+pub(super) fn stored_key(value: &[u8]) -> Option<&[u8]> {
     let kv = KeyValueRef::decode(value).map(|kv| kv.key).ok();
     let kv = kv.or_else(|| {
         let (tag, rest) = value.split_first()?;
@@ -96,7 +101,7 @@ pub(super) fn user_key(value: &[u8]) -> Option<Vec<u8>> {
         };
         (*tag == 0x0a).then(|| rest.get(..len)).flatten()
     });
-    kv.filter(|key| !key.is_empty()).map(<[u8]>::to_vec)
+    kv.filter(|key| !key.is_empty())
 }
 
 /// Returns the offset of `slice` in `file`.
