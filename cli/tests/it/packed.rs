@@ -3,7 +3,8 @@
 use std::{fs, path::Path};
 
 use crate::{
-    facts::case,
+    facts::{case, unpack},
+    parts::sh,
     recover::{said, shown},
 };
 
@@ -58,6 +59,19 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
     );
     let found = said(dir, "doctor snapshots", 1);
     assert!(found["recoverFrom"] == newest_sound && found["doubt"] == true, "{found}");
+}
+
+#[test]
+fn a_ruined_backup_in_a_tar_is_a_doubt_however_it_was_packed() {
+    let dir = unpack("kube-36");
+    let dir = dir.path();
+    shown(dir, "save data sound.db", 0);
+    for name in ["ruined.db.gz", "ruined.db.lz4"] {
+        fs::write(dir.join(name), [0; 9000]).unwrap();
+        sh(dir, &format!("rm -f new.db; tar -cf backups.tar sound.db {name}"));
+        let told = shown(dir, "recover backups.tar --output new.db", 1);
+        assert!(told.contains(&format!("unknown: backups.tar/{name}")), "{told}");
+    }
 }
 
 #[test]

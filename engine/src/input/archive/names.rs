@@ -101,8 +101,8 @@ pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
 }
 
 /// The extensions of compressed, encrypted and archived files.
-pub(crate) const PACKED: [&str; 11] =
-    ["age", "bz2", "gz", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
+pub(crate) const PACKED: [&str; 12] =
+    ["age", "bz2", "gz", "lz4", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
 
 /// The extension of `file` before those of packing and rotating, such as `log` for `cron.log.1.gz`.
 pub(crate) fn inner_extension(file: &str) -> Option<&str> {
