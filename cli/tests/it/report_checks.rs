@@ -74,4 +74,10 @@ fn a_damaged_wal_does_not_hide_an_edit_that_its_intact_part_shows() {
     assert_eq!(results(dir, "data", 1)["against-wal"], "failed");
     shown(dir, "recover data --output recovered.db", 0);
     shown(dir, "diff original.db recovered.db", 0);
+
+    // An edited key is not repaired, and it must not hide the edited values.
+    sh(dir, "LC_ALL=C sed -i s,/shop/shop-app1,/shop/shop-appX,g data/member/snap/db");
+    assert_eq!(results(dir, "data", 1)["against-wal"], "failed");
+    let told = shown(dir, "recover data --output renamed.db", 1);
+    assert!(told.contains("/shop/shop-app1"), "{told}");
 }

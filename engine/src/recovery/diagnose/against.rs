@@ -76,7 +76,7 @@ fn before_damage(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let changed = damaged_log::right_records(opened, options, progress)?;
+    let changed = damaged_log::changed_records(opened, options, progress)?;
     let count = changed.len() as u64;
     let first =
         Vec::from_iter(changed.iter().take(NAMED).map(|it| name(&it.key, it.at.revision.main)));

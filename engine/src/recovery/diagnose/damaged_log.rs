@@ -9,19 +9,20 @@ use crate::{
     keyspace::schema::{RecordKey, Store},
 };
 
-/// A record as the log wrote it.
-pub(super) struct RightRecord {
+/// A record of the db that the log wrote differently.
+pub(super) struct Changed {
     pub at: RecordKey,
     pub key: Vec<u8>,
-    pub record: Vec<u8>,
+    /// The right record, if only the value differs. Repairing a key here and not after the damage would split its history.
+    pub right: Option<Vec<u8>>,
 }
 
-/// The records to which the db gives another value. Empty also if the log cannot show that, as without its beginning.
-pub(super) fn right_records(
+/// The records that differ. Empty also if the log cannot show that, as without its beginning.
+pub(super) fn changed_records(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Vec<RightRecord>, AgainstError> {
+) -> Result<Vec<Changed>, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
     let made = last_intact(opened).and_then(|to| opened.log_alone(to, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
@@ -29,9 +30,9 @@ pub(super) fn right_records(
     let Some(made) = made.filter(|it| it.report().is_some_and(is_certain)) else {
         return Ok(Vec::new());
     };
-    let right = differing(opened, &made);
+    let changed = differing(opened, &made);
     made.check()?;
-    Ok(right?)
+    Ok(changed?)
 }
 
 /// The last committed entry of the db up to which the log has all since the first.
@@ -46,24 +47,28 @@ fn last_intact(opened: &Opened) -> Option<u64> {
 }
 
 /// Compares only the records that both have, because a lost entry may have been a compaction.
-fn differing(opened: &Opened, made: &Opened) -> Result<Vec<RightRecord>, mvcc::Error> {
+fn differing(opened: &Opened, made: &Opened) -> Result<Vec<Changed>, mvcc::Error> {
     let ours = KeySpace::open(&Store::new(opened.database()?))?;
     let theirs = KeySpace::open(&Store::new(made.database()?))?;
-    let mut right = Vec::new();
-    let (Some(own), Some(logged)) = (ours.bucket(), theirs.bucket()) else { return Ok(right) };
+    let (Some(own), Some(logged)) = (ours.bucket(), theirs.bucket()) else { return Ok(Vec::new()) };
+    let (mut changed, mut confirmed, mut unmatched) = (Vec::new(), 0, 0_usize);
     for item in logged.items() {
         let item = item?;
-        let stored = own.item(item.key)?;
-        if let Some(stored) =
-            stored.filter(|it| !ours.form().is_same(it.value, (theirs.form(), item.value)))
-        {
+        let Some(stored) = own.item(item.key)? else { continue };
+        let mut is_same_write = ours.form().is_same(stored.value, (theirs.form(), item.value));
+        if !is_same_write {
             let Record { key: at, kv } = Record::decode(&item)?;
-            // Then the server may have numbered its writes differently, and no record can be trusted to match.
-            if !Record::decode(&stored).is_ok_and(|it| is_same_but_value(&it.kv, &kv)) {
-                return Ok(Vec::new());
-            }
-            right.push(RightRecord { at, key: kv.key.to_vec(), record: item.value.to_vec() });
+            is_same_write = Record::decode(&stored).is_ok_and(|it| is_same_but_value(&it.kv, &kv));
+            let right = is_same_write.then(|| item.value.to_vec());
+            changed.push(Changed { at, key: kv.key.to_vec(), right });
+        }
+        // Another write at this revision may mean that the server numbered its writes differently from here on. As many
+        // matching writes after it rule that out.
+        unmatched = if is_same_write { unmatched.saturating_sub(1) } else { unmatched + 1 };
+        if unmatched == 0 {
+            confirmed = changed.len();
         }
     }
-    Ok(right)
+    changed.truncate(confirmed);
+    Ok(changed)
 }

@@ -33,9 +33,10 @@ impl Proven {
     ) -> Result<Self, AgainstError> {
         let mut repairs = Vec::new();
         if opened.report().is_some_and(|report| report.broken.is_some()) {
-            for right in damaged_log::right_records(opened, &options, progress)? {
-                repairs.push(repair(&right.key, right.at, "the intact beginning"));
-                options.values.push((right.at.encode().to_vec(), right.record));
+            for changed in damaged_log::changed_records(opened, &options, progress)? {
+                let Some(right) = changed.right else { continue };
+                repairs.push(repair(&changed.key, changed.at, "the intact beginning"));
+                options.values.push((changed.at.encode().to_vec(), right));
             }
         } else if opened.wal().is_some_and(|wal| wal.is_complete()) {
             options.from_wal = true;
