@@ -83,16 +83,20 @@ impl Strays<'_> {
         own: &Stated,
         next: &Stated,
     ) -> Result<(), Error> {
-        let lacks_sample = |backup: &Stated| -> Result<bool, Error> {
+        let has_sample = |backup: &Stated| -> Result<Option<bool>, Error> {
             let writes = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
-            Ok(!writes.is_empty()
-                && backup.has_writes(&writes, self.options, self.proof.progress) == Some(false))
+            let writes = Some(writes).filter(|it| !it.is_empty());
+            Ok(writes.and_then(|it| backup.has_writes(&it, self.options, self.proof.progress)))
         };
-        if lacks_sample(own)? && !lacks_sample(next)? {
+        let agrees = has_sample(own)?;
+        if agrees == Some(false) && has_sample(next)? != Some(false) {
             let why = "the later backups have another history, as after an empty start or on a machine that was set back, and nothing shows which history you want";
             return Strays { fall: Some(FallCause::Unknown), ..*self }.lower(ledger, entry, why);
         }
-        let why = "it was not compared in full, because a later backup has at least its revision";
+        let extent = if agrees.is_some() { "in full" } else { "at all" };
+        let why = format!(
+            "it was not compared {extent}, because a later backup has at least its revision"
+        );
         ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
         Ok(())
     }
