@@ -350,7 +350,7 @@ catalogue! {
         "Look for the data dirs of the missing members first. If they are gone, recover from the most up-to-date member.", [DiagnoseAll]),
     /// The file has no digest.
     NoTrailer("no-trailer", Snapshot, [Note],
-        "Snapshots that etcd saves end with a SHA-256, but this file does not: it is a db file, or its digest was cut off. The structure was checked, but a changed value would go unnoticed.",
+        "Snapshots that etcd saves end with a SHA-256, but this file does not: it is a db file, or its digest was cut off. The structure was checked, but only a WAL can show a changed value.",
         "If this is a db file, no action is needed. If it is a snapshot, copy it from its source again.", []),
     /// The alarm NOSPACE is active: the db reached its quota.
     Nospace("nospace", Member, [Warning],

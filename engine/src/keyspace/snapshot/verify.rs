@@ -241,7 +241,7 @@ fn trailer(
             ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
         }
         (Trailer::Absent, _) => {
-            let message = "no digest: this is a db file, or its digest was cut off. The structure is checked, but a changed value or free page would go unnoticed";
+            let message = "no digest: this is a db file, or its digest was cut off. The structure is checked, but only a WAL can show a changed value";
             let mut findings = vec![Finding::note(Code::NoTrailer, place, message)];
             if image.behind() > 0 {
                 let message = format!(
@@ -250,7 +250,7 @@ fn trailer(
                 );
                 findings.push(Finding::warning(Code::OddLength, Place::File, message));
             }
-            ("no digest: a changed value would go unnoticed".to_owned(), findings)
+            ("no digest: only a WAL can show a changed value".to_owned(), findings)
         }
         (Trailer::Odd { .. }, _) if image.digest_part().is_some() => {
             let message = format!(
