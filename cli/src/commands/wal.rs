@@ -75,7 +75,7 @@ fn fields(record: &Record) -> String {
 /// Formats a record as a line of at most `columns` characters. On a terminal, the position is short and the proposer
 /// comes last, because the request needs the space. On a narrow one, the time also follows the request.
 fn line(record: &Record, columns: Option<usize>) -> String {
-    let request = cut(for_terminal(json_text(&record.request).as_bytes()), SHOWN);
+    let request = cut(for_terminal(changes_first(record).as_bytes()), SHOWN);
     let segment = record.segment.split('-').next().unwrap_or_default();
     let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
     let proposer = record.proposer_start.map(|start| format!("by {proposer} up since {start:.0}"));
@@ -106,6 +106,14 @@ fn line(record: &Record, columns: Option<usize>) -> String {
         Some(columns) => cut(line, columns.saturating_sub(1)),
         None => line,
     }
+}
+
+/// Formats the request as JSON text. A transaction begins with its changes, because the line is cut.
+fn changes_first(record: &Record) -> String {
+    let mut fields = Vec::from_iter(&record.request);
+    fields.sort_by_key(|(name, _)| *name != "success");
+    let fields = fields.iter().map(|(name, value)| format!("{}:{value}", json_text(name)));
+    format!("{{{}}}", Vec::from_iter(fields).join(","))
 }
 
 /// Cuts `text` after `most` characters, and marks the cut.
