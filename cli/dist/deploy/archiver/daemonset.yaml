@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: localhost/etcdsnap:0.1.5
+          image: localhost/etcdsnap:0.1.6
           command:
             - etcdsnap
             - archive
