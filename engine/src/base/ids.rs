@@ -4,10 +4,12 @@
 //! in the names of raft's files are also hex, but padded.
 
 use std::fmt;
+use std::hash::Hasher as _;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use siphasher::sip::SipHasher13;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
@@ -71,6 +73,53 @@ pub(crate) fn hex_pair(text: &str) -> Option<(u64, u64)> {
 fn hex_16(text: &str) -> Option<u64> {
     let digits = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     if text.len() == 16 && digits { u64::from_str_radix(text, 16).ok() } else { None }
+}
+
+/// Hashes the values from which a cluster id is derived. A later release must arrive at the same id, so every byte that
+/// goes into the hash is written here. The trait `Hash` is no use for that: Rust may change the bytes that it produces.
+#[derive(Default)]
+pub(crate) struct StableHasher(SipHasher13);
+
+impl StableHasher {
+    /// Adds `bytes` without their length.
+    pub fn fixed(&mut self, bytes: &[u8]) {
+        self.0.write(bytes);
+    }
+
+    /// Adds eight bytes, little-endian.
+    pub fn number(&mut self, number: u64) {
+        self.fixed(&number.to_le_bytes());
+    }
+
+    /// Adds a length or a count as a number.
+    pub fn length(&mut self, length: usize) {
+        self.number(length as u64);
+    }
+
+    /// Adds the length of `bytes`, and then the bytes.
+    pub fn bytes(&mut self, bytes: &[u8]) {
+        self.length(bytes.len());
+        self.fixed(bytes);
+    }
+
+    /// Adds `text` and the byte 0xff, which UTF-8 never contains.
+    pub fn text(&mut self, text: &str) {
+        self.fixed(text.as_bytes());
+        self.fixed(&[0xff]);
+    }
+
+    /// Adds the number 0 for `None`, or else the number 1 and the bytes.
+    pub fn optional<const N: usize>(&mut self, bytes: Option<[u8; N]>) {
+        self.number(bytes.is_some().into());
+        if let Some(bytes) = bytes {
+            self.fixed(&bytes);
+        }
+    }
+
+    /// The SipHash-1-3 of all bytes so far, with a key of zeros.
+    pub fn finish(&self) -> u64 {
+        self.0.finish()
+    }
 }
 
 #[cfg(test)]

@@ -4,14 +4,13 @@ use std::{
     borrow::Cow,
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
-    hash::{Hash as _, Hasher as _},
 };
 
 use prost::Message as _;
-use siphasher::sip::SipHasher13;
 
 use crate::{
     base::finding::{Code, Finding, Place, counted, first_of},
+    base::ids::StableHasher,
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
@@ -159,24 +158,32 @@ fn shown(name: &str, key: &[u8]) -> String {
 }
 
 /// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members that have applied the same
-/// entries have the same hash, however far each has come with a compaction.
+/// entries have the same hash, however far each has come with a compaction. The id of a recovered cluster depends on it,
+/// so it must never change.
 pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<u64, mvcc::Error> {
     let space = KeySpace::open(store)?;
     let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
     let keys = index.sum(|_, record| {
-        let (kv, mut hasher) = (record.kv, SipHasher13::new());
+        let (kv, mut hasher) = (record.kv, StableHasher::default());
         let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
         let value = space.form().value(kv.value);
         let checksum = value.crc32c().ok_or_else(mvcc::abridged::without_sums)?;
-        (kv.key, numbers, value.len_bytes(), checksum).hash(&mut hasher);
+        hasher.bytes(kv.key);
+        hasher.length(numbers.len());
+        hasher.fixed(numbers.map(i64::to_le_bytes).as_flattened());
+        hasher.length(value.len_bytes());
+        hasher.fixed(&checksum.to_le_bytes());
         Ok(hasher.finish())
     })? as u64;
-    let mut hasher = SipHasher13::new();
-    (space.current_revision(), keys).hash(&mut hasher);
+    let mut hasher = StableHasher::default();
+    hasher.fixed(&space.current_revision().to_le_bytes());
+    hasher.number(keys);
     for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
         for item in store.bucket(name)?.iter().flat_map(Bucket::items) {
             let item = item?;
-            (name, item.key, comparable(name, item.value, true)).hash(&mut hasher);
+            hasher.text(name);
+            hasher.bytes(item.key);
+            hasher.bytes(&comparable(name, item.value, true));
         }
     }
     Ok(hasher.finish())

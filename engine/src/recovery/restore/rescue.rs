@@ -20,6 +20,11 @@ pub struct ReleaseLine {
 impl ReleaseLine {
     const NEWEST: Self = Self { minor: 7 };
 
+    /// The 6 of 3.6.
+    pub(crate) fn minor(self) -> u64 {
+        self.minor
+    }
+
     fn is_before(self, version: &str) -> bool {
         Version::parse(version).is_some_and(|it| (it.major, it.minor) > (3, self.minor))
     }

@@ -1,14 +1,13 @@
 //! The id of a recovered cluster depends on its state. So it can later prove which state that was.
 
-use std::hash::{Hash as _, Hasher as _};
-
-use siphasher::sip::SipHasher13;
-
 use crate::{
-    base::{ids::ClusterId, progress::Progress},
+    base::{
+        ids::{ClusterId, StableHasher},
+        progress::Progress,
+    },
     error::Error,
     input::member::Opened,
-    keyspace::schema::Store,
+    keyspace::{mvcc::LeaseOrphans, schema::Store},
     recovery::diagnose::{
         cluster::{BUMP, Examined, Recovered},
         fingerprint,
@@ -18,6 +17,8 @@ use crate::{
 };
 
 /// The token for `members` that follow the `old` cluster. `state` is a fingerprint.
+///
+/// Every release must compute the same token, or it does not recognise the clusters that earlier ones have recovered.
 pub(super) fn token(
     (old, stored): (Option<ClusterId>, &Stored),
     members: &str,
@@ -33,17 +34,38 @@ pub(super) fn token(
     };
     let mut members: Vec<String> = members.split(',').map(as_stored).collect();
     members.sort_unstable();
-    let Contents { revision, orphans, keys, cancel_downgrade, .. } = contents;
-    let part =
-        (revision, orphans.map(|orphans| orphans as u8), &keys.keep, &keys.drop, cancel_downgrade);
-    let mut hasher = SipHasher13::new();
-    (old.map(|id| id.0), members, state, bump, part).hash(&mut hasher);
-    // Without a rescue, the token stays that of earlier releases.
-    let rescues = (contents.disable_auth, contents.for_etcd);
-    if rescues != (false, None) {
-        rescues.hash(&mut hasher);
+    let mut hasher = StableHasher::default();
+    hasher.optional(old.map(|id| id.0.to_le_bytes()));
+    hasher.length(members.len());
+    for member in &members {
+        hasher.text(member);
     }
+    hasher.number(state);
+    hasher.number(bump);
+    hash_contents(&mut hasher, contents);
     format!("recovered-{:016x}", hasher.finish())
+}
+
+/// Adds the options that change what the new cluster contains.
+fn hash_contents(hasher: &mut StableHasher, contents: &Contents) {
+    hasher.optional(contents.revision.map(i64::to_le_bytes));
+    hasher.optional(contents.orphans.map(|orphans| match orphans {
+        LeaseOrphans::Keep => [0],
+        LeaseOrphans::DropKeys => [1],
+        LeaseOrphans::Detach => [2],
+    }));
+    for prefixes in [&contents.keys.keep, &contents.keys.drop] {
+        hasher.length(prefixes.len());
+        for prefix in prefixes {
+            hasher.bytes(prefix);
+        }
+    }
+    hasher.fixed(&[contents.cancel_downgrade.into()]);
+    // Without these two options, the token stays that of the releases that lacked them.
+    if contents.disable_auth || contents.for_etcd.is_some() {
+        hasher.fixed(&[contents.disable_auth.into()]);
+        hasher.optional(contents.for_etcd.map(|line| line.minor().to_le_bytes()));
+    }
 }
 
 /// A cluster id has shown its state.
