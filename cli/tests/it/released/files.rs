@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     desk::{Desk, untar},
-    record::{Program, Release, recorded_by_running, with_archives, with_nightly_jobs},
+    record::{Program, Release, recorded_by_running, with_archives, with_marks, with_nightly_jobs},
 };
 
 /// Where the backups were when the state file was written, and their modification time.
@@ -140,6 +140,25 @@ fn a_compressed_snapshot_opens_whole_and_restores() {
         stored.assert_unpacks("member.db.zst", "member.db");
         stored.assert_unpacks("chunks.db.zst", "blank.db");
     });
+}
+
+#[test]
+fn the_stored_states_of_sha256_are_those_that_verify_computes() {
+    for release in with_marks() {
+        let stored = Stored::of(release);
+        let file = String::from_utf8_lossy(&stored.read("chunks.db.zst")).into_owned();
+        assert!(file.contains(r#","headCrc32":"#) && file.contains(r#","sha256States":""#));
+        // States that cannot be decoded, or that differ, would give the note `digest-states`.
+        let verified = stored.run(0, "verify chunks.db.zst");
+        assert!(
+            !verified["findings"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| it["code"] == "digest-states"),
+            "{verified}"
+        );
+    }
 }
 
 #[test]

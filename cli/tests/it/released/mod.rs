@@ -1,6 +1,7 @@
 //! Holds today's program to what each release offered and wrote. Guards against a script that breaks, and a backup that
 //! no longer opens, after an upgrade. `testdata/released/README.md` describes the records, and how to add a release.
 
+mod cluster_ids;
 mod commands;
 mod desk;
 mod fields;

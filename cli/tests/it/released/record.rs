@@ -21,12 +21,13 @@ pub fn testdata() -> PathBuf {
 pub struct Release(pub &'static str);
 
 /// Every release, the oldest first.
-pub const RELEASES: [Release; 5] = [
+pub const RELEASES: [Release; 6] = [
     Release("865084c"),
     Release("7475492"),
     Release("68d30ab"),
     Release("35720b8"),
     Release("207240a"),
+    Release("42d8be2"),
 ];
 
 /// The releases whose programs were run for their records. The JSON fields of the first are among those of the second.
@@ -47,6 +48,11 @@ pub fn with_nightly_jobs() -> &'static [Release] {
 /// The releases that have node files and the commands for a node.
 pub fn with_nodes() -> &'static [Release] {
     &RELEASES[4..]
+}
+
+/// The releases that mark the id of a new cluster, have a record of tokens, and store the states of SHA-256.
+pub fn with_marks() -> &'static [Release] {
+    &RELEASES[5..]
 }
 
 impl Release {

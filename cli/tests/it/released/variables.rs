@@ -25,6 +25,15 @@ fn is_read(name: &str, dir: &Path) -> bool {
             let words = ["convert", &stored("plain.db"), "out.age", "--passphrase", "--dry-run"];
             String::from_utf8_lossy(&run(dir, &words, name, "").stderr).contains("is empty")
         }
+        // Only x86-64 has instructions to switch off.
+        "ETCDSNAP_CPU_OFF" if cfg!(not(target_arch = "x86_64")) => true,
+        "ETCDSNAP_CPU_OFF" => {
+            let words = ["bench", &stored("plain.db"), "--rounds=1", "--job=hashkv", "-w=json"];
+            let ran = run(dir, &words, name, "sha,avx512,avx2,ssse3");
+            // The library still uses the SHA instructions if it finds them.
+            let printed = String::from_utf8_lossy(&ran.stdout);
+            [r#""spans":"portable""#, r#""spans":"sha""#].iter().any(|it| printed.contains(it))
+        }
         "SOURCE_DATE_EPOCH" => {
             run(dir, &["report", &stored("plain.db"), "-o", "out.html"], name, "1000000000");
             fs::read_to_string(dir.join("out.html")).unwrap().contains("2001-09-09")
