@@ -1,8 +1,14 @@
 //! Decides the exit code. No other module does.
 
-use std::{io::Write as _, panic, process::ExitCode};
+use std::{
+    io::{self, Write as _},
+    panic,
+    process::ExitCode,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use etcdsnap_engine::{Cause, Error, ErrorKind, snapshot};
+use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
 
 use crate::{
     hint,
@@ -68,12 +74,12 @@ impl From<Exit> for ExitCode {
 
 /// Prints the answer. If the reader has closed the pipe, ends without an error.
 pub fn finish(answer: Answer) -> ExitCode {
-    let mut out = std::io::stdout().lock();
+    let mut out = io::stdout().lock();
     let long = |out: &mut _| answer.long.map_or(Ok(()), |long| long.copy_to(out));
     let printed = out.write_all(&answer.text).and_then(|()| long(&mut out));
     match printed.and_then(|()| out.flush()) {
         Ok(()) => answer.exit.into(),
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => answer.exit.into(),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => answer.exit.into(),
         Err(error) => {
             say(&format!("error: write to standard output: {error}"));
             Exit::CouldNot.into()
@@ -138,29 +144,62 @@ fn of_engine(error: &anyhow::Error) -> Option<&Error> {
 
 /// Prints a line on standard error. Ignores errors, because a closed stderr must not stop the program.
 pub fn say(line: &str) {
-    let _ = std::io::stderr().write_all(error_line(&secret::hidden(line)).as_bytes());
+    let _ = io::stderr().write_all(error_line(&secret::hidden(line)).as_bytes());
 }
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.
 pub fn say_whole(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{line}");
+}
+
+/// The kind of `error`, if it comes from the engine.
+pub fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
+    of_engine(error).map(Error::kind)
 }
 
 /// Returns 1 for damage in the input and 2 for all other errors.
 pub fn fail_code(error: &anyhow::Error) -> Exit {
-    match of_engine(error).map(Error::kind) {
+    match kind(error) {
         Some(ErrorKind::Damage) => Exit::Damage,
         _ => Exit::CouldNot,
     }
 }
 
-/// Turns a panic into one sentence and exit code 2. A panic is always a bug in the program, whatever the input is.
+/// Turns an abort into exit code 2. If an allocation fails that cannot return an error, Rust prints "memory allocation
+/// of N bytes failed" and aborts. Nothing is unwound, so temporary files stay, as they do after a kill.
+pub fn on_abort() {
+    let always = Arc::new(AtomicBool::new(true));
+    // If the system refuses the handler, an abort stays an abort.
+    let _refused = register_conditional_shutdown(SIGABRT, Exit::CouldNot as i32, always);
+}
+
+/// Turns a panic into one sentence and exit code 2. Libraries panic if they cannot get memory or a thread. Any other
+/// panic is a bug in the program, whatever the input is.
 pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode {
     panic::set_hook(Box::new(|info| {
-        let info = for_terminal(info.to_string().as_bytes());
-        say(&format!(
-            "error: internal error (a bug in etcdsnap); please report it with the command line: {info}"
-        ));
+        // Any other call could overwrite the error number.
+        let os_error = io::Error::last_os_error().kind();
+        let text = info.payload().downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| info.payload().downcast_ref::<&str>().copied());
+        let line = match shortage(text.unwrap_or_default(), os_error) {
+            Some(shortage) => format!("error: {shortage}"),
+            None => format!(
+                "error: internal error (a bug in etcdsnap); please report it with the command line: {info}"
+            ),
+        };
+        say(&for_terminal(line.as_bytes()));
     }));
     panic::catch_unwind(work).unwrap_or_else(|_| Exit::CouldNot.into())
+}
+
+/// Describes what the system has refused, if that has caused the panic with this `text`.
+fn shortage(text: &str, os_error: io::ErrorKind) -> Option<String> {
+    // The first text is that of `std`, the second that of tokio.
+    if text.contains("failed to spawn thread") || text.contains("can't spawn worker thread") {
+        Some(format!("the system refuses to start a thread; {}", hint::THREADS))
+    } else if os_error == io::ErrorKind::OutOfMemory {
+        Some(format!("out of memory: {text}; {}", hint::MEMORY))
+    } else {
+        None
+    }
 }

@@ -60,6 +60,12 @@ pub fn said(hint: Hint) -> String {
     }
 }
 
+/// What to do about a lack of memory.
+pub const MEMORY: &str =
+    "this process needs more memory: raise its memory limit, or use a larger machine";
+/// What to do if the system refuses another thread. It does not say which limit was reached.
+pub const THREADS: &str = "raise the limit on memory or on processes, or pass --threads 1";
+
 /// Returns what to do about a failed system call. It reads the message, because some errors arrive only as text.
 pub fn of_system(text: &str) -> Option<&'static str> {
     const DISK: &str = "the disk may be failing: see `dmesg`, and work on another disk";
@@ -71,7 +77,11 @@ pub fn of_system(text: &str) -> Option<&'static str> {
     if text.ends_with("the disk failed or the file was cut short") {
         return Some(DISK);
     }
+    if text.contains("out of memory: ") || text.ends_with("out of memory") {
+        return Some(MEMORY);
+    }
     match Errno::from_raw(text.strip_suffix(')')?.rsplit_once("(os error ")?.1.parse().ok()?) {
+        Errno::ENOMEM => Some(MEMORY),
         Errno::EIO => Some(DISK),
         Errno::EROFS => Some("write to another disk; `dmesg` shows whether this one has failed"),
         Errno::ENOSPC | Errno::EDQUOT => Some(SPACE),

@@ -28,7 +28,6 @@ mod ui;
 
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 #[cfg(target_env = "musl")]
@@ -40,6 +39,7 @@ fn main() -> ExitCode {
     if let Some(code) = live::take_role() {
         return code;
     }
+    exit::on_abort();
     exit::on_panic(|| {
         allow_open_files();
         let arguments = match args::parse(output::wrapped) {
@@ -79,5 +79,5 @@ fn pool(threads: Option<u16>) -> anyhow::Result<rayon::ThreadPool> {
     rayon::ThreadPoolBuilder::new()
         .num_threads(threads.map_or(0, usize::from))
         .build()
-        .context("start threads")
+        .map_err(|error| anyhow::anyhow!("start threads: {error}; {}", hint::THREADS))
 }

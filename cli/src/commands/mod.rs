@@ -28,6 +28,7 @@ mod kube;
 mod leases;
 mod measured;
 mod members;
+mod memory;
 #[cfg(feature = "live")]
 mod node;
 mod node_files;

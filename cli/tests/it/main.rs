@@ -39,6 +39,7 @@ mod layering;
 mod lent;
 mod limits;
 mod looks;
+mod memory;
 mod mending;
 mod moments;
 mod nightly;

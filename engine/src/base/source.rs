@@ -32,6 +32,7 @@ mod error;
 #[path = "source/without_maps.rs"]
 mod guard;
 mod pieces;
+mod shortage;
 pub use error::{Change, Error, Kind};
 pub use guard::FaultGuard;
 pub(crate) use guard::{
@@ -39,6 +40,8 @@ pub(crate) use guard::{
     read_single_pages, will_need,
 };
 pub(crate) use pieces::Pieces;
+pub use shortage::memory_shortage;
+pub(crate) use shortage::note_shortage;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
 ///
@@ -202,7 +205,7 @@ impl Source {
                 owned.truncate(keep);
                 owned
                     .try_reserve_exact(len - keep)
-                    .map_err(|_| Error::NoMemory { len_bytes: len as u64 })?;
+                    .map_err(|_| Error::NoMemory { len_bytes: len as u64 }.noted())?;
                 owned.resize(len, 0);
                 overlay(&mut owned, writes);
                 return Ok(Self { bytes: Bytes::Owned(owned), file: self.file });
@@ -228,7 +231,8 @@ impl Source {
             _ => {
                 let (mut copy, bytes) = (Vec::new(), self.bytes());
                 let len_bytes = bytes.len() as u64;
-                copy.try_reserve_exact(bytes.len()).map_err(|_| Error::NoMemory { len_bytes })?;
+                copy.try_reserve_exact(bytes.len())
+                    .map_err(|_| Error::NoMemory { len_bytes }.noted())?;
                 copy.extend_from_slice(bytes);
                 Bytes::Owned(copy)
             }
@@ -379,8 +383,9 @@ impl Opened {
 
     fn read_whole(&self) -> Result<Vec<u8>, Error> {
         let len_bytes = self.seen.len;
-        let too_large =
-            |limit_bytes| Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes };
+        let too_large = |limit_bytes| {
+            Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes }.noted()
+        };
         // An allocator may promise more memory than there is; the kernel would then kill the process while it fills it.
         let limit = os::memory_bytes();
         if len_bytes > limit {
@@ -667,7 +672,7 @@ mod guard {
             // it is written to, bytes may change between two reads: readers must validate the values they copied (see
             // the docs of this module), and all references are to plain bytes.
             let map = unsafe { MmapOptions::new().len(len).map(file) }
-                .map_err(|source| Error::Map { path: path(), len_bytes, source })?;
+                .map_err(|source| Error::Map { path: path(), len_bytes, source }.noted())?;
             let slot = watch(map.as_ptr() as usize, len)
                 .ok_or_else(|| Error::TooManyMaps { path: path(), limit: SLOTS })?;
             Ok(Self { map, slot, of_file: len, written: Vec::new() })
@@ -693,8 +698,9 @@ mod guard {
             len: usize,
             writes: &[(u64, &[u8])],
         ) -> Result<Self, Error> {
-            let refused =
-                |source| Error::Map { path: path.to_path_buf(), len_bytes: len as u64, source };
+            let refused = |source| {
+                Error::Map { path: path.to_path_buf(), len_bytes: len as u64, source }.noted()
+            };
             let mut memory =
                 MmapOptions::new().len(len.max(1)).no_reserve_swap().map_anon().map_err(refused)?;
             let start = memory.as_mut_ptr();

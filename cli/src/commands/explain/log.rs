@@ -80,10 +80,16 @@ pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
     answer(format, &read().with_context(|| path.display().to_string())?)
 }
 
+/// Explains why a log cannot be read.
+fn unreadable(error: io::Error) -> anyhow::Error {
+    let why = if error.kind() == io::ErrorKind::OutOfMemory { "out of memory" } else { CUT };
+    anyhow::Error::new(error).context(why)
+}
+
 /// Searches a log that may be compressed, as after a rotation.
 fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
     let (mut log, mut head) = (decompressing(stream)?, Vec::new());
-    log.by_ref().take(HEAD_BYTES).read_to_end(&mut head).context(CUT)?;
+    log.by_ref().take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     // Docker's API puts a binary header before each line.
     let is_framed = matches!(*head, [1 | 2, 0, 0, 0, ..]);
     // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
@@ -110,7 +116,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         all.map(move |sign| (message, Vec::from_iter(sign.split('…').map(str::to_ascii_lowercase))))
     }));
     let (mut tally, mut bytes, mut number, mut last_end) = (Tally::default(), Vec::new(), 0, 0);
-    while let Some(end) = next_line(&mut log, &mut bytes).context(CUT)? {
+    while let Some(end) = next_line(&mut log, &mut bytes).map_err(unreadable)? {
         if std::mem::replace(&mut last_end, end) == b'\r' && bytes.is_empty() {
             continue;
         }

@@ -195,7 +195,9 @@ fn measure(dir: &Path, words: &[&str]) -> Result<Cost> {
     io::copy(&mut output, &mut io::sink())?;
     let status = child.wait()?;
     let said = String::from_utf8_lossy(&fs::read(dir.join("said"))?).into_owned();
-    let has_failed = ["internal error", "Usage:"].iter().any(|text| said.contains(text));
+    let has_failed = ["internal error", "memory allocation of", "fatal runtime error", "Usage:"]
+        .iter()
+        .any(|text| said.contains(text));
     ensure!(matches!(status.code(), Some(0..=2)) && !has_failed, "{status}: {said}");
     fs::remove_dir_all(dir.join("out"))?;
     let cost = fs::read_to_string(dir.join("cost"))?;

@@ -204,7 +204,8 @@ impl<'c> Case<'c> {
         ran: &Traced,
         answer: &Answer,
     ) -> Result<&'static str> {
-        ensure!(ran.code <= 2 && !ran.said.contains("internal error"), "it crashed");
+        let crashes = ["internal error", "memory allocation of", "fatal runtime error"];
+        ensure!(ran.code <= 2 && !crashes.iter().any(|text| ran.said.contains(text)), "it crashed");
         if *answer == self.sound.1 {
             return Ok("S");
         }

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
+use super::note_shortage;
+
 /// Why a source could not be read, or is no longer trustworthy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -97,6 +99,21 @@ pub enum Error {
         /// What changed.
         change: Change,
     },
+}
+
+impl Error {
+    /// Records this error for [`memory_shortage`](super::memory_shortage) if it is a lack of memory.
+    pub(super) fn noted(self) -> Self {
+        match &self {
+            Self::Map { source, .. } if source.kind() != io::ErrorKind::OutOfMemory => {}
+            Self::Map { path, len_bytes, .. } | Self::TooLarge { path, len_bytes, .. } => {
+                note_shortage(&format!("no room for the {len_bytes} bytes of {}", path.display()));
+            }
+            Self::NoMemory { .. } => note_shortage(&self),
+            _ => {}
+        }
+        self
+    }
 }
 
 /// Something that is neither a regular file nor a block device.

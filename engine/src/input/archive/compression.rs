@@ -84,7 +84,7 @@ impl Compression {
             // `xz` allows a dictionary of 1.5 GiB.
             Self::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(input, true, 2 << 20)),
             #[cfg(feature = "archives")]
-            Self::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(input)),
+            Self::Bzip2 => Box::new(Bzip2 { input, stream: None }),
             #[cfg(feature = "archives")]
             Self::Lzw => Box::new(Lzw(weezl::decode::Decoder::new(weezl::BitOrder::Lsb, 8), input)),
         })
@@ -109,6 +109,47 @@ impl<R: BufRead> Read for Gzip<R> {
             self.0 = rest.map(flate2::bufread::GzDecoder::new);
         }
         Ok(0)
+    }
+}
+
+/// Decodes all streams of a bzip2 file. The library's own reader goes on after a failed allocation, and then reports damage.
+#[cfg(feature = "archives")]
+struct Bzip2<R> {
+    input: R,
+    /// `None` between two streams.
+    stream: Option<bzip2::Decompress>,
+}
+
+#[cfg(feature = "archives")]
+impl<R: BufRead> Read for Bzip2<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let input = self.input.fill_buf()?;
+            let is_at_end = input.is_empty();
+            if buffer.is_empty() || (is_at_end && self.stream.is_none()) {
+                return Ok(0);
+            }
+            let stream = self.stream.get_or_insert_with(|| bzip2::Decompress::new(false));
+            let (in_before, out_before) = (stream.total_in(), stream.total_out());
+            let status = stream.decompress(input, buffer);
+            let len = (stream.total_out() - out_before) as usize;
+            self.input.consume((stream.total_in() - in_before) as usize);
+            match status.map_err(io::Error::other)? {
+                bzip2::Status::MemNeeded => {
+                    let why = "bzip2 cannot allocate a block";
+                    return Err(io::Error::new(io::ErrorKind::OutOfMemory, why));
+                }
+                bzip2::Status::StreamEnd => self.stream = None,
+                _ if is_at_end && len == 0 => {
+                    let why = "the bzip2 stream is incomplete";
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+                }
+                _ => {}
+            }
+            if len > 0 {
+                return Ok(len);
+            }
+        }
     }
 }
 

@@ -133,12 +133,21 @@ pub enum Error {
         /// The temporary directory.
         directory: PathBuf,
     },
+    /// A buffer or a decoder cannot get its memory. The text says which. The archive may be intact.
+    #[error("out of memory: {0}")]
+    OutOfMemory(String),
 }
 
 impl Error {
     /// Whether the file is encrypted for a key that the caller does not have.
     pub(crate) fn lacks_key(&self) -> bool {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
+    }
+
+    /// Creates the error, and records it for [`source::memory_shortage`].
+    pub(super) fn out_of_memory(why: String) -> Self {
+        source::note_shortage(&why);
+        Self::OutOfMemory(why)
     }
 
     /// Wraps the error of an object store, unless the caller interrupted it.
@@ -192,6 +201,12 @@ impl Error {
 /// Decoders only pass on I/O errors, so our errors travel inside them.
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::OutOfMemory {
+            // The text of a bare error would only repeat its kind.
+            let is_bare = error.get_ref().is_none() && error.raw_os_error().is_none();
+            let why = if is_bare { "a buffer cannot grow".to_owned() } else { error.to_string() };
+            return Self::out_of_memory(why);
+        }
         let interrupted =
             |error: io::Error| error.downcast().map_or_else(Self::Io, Self::Interrupted);
         error.downcast().unwrap_or_else(interrupted)

@@ -259,6 +259,7 @@ impl<'w> Walk<'w> {
             }
             Layer::Encrypted => match self.unpacking.decrypt(&self.spooled(input)?) {
                 Ok(plain) => self.file(&*plain, (&place, &crate::base::progress::Silent), visit),
+                Err(error @ Error::OutOfMemory(_)) => Err(error),
                 Err(error) => {
                     self.closed.replace(Some(error));
                     Ok(false)

@@ -28,9 +28,6 @@ pub(super) fn require_memory(factor: u8) -> Result<(), Error> {
     {
         return Ok(());
     }
-    Err(Error::Key(format!(
-        "the passphrase needs {} MiB of memory (scrypt work factor {factor}), and this process cannot get that much: \
-         raise its memory limit, or use a larger machine",
-        bytes >> 20
-    )))
+    let need = format!("the passphrase needs {} MiB (scrypt work factor {factor})", bytes >> 20);
+    Err(Error::out_of_memory(need))
 }

@@ -141,11 +141,10 @@ impl Container {
         let blocks = self.frames.blocks().iter().map(|place| (Section::Keys, place.clone()));
         let last = Section::LAST.map(|one| (one, self.frames.place(one).unwrap_or(end..end)));
         for (section, place) in blocks.chain(last) {
-            let frame = self.file.read(place.clone())?;
-            let is_sound = match (section, section.payload(&frame)) {
+            let is_sound = match (section, self.payload(section, &place)?) {
                 // Opening may have read only its head.
                 (Section::Manifest, Some(json)) => {
-                    Manifest::parse(json)?.is_some_and(|whole| Some(&whole) == self.manifest())
+                    Manifest::parse(&json)?.is_some_and(|whole| Some(&whole) == self.manifest())
                 }
                 (_, payload) => payload.is_some(),
             };

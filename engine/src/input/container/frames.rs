@@ -110,6 +110,23 @@ impl Frames {
         self.sections.get(..count).unwrap_or_default()
     }
 
+    /// The most bytes that a frame with `section` can have for a snapshot of this size. A longer one is damaged.
+    pub fn most_bytes(&self, section: Section) -> u64 {
+        let plain_bytes = self.plain_bytes();
+        let growing_bytes = match section {
+            // The revisions follow the compressed entries.
+            Section::Keys => MOST_BYTES,
+            // Each first key is in its block and in the snapshot.
+            Section::Directory => plain_bytes.min(self.blocks().len() as u64 * MOST_BYTES),
+            // No page is shorter than 512 bytes.
+            Section::PageSums => 4 * plain_bytes.div_ceil(512),
+            Section::ChunkSums => 4 * self.chunks.len() as u64,
+            // A state of SHA-256 takes 43 bytes for 64 KiB.
+            Section::Manifest => plain_bytes / 1024,
+        };
+        MOST_BYTES + growing_bytes
+    }
+
     /// The frame in which one of [`Section::LAST`] should be.
     pub fn place(&self, section: Section) -> Option<Range<u64>> {
         let mut places = Section::LAST.iter().rev().zip(self.sections.iter().rev());

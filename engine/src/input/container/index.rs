@@ -70,7 +70,9 @@ pub(super) fn compress(block: &[Entry<'_>], level: i32) -> io::Result<Vec<u8>> {
 }
 
 /// Decompresses a block. Returns `None` if it is damaged or too long.
-pub(super) fn decompress(stored: &[u8]) -> Option<Vec<u8>> {
-    let len = zstd::content_bytes(stored)?;
-    zstd::decompress(stored, len.min(MOST_BYTES) as usize).ok()
+pub(super) fn decompress(stored: &[u8]) -> io::Result<Option<Vec<u8>>> {
+    match zstd::content_bytes(stored) {
+        Some(len @ ..=MOST_BYTES) => zstd::decompress(stored, len as usize),
+        _ => Ok(None),
+    }
 }

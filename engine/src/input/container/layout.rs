@@ -83,6 +83,14 @@ impl Section {
         self.unchecked(covered).filter(|_| crc32fast::hash(covered) == u32::from_le_bytes(*sum))
     }
 
+    /// Like [`Section::payload`], but keeps the memory of `frame`.
+    pub fn into_payload(self, mut frame: Vec<u8>) -> Option<Vec<u8>> {
+        let len = self.payload(&frame)?.len();
+        frame.drain(..SKIPPABLE_HEAD as usize + self.tag().len());
+        frame.truncate(len);
+        Some(frame)
+    }
+
     /// What follows the tag in the `beginning` of a frame, or `None` if that holds another section.
     pub fn unchecked(self, beginning: &[u8]) -> Option<&[u8]> {
         Raw::new(beginning).tail(SKIPPABLE_HEAD as usize)?.strip_prefix(self.tag())

@@ -10,6 +10,7 @@ mod frames;
 mod index;
 mod layout;
 mod manifest;
+mod memory;
 mod order;
 mod pass;
 mod read;

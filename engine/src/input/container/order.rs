@@ -36,19 +36,32 @@ pub(super) fn frame(block: &[Entry<'_>], contents: Contents<'_>) -> Option<Vec<u
     Some([&SECTION_MAGIC.to_le_bytes()[..], &length(payload.len()).ok()?, &payload].concat())
 }
 
-/// What `pick` takes from the entries of a section `KEYS` and their revisions.
-fn records<T>(section: &[u8], pick: impl Fn(Revision, Entry<'_>) -> Option<T>) -> Option<Vec<T>> {
-    let stored = Section::Keys.payload(section)?;
+/// What `pick` takes from the entries of a decompressed `block`, and from their revisions in its `stored` form.
+fn picked<T>(
+    stored: &[u8],
+    block: &[u8],
+    pick: impl Fn(Revision, Entry<'_>) -> Option<T>,
+) -> Option<Vec<T>> {
     let mut rest = stored.get(zstd::frame_bytes(stored)? + SKIPPABLE_HEAD as usize..)?;
     let mut number = || decode_varint(&mut rest).ok().map(u64::cast_signed);
-    let (block, mut picked) = (index::decompress(stored)?, Vec::new());
-    for entry in index::decode(&block)? {
+    let mut picked = Vec::new();
+    for entry in index::decode(block)? {
         picked.extend(pick(Revision { main: number()?, sub: number()? }, entry));
     }
     Some(picked)
 }
 
 impl Container {
+    /// What `pick` takes from the section `KEYS` at `place`. Returns `None` if that is damaged or lacks the revisions.
+    fn records<T>(
+        &self,
+        place: &Range<u64>,
+        pick: impl Fn(Revision, Entry<'_>) -> Option<T>,
+    ) -> io::Result<Option<Vec<T>>> {
+        let Some(stored) = self.payload(Section::Keys, place)? else { return Ok(None) };
+        Ok(index::decompress(&stored)?.and_then(|block| picked(&stored, &block, pick)))
+    }
+
     /// Whether each of these keys is live with its revision. Returns `None` if the index lacks the revisions, or cannot be read.
     pub(crate) fn has_live(&self, writes: &BTreeMap<&[u8], Revision>) -> Option<bool> {
         let directory = section(&*self.file, &self.frames, Section::Directory).ok()??;
@@ -56,12 +69,11 @@ impl Container {
         let block = |key: &&[u8]| firsts.partition_point(|first| first.key <= *key).checked_sub(1);
         let mut found = 0;
         for number in BTreeSet::from_iter(writes.keys().filter_map(block)) {
-            let section = self.file.read(self.frames.blocks().get(number)?.clone()).ok()?;
             // Numbers are faster to compare than keys with long prefixes.
             let is_wanted = |revision, entry: Entry<'_>| {
                 writes.iter().find(|it| *it.1 == revision && *it.0 == entry.key)
             };
-            found += records(&section, is_wanted)?.len();
+            found += self.records(self.frames.blocks().get(number)?, is_wanted).ok()??.len();
         }
         Some(found == writes.len())
     }
@@ -71,8 +83,7 @@ impl Container {
     pub(crate) fn live_records(&self) -> io::Result<Option<impl Iterator<Item = Range<u64>>>> {
         let (mut all, mut room) = (Vec::new(), self.plain_bytes());
         for place in self.frames.blocks() {
-            let section = self.file.read(place.clone())?;
-            let Some(records) = records(&section, |revision, it| Some((revision, it.record)))
+            let Some(records) = self.records(place, |revision, it| Some((revision, it.record)))?
             else {
                 return Ok(None);
             };

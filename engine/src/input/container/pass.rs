@@ -12,7 +12,7 @@ use std::{
 
 use rayon::ScopeFifo;
 
-use super::{Container, frames::Chunk, zstd::Decompressor};
+use super::{Container, frames::Chunk, memory::resize, zstd::Decompressor};
 
 /// No more bytes of decompressed chunks are under way, however many threads there are.
 const MOST_BYTES: u64 = 24 << 20;
@@ -91,10 +91,12 @@ impl<T: Send, E: Send + From<io::Error>> Pass<'_, T, E> {
 
     fn read(&self, number: usize, chunk: &Chunk, buffers: &mut Buffers) -> Outcome<T, E> {
         let Buffers { stored, plain, decompressor } = buffers;
-        stored.resize((chunk.stored.end - chunk.stored.start) as usize, 0);
-        plain.resize((chunk.plain.end - chunk.plain.start) as usize, 0);
+        resize(stored, chunk.stored.end - chunk.stored.start).map_err(E::from)?;
+        resize(plain, chunk.plain.end - chunk.plain.start).map_err(E::from)?;
         self.container.file.read_into(chunk.stored.start, stored).map_err(E::from)?;
-        if !self.container.matches(number, stored) || !decompressor.fills(stored, plain) {
+        if !self.container.matches(number, stored)
+            || !decompressor.fills(stored, plain).map_err(E::from)?
+        {
             return Err(None);
         }
         Ok((self.at_once)(chunk.plain.start, plain)?)

@@ -14,8 +14,9 @@ use super::{
     index,
     layout::{HEADER, HEADER_BYTES, Section},
     manifest::{self, HEAD_BYTES},
+    memory::resize,
     window::Recent,
-    zstd,
+    zstd::Decompressor,
 };
 use crate::base::{raw::Raw, sha256::States};
 
@@ -41,10 +42,11 @@ pub trait ReadAt: Send + Sync {
     /// Returns the part of `range` that exists.
     ///
     /// # Errors
-    /// If the bytes cannot be read.
+    /// If the bytes cannot be read, or do not fit into memory.
     fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
         let len = range.end.min(self.size()).saturating_sub(range.start);
-        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        let mut bytes = Vec::new();
+        resize(&mut bytes, len)?;
         if len > 0 {
             self.read_into(range.start, &mut bytes)?;
         }
@@ -179,10 +181,8 @@ impl Container {
         mut bytes: Vec<u8>,
     ) -> io::Result<Plain> {
         let stored = self.file.read(chunk.stored.clone())?;
-        bytes.resize((chunk.plain.end - chunk.plain.start) as usize, 0);
-        // After an error, the buffer has what zstd could decompress before it.
-        let filled = zstd::decompress_to_buffer(&stored, bytes.as_mut_slice()).ok();
-        if filled == Some(bytes.len()) && self.matches(number, &stored) {
+        resize(&mut bytes, chunk.plain.end - chunk.plain.start)?;
+        if Decompressor::default().fills(&stored, &mut bytes)? && self.matches(number, &stored) {
             return Ok(Plain { bytes, lost: None });
         }
         let (Some(sums), Some(page_size)) = (self.page_sums()?, self.page_size()) else {
@@ -221,6 +221,15 @@ impl Container {
         }))
     }
 
+    /// Reads the `section` at `place`. Returns `None` if it is damaged.
+    pub(super) fn payload(
+        &self,
+        section: Section,
+        place: &Range<u64>,
+    ) -> io::Result<Option<Vec<u8>>> {
+        payload(&*self.file, &self.frames, section, place)
+    }
+
     fn page_sums(&self) -> io::Result<Option<&[u8]>> {
         if let Some(known) = self.page_sums.get() {
             return Ok(known.as_deref());
@@ -242,8 +251,8 @@ impl Container {
         };
         let start = firsts.partition_point(|first| first.key <= from).saturating_sub(1);
         for (first, place) in firsts.iter().zip(blocks).skip(start) {
-            let frame = self.file.read(place.clone())?;
-            let block = Section::Keys.payload(&frame).and_then(index::decompress);
+            let Some(stored) = self.payload(Section::Keys, place)? else { return Ok(false) };
+            let block = index::decompress(&stored)?;
             let entries = block.as_deref().and_then(index::decode);
             let Some(entries) = entries.filter(|entries| entries.first() == Some(first)) else {
                 return Ok(false);
@@ -274,7 +283,20 @@ pub(super) fn section(
     section: Section,
 ) -> io::Result<Option<Vec<u8>>> {
     let Some(place) = frames.place(section) else { return Ok(None) };
-    Ok(section.payload(&file.read(place)?).map(<[u8]>::to_vec))
+    payload(file, frames, section, &place)
+}
+
+/// Reads the `section` at `place`. Returns `None` if it is damaged. One that is too long is not read.
+fn payload(
+    file: &dyn ReadAt,
+    frames: &Frames,
+    section: Section,
+    place: &Range<u64>,
+) -> io::Result<Option<Vec<u8>>> {
+    if place.end - place.start > frames.most_bytes(section) {
+        return Ok(None);
+    }
+    Ok(section.into_payload(file.read(place.clone())?))
 }
 
 /// Reads the manifest, but of a long one only the head.

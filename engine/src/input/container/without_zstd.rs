@@ -14,11 +14,7 @@ pub fn compress(_: &[u8], _: i32) -> io::Result<Vec<u8>> {
     unsupported()
 }
 
-pub fn decompress(_: &[u8], _: usize) -> io::Result<Vec<u8>> {
-    unsupported()
-}
-
-pub fn decompress_to_buffer(_: &[u8], _: &mut [u8]) -> io::Result<usize> {
+pub fn decompress(_: &[u8], _: usize) -> io::Result<Option<Vec<u8>>> {
     unsupported()
 }
 
@@ -38,7 +34,7 @@ pub fn decoder(_: impl io::BufRead) -> io::Result<io::Empty> {
 pub struct Decompressor {}
 
 impl Decompressor {
-    pub fn fills(&mut self, _: &[u8], _: &mut [u8]) -> bool {
-        false
+    pub fn fills(&mut self, _: &[u8], _: &mut [u8]) -> io::Result<bool> {
+        unsupported()
     }
 }

@@ -1,9 +1,15 @@
-//! The calls of the zstd library.
+//! The calls of the zstd library. A lack of memory is an error of the kind `OutOfMemory`, so that nobody takes it for damage.
 
 use std::io::{self, BufRead, Read};
 
-pub use zstd::bulk::{compress, decompress, decompress_to_buffer};
-use zstd::{Decoder, bulk::Compressor, zstd_safe};
+pub use zstd::bulk::compress;
+use zstd::{
+    Decoder,
+    bulk::Compressor,
+    zstd_safe::{self, DCtx, zstd_sys::ZSTD_ErrorCode},
+};
+
+use super::memory::{out_of_memory, reserve};
 
 /// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too. It reuses the memory of `frame`.
 pub fn compress_with_checksum(bytes: &[u8], level: i32, mut frame: Vec<u8>) -> io::Result<Vec<u8>> {
@@ -29,16 +35,50 @@ pub fn frame_bytes(frames: &[u8]) -> Option<usize> {
 pub fn decoder(frames: impl BufRead) -> io::Result<impl Read> {
     let mut decoder = Decoder::with_buffer(frames)?;
     decoder.window_log_max(if cfg!(target_pointer_width = "64") { 31 } else { 30 })?;
-    Ok(decoder)
+    Ok(Stream(decoder))
+}
+
+/// Gives the right kind to the error of a decoder that cannot allocate its window.
+struct Stream<R>(R);
+
+impl<R: Read> Read for Stream<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| {
+            match error.get_ref().and_then(|cause| cause.downcast_ref::<zstd::Error>()) {
+                Some(cause) if cause.is(ZSTD_ErrorCode::ZSTD_error_memory_allocation) => {
+                    out_of_memory(
+                        "zstd cannot allocate the window that the file was compressed with",
+                    )
+                }
+                _ => error,
+            }
+        })
+    }
+}
+
+/// Decompresses `frames` that hold at most `most_bytes`. Returns `None` if they are damaged, or hold more.
+pub fn decompress(frames: &[u8], most_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+    let mut plain = Vec::new();
+    reserve(&mut plain, most_bytes)?;
+    Ok(context()?.decompress(&mut plain, frames).is_ok().then_some(plain))
 }
 
 /// Decompresses many frames with the same memory.
 #[derive(Default)]
-pub struct Decompressor(zstd::bulk::Decompressor<'static>);
+pub struct Decompressor(Option<DCtx<'static>>);
 
 impl Decompressor {
-    /// Whether `frame` is sound, and has filled `plain` exactly.
-    pub fn fills(&mut self, frame: &[u8], plain: &mut [u8]) -> bool {
-        self.0.decompress_to_buffer(frame, plain).is_ok_and(|len| len == plain.len())
+    /// Whether `frame` is sound, and has filled `plain` exactly. If not, `plain` has what comes before the damage.
+    pub fn fills(&mut self, frame: &[u8], plain: &mut [u8]) -> io::Result<bool> {
+        let context = match &mut self.0 {
+            Some(context) => context,
+            None => self.0.insert(context()?),
+        };
+        Ok(context.decompress(plain, frame).is_ok_and(|len| len == plain.len()))
     }
+}
+
+/// A context needs no more memory to decompress into a buffer that takes the whole content.
+fn context() -> io::Result<DCtx<'static>> {
+    DCtx::try_create().ok_or_else(|| out_of_memory("zstd cannot allocate its context"))
 }

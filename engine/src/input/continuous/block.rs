@@ -130,21 +130,23 @@ impl Block {
         unpacking: &Unpacking,
     ) -> Result<Option<Self>, Error> {
         if !is_encrypted(body) {
-            return Ok(Self::decode(body, run));
+            return Self::decompress(body, run);
         }
         let file: Arc<dyn ReadAt> = Arc::new(body.to_vec());
         match unpacking.decrypt(&file).and_then(|content| Ok(content.read(0..content.size())?)) {
-            Ok(compressed) => Ok(Self::decode(&compressed, run)),
+            Ok(compressed) => Self::decompress(&compressed, run),
             Err(error) if error.is_damage() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn decode(compressed: &[u8], run: &Run) -> Option<Self> {
-        let len = usize::try_from(zstd::content_bytes(compressed)?)
-            .ok()
-            .filter(|len| *len <= MOST_BYTES)?;
-        let plain = zstd::decompress(compressed, len).ok()?;
+    fn decompress(compressed: &[u8], run: &Run) -> Result<Option<Self>, Error> {
+        let len = zstd::content_bytes(compressed).filter(|len| *len <= MOST_BYTES as u64);
+        let Some(len) = len else { return Ok(None) };
+        Ok(zstd::decompress(compressed, len as usize)?.and_then(|plain| Self::decode(plain, run)))
+    }
+
+    fn decode(plain: Vec<u8>, run: &Run) -> Option<Self> {
         let raw = Raw::new(&plain);
         raw.u64_le(0).filter(|started| *started == millis(run.started))?;
         let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));

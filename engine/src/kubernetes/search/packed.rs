@@ -49,6 +49,9 @@ pub(super) fn gunzip(packed: &[u8], most: usize) -> (Vec<u8>, Option<&'static st
             let is_bomb =
                 plain.len().saturating_sub(STEP_BYTES) / RATIO > packed.len() - rest.len();
             match read {
+                Err(error) if error.kind() == std::io::ErrorKind::OutOfMemory => {
+                    return (plain, Some("gzip that does not fit into memory"));
+                }
                 Err(_) => return (plain, Some("damaged gzip")),
                 Ok(0) => break,
                 Ok(_) if is_bomb => return (plain, Some(TOO_LARGE)),

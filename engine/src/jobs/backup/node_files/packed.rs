@@ -8,7 +8,7 @@ use std::{
 use tar::{Archive, Builder, EntryType, Header};
 
 use super::files::{Content, Entry, MOST_BYTES, MOST_ENTRIES, NodeFiles, below, normal};
-use crate::base::time::Time;
+use crate::{base::time::Time, input::container};
 
 pub(super) const IS_BUILT: bool = true;
 /// The library's own errors quote the bytes that it met, which may be a key.
@@ -39,16 +39,22 @@ pub(super) fn pack(files: &NodeFiles, time: Time) -> io::Result<Vec<u8>> {
     zstd::encode_all(tar.into_inner()?.as_slice(), 0)
 }
 
-/// The error says what is wrong with the tar.
-pub(super) fn unpack(compressed: &[u8]) -> Result<NodeFiles, String> {
+/// The outer error is a lack of memory. The inner one says what is wrong with the tar.
+pub(super) fn unpack(compressed: &[u8]) -> io::Result<Result<NodeFiles, String>> {
     let (mut plain, most) = (Vec::new(), 2 * MOST_BYTES);
-    let read = zstd::Decoder::new(compressed).and_then(|it| it.take(most).read_to_end(&mut plain));
-    if plain.len() as u64 == most {
-        return Err("the tar is far larger than the files of a node".to_owned());
-    } else if read.is_err() || !plain.ends_with(&END) {
-        return Err(BROKEN.to_owned());
-    }
-    let (mut files, mut tar) = (NodeFiles::default(), Archive::new(plain.as_slice()));
+    let decoder = container::zstd::decoder(compressed);
+    Ok(match decoder.and_then(|it| it.take(most).read_to_end(&mut plain)) {
+        Err(error) if error.kind() == io::ErrorKind::OutOfMemory => return Err(error),
+        _ if plain.len() as u64 == most => {
+            Err("the tar is far larger than the files of a node".to_owned())
+        }
+        Ok(_) if plain.ends_with(&END) => read_tar(&plain),
+        _ => Err(BROKEN.to_owned()),
+    })
+}
+
+fn read_tar(plain: &[u8]) -> Result<NodeFiles, String> {
+    let (mut files, mut tar) = (NodeFiles::default(), Archive::new(plain));
     for entry in tar.entries().or(Err(BROKEN))? {
         let mut entry = entry.or(Err(BROKEN))?;
         let name = entry.path().or(Err(BROKEN))?.into_owned();

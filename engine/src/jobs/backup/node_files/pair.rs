@@ -117,6 +117,9 @@ pub(in crate::jobs) fn check(
     let files = match open(path, stored, unpacking) {
         Ok(files) => files,
         Err(error) if input.is_none() && error.next() == Some(Hint::Identity) => return Err(error),
+        Err(error) if matches!(error.archive(), Some(archive::Error::OutOfMemory(_))) => {
+            return Err(error);
+        }
         // Somebody has decrypted only the backup.
         Err(error) if matches!(error.archive(), Some(archive::Error::NoIdentity)) => {
             let finding = Finding::warning(
@@ -229,5 +232,6 @@ fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles
         ErrorKind::Cannot | ErrorKind::Interrupted => error,
         _ => unusable("the encrypted file is cut off or damaged".to_owned()),
     })?;
-    packed::unpack(&compressed).and_then(|files| files.validate().map(|()| files)).map_err(unusable)
+    let files = packed::unpack(&compressed).map_err(of_archive(path))?;
+    files.and_then(|files| files.validate().map(|()| files)).map_err(unusable)
 }

@@ -12,6 +12,6 @@ pub(super) fn pack(_: &NodeFiles, _: Time) -> io::Result<Vec<u8>> {
     Err(io::Error::other(LACKING))
 }
 
-pub(super) fn unpack(_: &[u8]) -> Result<NodeFiles, String> {
-    Err(LACKING.to_owned())
+pub(super) fn unpack(_: &[u8]) -> io::Result<Result<NodeFiles, String>> {
+    Ok(Err(LACKING.to_owned()))
 }

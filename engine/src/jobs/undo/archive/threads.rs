@@ -22,15 +22,20 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) fn run(archiver: &Archiver<'_>, gauges: &Gauges<'_>) -> Result<(), Error> {
     let second = Duration::from_secs(1);
     thread::scope(|scope| {
-        scope.spawn(|| archiver.guarded(|| ask(archiver)));
-        scope.spawn(|| archiver.guarded(|| look_out(archiver)));
-        scope.spawn(|| repeat(archiver, TICK, "renewing the lock", || archiver.dest.keep()));
-        scope.spawn(|| repeat(archiver, second, "writing the metrics", || gauges.write(archiver)));
-        scope.spawn(|| {
-            repeat(archiver, TICK, "showing the metrics", || {
-                gauges.show(archiver);
-                Ok(())
-            })
+        // If a thread cannot start, the earlier ones must end, or the scope would wait for them for ever.
+        archiver.guarded(|| {
+            scope.spawn(|| archiver.guarded(|| ask(archiver)));
+            scope.spawn(|| archiver.guarded(|| look_out(archiver)));
+            scope.spawn(|| repeat(archiver, TICK, "renewing the lock", || archiver.dest.keep()));
+            scope.spawn(|| {
+                repeat(archiver, second, "writing the metrics", || gauges.write(archiver))
+            });
+            scope.spawn(|| {
+                repeat(archiver, TICK, "showing the metrics", || {
+                    gauges.show(archiver);
+                    Ok(())
+                })
+            });
         });
         let done = archiver.guarded(|| take_turns(archiver));
         let mut shared = archiver.shared();
