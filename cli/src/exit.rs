@@ -1,7 +1,7 @@
 //! Decides the exit code. No other module does.
 
 use std::{
-    io::{self, Write as _},
+    io::{self, IsTerminal as _, Write},
     panic,
     process::ExitCode,
     sync::{Arc, atomic::AtomicBool},
@@ -12,7 +12,7 @@ use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
 
 use crate::{
     hint,
-    output::{self, Spool, error_line, for_terminal},
+    output::{self, Guarded, Spool, error_line, for_terminal},
     secret,
 };
 
@@ -74,7 +74,9 @@ impl From<Exit> for ExitCode {
 
 /// Prints the answer. If the reader has closed the pipe, ends without an error.
 pub fn finish(answer: Answer) -> ExitCode {
-    let mut out = io::stdout().lock();
+    let stdout = io::stdout().lock();
+    let mut out: Box<dyn Write> =
+        if stdout.is_terminal() { Box::new(Guarded::new(stdout)) } else { Box::new(stdout) };
     let long = |out: &mut _| answer.long.map_or(Ok(()), |long| long.copy_to(out));
     let printed = out.write_all(&answer.text).and_then(|()| long(&mut out));
     match printed.and_then(|()| out.flush()) {

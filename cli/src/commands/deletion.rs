@@ -23,7 +23,7 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::{
     exit::say_whole,
-    output::{for_terminal, interval, shown_key},
+    output::{NO_COMMAND, for_terminal, interval, is_argument, is_operand, shown_key},
 };
 
 /// Keys that an input may have lost. The search only adds advice, so its errors are ignored.
@@ -102,25 +102,32 @@ impl Lost<'_> {
 
     /// `before` and the flags of `moment` both select the keys before their deletion.
     fn say_command(&self, before: &put_back::Options, moment: &[&str]) {
-        if !self.context.global.quiet {
-            let line =
-                self.for_objects(before).unwrap_or_else(|| self.for_keys(&before.which, moment));
-            say_whole(&format!("undo: {}", for_terminal(line.as_bytes())));
+        if self.context.global.quiet {
+            return;
+        }
+        // `put-back` refuses Kubernetes objects.
+        let line = match take(self.path, before, &self.context.ui) {
+            Ok(taken) if taken.answer.objects().next().is_some() => self.for_objects(&taken.answer),
+            _ => self.for_keys(&before.which, moment),
+        };
+        match line {
+            Some(line) => say_whole(&format!("undo: {}", for_terminal(line.as_bytes()))),
+            None => self.context.warn(&format!("note: {NO_COMMAND}")),
         }
     }
 
-    /// `put-back` refuses Kubernetes objects.
-    fn for_objects(&self, before: &put_back::Options) -> Option<String> {
-        let taken = take(self.path, before, &self.context.ui).ok()?.answer;
-        taken.objects().next()?;
+    fn for_objects(&self, taken: &Taken) -> Option<String> {
         let mut line = vec![shell::operand(self.path).into_owned()];
-        line.extend(object_words(&taken, false));
+        line.extend(object_words(taken, false)?);
         line.extend(opening(self.context, self.reading.wal_dir.as_deref()));
         Some(format!("etcdsnap kube deleted {} | kubectl create -f -", shell::line(line)))
     }
 
-    fn for_keys(&self, which: &Which, moment: &[&str]) -> String {
+    fn for_keys(&self, which: &Which, moment: &[&str]) -> Option<String> {
         let (Which::Key(key) | Which::Prefix(key)) = which;
+        if !is_argument(key) {
+            return None;
+        }
         let mut line: Vec<OsString> =
             vec!["etcdsnap".into(), "put-back".into(), shell::operand(self.path).into_owned()];
         line.extend(["--prefix".into(), OsStr::from_bytes(key).to_owned()]);
@@ -131,14 +138,20 @@ impl Lost<'_> {
                 .map(OsString::from)
                 .chain(opening(self.context, self.reading.wal_dir.as_deref())),
         );
-        format!("{} --endpoints URL", shell::line(line))
+        Some(format!("{} --endpoints URL", shell::line(line)))
     }
 }
 
-/// The arguments with which a `kube` command prints the objects of `taken` for kubectl.
-pub fn object_words(taken: &Taken, overwrite: bool) -> Vec<OsString> {
+/// The arguments with which a `kube` command prints the objects of `taken` for kubectl. Returns `None` if a command line
+/// cannot name them.
+pub fn object_words(taken: &Taken, overwrite: bool) -> Option<Vec<OsString>> {
     let objects = Vec::from_iter(taken.objects());
     let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
+    if !named()
+        .all(|one| [one.group, one.resource, one.namespace, one.name].into_iter().all(is_operand))
+    {
+        return None;
+    }
     let namespaces = BTreeSet::from_iter(
         named().map(|one| if one.resource == "namespaces" { one.name } else { one.namespace }),
     );
@@ -156,7 +169,7 @@ pub fn object_words(taken: &Taken, overwrite: bool) -> Vec<OsString> {
         _ if types.contains(',') || types.is_empty() => vec!["all", "-n", "NAMESPACE"],
         _ => vec![&types, "-A"],
     };
-    chosen.into_iter().chain(["--clean"]).map(OsString::from).collect()
+    Some(chosen.into_iter().chain(["--clean"]).map(OsString::from).collect())
 }
 
 /// The flags with which another command opens the same input.

@@ -121,16 +121,25 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
 /// Names the way through the API server, if the keys hold objects.
 fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Result<()> {
     let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
+    // `kubectl apply` would keep the fields that a bad change has added.
+    let (verb, other) = match args.overwrite {
+        true => ("replace", "`kubectl create` for those that were deleted"),
+        false => ("create", "`kubectl replace` for those that still exist"),
+    };
+    let message = format!(
+        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}; --bypass-api-server writes them anyway",
+        refusal.cause()
+    );
+    let Some(objects) = deletion::object_words(taken, args.overwrite) else {
+        anyhow::bail!(message)
+    };
     let mut line: Vec<OsString> = vec![
         "etcdsnap".into(),
         "kube".into(),
         if taken.revision.is_some() { "get" } else { "deleted" }.into(),
     ];
-    line.extend(
-        [shell::operand(&args.path).into_owned()]
-            .into_iter()
-            .chain(deletion::object_words(taken, args.overwrite)),
-    );
+    line.push(shell::operand(&args.path).into_owned());
+    line.extend(objects);
     let moment = [
         ("--rev", args.rev.map(|revision| revision.to_string())),
         ("--at", args.at.at.map(|at| at.time.to_string())),
@@ -141,15 +150,6 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
         moment.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?.into()])).flatten(),
     );
     line.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
-    // `kubectl apply` would keep the fields that a bad change has added.
-    let (verb, other) = match args.overwrite {
-        true => ("replace", "`kubectl create` for those that were deleted"),
-        false => ("create", "`kubectl replace` for those that still exist"),
-    };
-    let message = format!(
-        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}; --bypass-api-server writes them anyway",
-        refusal.cause()
-    );
     Err(Next { message, command: format!("{} | kubectl {verb} -f -", shell::line(line)) }.into())
 }
 

@@ -219,6 +219,14 @@ fn restorable<'t, T>(trace: &'t Trace<T>, words: &Words<'_, T>) -> Option<&'t Ve
     earlier.find(|it| (words.is_restorable)(&it.content))
 }
 
+/// Whether a command line can name exactly the key or the object of `trace`.
+fn can_be_named<T>(trace: &Trace<T>) -> bool {
+    output::is_argument(&trace.key.0)
+        && trace.object.iter().all(|object| {
+            output::is_operand(&object.resource) && output::is_operand(&object.namespace)
+        })
+}
+
 /// The command that takes back the last deletion or change.
 fn undo<T>(
     context: &Context,
@@ -231,6 +239,10 @@ fn undo<T>(
     }
     let is_gone = trace.is_deleted || trace.versions.last()?.gone.is_some();
     let version = restorable(trace, words)?;
+    if !can_be_named(trace) {
+        context.warn(&format!("note: {}: {}", key(trace), output::NO_COMMAND));
+        return None;
+    }
     let path = shell::operand(&backups[version.last].path).into_owned();
     let flag = |name: &str, value: &OsStr| [OsString::from(name), value.to_owned()];
     let mut flags = context.global.opening();

@@ -1,6 +1,8 @@
 //! Output formats, tables, sizes, and escaping.
 
+mod argument;
 mod findings;
+mod guarded;
 mod planned;
 mod spool;
 mod state;
@@ -9,8 +11,10 @@ mod terminal;
 mod times;
 mod wrap;
 
+pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{cause, coded, explanation, finding, findings, unnamed};
+pub use guarded::Guarded;
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};

@@ -9,9 +9,10 @@ use etcdsnap_engine::finding::Severity;
 
 use super::for_terminal;
 
-/// Escapes control characters if standard output is a terminal. In a file or pipe, the text stays unchanged.
+/// Escapes control characters in text for people. It does so in a file or pipe too, because a pager or `grep` passes
+/// them on to the terminal, and because standard error may be a terminal when standard output is not.
 pub fn escape(text: &str) -> String {
-    if stdout().is_terminal() { for_terminal(text.as_bytes()) } else { text.to_owned() }
+    for_terminal(text.as_bytes())
 }
 
 /// Returns the width of standard output in columns, or `None` if it is unlimited, as in a pipe. An exported `COLUMNS`

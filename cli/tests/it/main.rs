@@ -13,6 +13,7 @@ mod dependencies;
 mod doctor;
 mod downgrade;
 mod edited;
+mod escapes;
 mod explain;
 mod explain_errors;
 mod facts;

@@ -64,7 +64,7 @@ fn piped(dir: &Path, command: &str, more: &[&str], env: &[(&str, &str)]) -> Stri
 }
 
 /// Returns the output on a terminal with 80 columns.
-fn on_terminal(dir: &Path, command: &str, env: &[(&str, &str)]) -> String {
+pub fn on_terminal(dir: &Path, command: &str, env: &[(&str, &str)]) -> String {
     let size = Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
     let OpenptyResult { master: screen, slave: line } = openpty(&size, None).unwrap();
     let mut program = program(dir, command, &["--progress", "none"], env);

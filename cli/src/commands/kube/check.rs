@@ -96,15 +96,23 @@ fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
     }
     if let Some(version) = &one.missing_version {
         let why = format!("give the definition its version {version} back");
-        ways.push((why, Some(add_version(&one.resource, version))));
+        let is_named = output::is_argument(one.resource.as_bytes());
+        ways.push((why, is_named.then(|| add_version(&one.resource, version))));
     }
     let stored = OsStr::from_bytes(&one.key.0);
+    let with_key = |why: String, command: String| {
+        if output::is_argument(&one.key.0) {
+            (why, Some(command))
+        } else {
+            (format!("{why} ({})", output::NO_COMMAND), None)
+        }
+    };
     if let Some(revision) = one.sound_revision {
         let why = format!("put back its value of revision {revision}");
-        ways.push((why, Some(put_back(context, args, stored, revision))));
+        ways.push(with_key(why, put_back(context, args, stored, revision)));
     }
     let why = "delete it in etcd, and create it again from its manifest or a backup; Kubernetes deletes what it owned";
-    ways.push((why.to_owned(), Some(delete(stored))));
+    ways.push(with_key(why.to_owned(), delete(stored)));
     let key = || stored.to_string_lossy().into_owned();
     ways.into_iter().map(|(why, command)| Repair { key: key(), why, command }).collect()
 }
@@ -156,7 +164,8 @@ fn simple(flaws: &Flaws, repairs: &[Vec<Repair>]) -> String {
     for (one, ways) in flaws.broken.iter().zip(repairs) {
         text += &head("broken", one);
         for (at, way) in ways.iter().enumerate() {
-            text += &format!("  {}: {}\n", if at == 0 { "repair" } else { "or" }, way.why);
+            let lead = if at == 0 { "repair" } else { "or" };
+            text += &format!("  {lead}: {}\n", for_terminal(way.why.as_bytes()));
             if let Some(command) = &way.command {
                 text += &format!("    {}\n", for_terminal(command.as_bytes()));
             }

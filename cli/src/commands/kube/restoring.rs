@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 };
 
 use super::{Context, objects};
-use crate::output::escape;
+use crate::output::{escape, is_operand};
 
 /// Makes a volume forget the claim that was deleted, and keeps it reserved for a new one of the same name.
 const RELEASE: &str = r#"{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}"#;
@@ -112,16 +112,20 @@ pub fn say_claims(context: &Context, claims: &[Claim]) {
     for claim in claims {
         let (name, volume) = (escape(&claim.name), escape(&claim.volume));
         let release = ["kubectl", "patch", "pv", &claim.volume, "--type=merge", "-p", RELEASE];
-        let release = escape(&shell::line(release));
+        let release = if is_operand(&claim.volume) {
+            format!("run: {}", shell::line(release))
+        } else {
+            "remove its spec.claimRef".to_owned()
+        };
         context.warn(&match claim.reclaim_policy.as_deref() {
             Some("Delete") => format!(
                 "note: claim {name} needs volume {volume}, which a cluster deletes with its claim. If it is gone, remove spec.volumeName from the claim to get a new, empty volume"
             ),
             Some(_) => format!(
-                "note: claim {name} needs volume {volume}. If the cluster lacks it, `kube get PATH pv/{volume} --clean` prints it. If it is Released, run: {release}"
+                "note: claim {name} needs volume {volume}. If the cluster lacks it, `kube get PATH pv/{volume} --clean` prints it. If it is Released, {release}"
             ),
             None => format!(
-                "note: claim {name} needs volume {volume}. If the cluster lacks it, create it, or remove spec.volumeName from the claim to get a new, empty volume. If it is Released, run: {release}"
+                "note: claim {name} needs volume {volume}. If the cluster lacks it, create it, or remove spec.volumeName from the claim to get a new, empty volume. If it is Released, {release}"
             ),
         });
     }

@@ -6,4 +6,5 @@ mod size;
 mod visible;
 
 pub use size::size;
+pub(crate) use visible::is_hidden;
 pub use visible::visible;

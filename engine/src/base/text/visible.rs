@@ -35,7 +35,7 @@ fn push_escaped(out: &mut String, text: &str) {
 
 /// Whether a terminal shows nothing for `c` or reorders the text after it. These are the characters that Unicode calls default
 /// ignorable, which include all direction marks; line breaks; annotations; and noncharacters, which HTML forbids.
-fn is_hidden(c: char) -> bool {
+pub(crate) fn is_hidden(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
         | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}'
