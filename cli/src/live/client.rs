@@ -12,8 +12,8 @@ use std::{
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::receive::Sender,
-    pb::rpcpb::{AuthenticateResponse, MemberListResponse, Nothing, StatusResponse},
+    jobs::receive::{Reading, Sender},
+    pb::rpcpb::{AuthenticateResponse, Member, MemberListResponse, Nothing, StatusResponse},
 };
 use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -210,22 +210,52 @@ impl Client {
         })
     }
 
-    /// Asks the `leader` of this member for its revision. Returns `None` if that fails.
-    pub async fn leader_revision(&mut self, leader: MemberId, settings: &Settings) -> Option<i64> {
+    /// Reads the revision and the raft indexes. Returns `None` if that fails.
+    pub async fn reading(&mut self) -> Option<Reading> {
+        let before = self.ask(STATUS, Nothing {}).await.ok()?;
+        let during = self.ask(STATUS, Nothing {}).await.ok()?;
+        let after = self.ask(STATUS, Nothing {}).await.ok()?;
+        Some(Reading::new([&before, &during, &after]))
+    }
+
+    /// Lists the members of the cluster. Returns `None` if that fails, as it does on a learner.
+    pub async fn members(&mut self) -> Option<Vec<Member>> {
         let listed: MemberListResponse =
             self.ask("/etcdserverpb.Cluster/MemberList", Nothing {}).await.ok()?;
-        let urls = &listed.members.iter().find(|member| member.id == leader.0)?.client_urls;
-        let endpoints =
-            urls.iter().filter_map(|url| Endpoint::parse(url, settings.prefers_tls).ok());
+        Some(listed.members)
+    }
+
+    /// Connects to another `member` of the cluster. Returns `None` if that fails. Unless it `waits`, it gives up on an address
+    /// that refuses the connection, so that a stopped member delays no backup.
+    pub async fn connect_to_peer(
+        &self,
+        member: &Member,
+        waits: bool,
+        settings: &Settings,
+    ) -> Option<Self> {
+        let urls = member.client_urls.iter();
+        let endpoints = urls.filter_map(|url| Endpoint::parse(url, settings.prefers_tls).ok());
         // The user did not name this address, so it gets no password, and the token only with the same protection.
         for endpoint in endpoints.filter(|endpoint| endpoint.has_tls == self.endpoint.has_tls) {
-            let Ok(client) = Self::connect(&endpoint, settings).await else { continue };
-            let sender = Self { token: self.token.clone(), ..client }.sender().await;
-            if let Some(sender) = sender.ok().filter(|sender| sender.member_id == leader) {
-                return sender.leader_revision;
+            let connected = if waits {
+                Self::connect(&endpoint, settings).await
+            } else {
+                Self::connect_once(&endpoint, settings).await
+            };
+            let Ok(client) = connected else { continue };
+            let mut peer = Self { token: self.token.clone(), ..client };
+            if peer.sender().await.is_ok_and(|sender| sender.member_id.0 == member.id) {
+                return Some(peer);
             }
         }
         None
+    }
+
+    async fn connect_once(endpoint: &Endpoint, settings: &Settings) -> Result<Self> {
+        let trust = endpoint.has_tls.then(|| Trust::new(settings)).transpose()?;
+        let name = settings.server_name.as_deref().unwrap_or(endpoint.host());
+        Self::greet(endpoint, endpoint.dial().await?, trust.as_ref().zip(Some(name)), settings)
+            .await
     }
 
     /// Passes each part of a snapshot to `take`.

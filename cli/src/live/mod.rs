@@ -1,7 +1,7 @@
 //! Talks to running members, with etcdctl's flags and variables. The engine decides what to ask.
 //!
 //! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
-//! `client` talks to one member. `trust` decides about certificates, and `explain` says what is wrong with them.
+//! `client` talks to one member, and `peers` compares it with the others. `trust` decides about certificates, and `explain` says what is wrong with them.
 //! `monitor` answers those who watch the archiver, and `remote` asks the servers of this node.
 
 mod certificate;
@@ -10,6 +10,7 @@ mod endpoint;
 mod explain;
 mod kubeconfig;
 mod monitor;
+mod peers;
 mod rehearse;
 mod remote;
 mod save;

@@ -6,16 +6,17 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     jobs::{
         node_files::NodeFiles,
-        receive::{Received, Receiver, Sender, Transfer},
+        receive::{Disagreement, Received, Receiver, Sender, Transfer},
         save::Options,
     },
     progress::Progress as _,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{
     client::{Client, Failure},
     endpoint::Endpoint,
+    peers::{self, Peers},
     settings::Settings,
     suggest,
     trust::Trust,
@@ -147,14 +148,20 @@ impl Cluster<'_> {
         receiver: &'r Receiver<'_>,
         asked: &mut Vec<String>,
     ) -> Result<Transfer<'r>> {
-        let (mut client, mut sender) = self.choose(asked).await?;
+        let (mut client, mut sender, mut peers) = self.choose_and_compare(asked).await?;
+        let is_outvoted = peers.disagreement.as_ref().is_some_and(Disagreement::is_outvoted);
+        if is_outvoted && self.endpoints.len() > 1 {
+            (client, sender, peers) = self.choose_and_compare(asked).await?;
+        }
         let (endpoint, settings) = (sender.endpoint.clone(), &*self.settings);
-        asked.push(endpoint.clone());
-        if let (Some(leader), None) = (sender.leader, sender.leader_revision) {
-            let revision = timeout(settings.dial_timeout, client.leader_revision(leader, settings));
-            sender.leader_revision = revision.await.ok().flatten();
+        sender.leader_revision = sender.leader_revision.or(peers.leader_revision);
+        for id in peers.unreachable.iter().filter(|id| sender.leader != Some(**id)) {
+            self.context.warn(&format!("note: member {id} did not answer, so it was not compared"));
         }
         let mut transfer = receiver.begin(sender)?;
+        if let Some(disagreement) = peers.disagreement {
+            transfer.set_disagreement(disagreement);
+        }
         let received = async {
             // Tokens can have a very short life.
             client.sign_in(settings).await?;
@@ -166,6 +173,14 @@ impl Cluster<'_> {
             Ok(())
         };
         received.await.context(endpoint).map(|()| transfer)
+    }
+
+    /// Chooses a member, adds its endpoint to `asked`, and compares it with the other members.
+    async fn choose_and_compare(&self, asked: &mut Vec<String>) -> Result<(Client, Sender, Peers)> {
+        let (client, sender) = self.choose(asked).await?;
+        asked.push(sender.endpoint.clone());
+        let peers = peers::ask(&client, &sender, &self.settings).await;
+        Ok((client, sender, peers))
     }
 
     /// Asks all members at once, and returns the healthiest. Those that have `failed` before come last.

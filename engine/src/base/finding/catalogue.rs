@@ -144,14 +144,14 @@ catalogue! {
     ConsistentIndex("consistent-index", Records, [Warning],
         "The record of the last applied log entry is 0, which no server writes. The keys are readable, but a server could apply old log entries a second time.",
         "Restore from this file instead of starting a server on it, and find out what wrote it.", [Restore]),
-    /// Members hold different keys at the same revision.
+    /// Members have diverged: they hold different data after the same raft entries.
     ContentDiffers("content-differs", Cluster, [Damage],
-        "At any revision all members must hold the same keys and values, but these members do not. At least one of them has wrong data.",
-        "Keep copies of all data dirs. Look at the keys that differ, and recover from a member that agrees with the majority.", [Diff, DiagnoseAll]),
-    /// No majority of the members agrees on the contents.
+        "Members that have applied the same entries must have the same revision, keys and values, but these do not. At least one of them has wrong data, although it passes a health check.",
+        "Save the data of each member that differs from a quorum, and replace that member.", [Diff, DiagnoseAll]),
+    /// No quorum of the members agrees on the contents.
     ContentUndecided("content-undecided", Cluster, [Damage],
-        "The members hold different data, and no majority agrees on one version. The files alone do not show which version is right.",
-        "Keep copies of all data dirs. Compare them with a backup or with what your applications know, and choose one.", [Diff, DiagnoseAll]),
+        "The members hold different data, and the inputs show no quorum that agrees on one version. They do not show which version is right.",
+        "Replace no member yet. Take a snapshot of each member, and diagnose all of them together. If no quorum agrees, compare them with a backup or with what your applications know, and choose one.", [Diff, DiagnoseAll]),
     /// The alarm CORRUPT is active: members found that their data differs.
     Corrupt("corrupt", Member, [Warning],
         "The running cluster found that its members hold different data, and it refuses requests. At least one member has wrong data.",
@@ -472,6 +472,10 @@ catalogue! {
     SenderBehind("sender-behind", Snapshot, [Warning],
         "The snapshot is intact, but it only has what this member had applied. The member is behind its leader, has no leader or is a learner, or its leader could not be asked.",
         "A few revisions are normal under load. Otherwise take the snapshot from the leader, and find out why this member is behind.", []),
+    /// The member that sent the snapshot and another member have diverged.
+    SenderDiverged("sender-diverged", Snapshot, [Warning],
+        "Two members have applied the same raft entries, but have different revisions. This is not lag, and it does not go away. The snapshot is intact, but it only has the right data if a quorum agrees with its member.",
+        "Keep your older backups. Take a snapshot of each member, name each file after its member, and diagnose them together.", [DiagnoseAll]),
     /// The data dirs belong to different clusters.
     SeveralClusters("several-clusters", Cluster, [Damage],
         "The data dirs belong to different clusters, whose data is unrelated. They are not compared.",

@@ -1,5 +1,6 @@
 //! Jobs that take, verify, convert and shelve backups.
 
+mod agreement;
 pub(super) mod catalog;
 pub mod compact;
 pub mod convert;

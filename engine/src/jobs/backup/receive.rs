@@ -6,6 +6,7 @@ use std::{fs::File, io::Write as _, path::Path};
 
 use serde::Serialize;
 
+pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy,
     naming::is_corrupt,
@@ -89,8 +90,10 @@ impl Sender {
     }
 
     /// Why its snapshot at `revision` may lack acknowledged writes.
-    fn doubts(&self, revision: i64) -> Vec<Finding> {
+    fn doubts(&self, revision: i64, disagreement: Option<&Disagreement>) -> Vec<Finding> {
         let lag = match (self.leader, self.leader_revision) {
+            // The revisions of members that have diverged say nothing about lag.
+            (Some(leader), _) if disagreement.is_some_and(|found| found.includes(leader)) => None,
             (None, _) => Some("has no leader, so other members may have later writes".to_owned()),
             // A learner does not say where its leader is.
             (_, None) if self.is_learner => None,
@@ -202,6 +205,7 @@ impl<'r> Receiver<'r> {
             order,
             time,
             sender,
+            disagreement: None,
             file,
             hasher: Hashed::default(),
             last: Vec::new(),
@@ -229,6 +233,7 @@ fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoErr
 pub struct Transfer<'t> {
     order: &'t Order<'t>,
     sender: Sender,
+    disagreement: Option<Disagreement>,
     /// The snapshot has the state of its start, however long it takes to arrive.
     time: Time,
     file: Landing,
@@ -240,6 +245,11 @@ pub struct Transfer<'t> {
 }
 
 impl Transfer<'_> {
+    /// Notes that other members have diverged from the sender. The snapshot is then saved with a warning.
+    pub fn set_disagreement(&mut self, disagreement: Disagreement) {
+        self.disagreement = Some(disagreement);
+    }
+
     /// Takes the next bytes of the snapshot.
     ///
     /// # Errors
@@ -277,7 +287,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, time, sender, mut file, mut hasher, bytes, .. } = self;
+        let Self { order, time, sender, disagreement, mut file, mut hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -297,7 +307,7 @@ impl Transfer<'_> {
         };
         let input = Input::of_source(label, source);
         let (trailer, sha256) = hasher.seal();
-        refuse_worse(order, &sender, &input)?;
+        refuse_worse(order, &sender, disagreement.as_ref(), &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
         let origin = |time| {
@@ -336,7 +346,8 @@ impl Transfer<'_> {
             }
             Landing::Temporary(_) => write(order, time)?,
         };
-        saved.findings.extend(sender.doubts(saved.revision));
+        saved.findings.extend(disagreement.as_ref().map(Disagreement::finding));
+        saved.findings.extend(sender.doubts(saved.revision, disagreement.as_ref()));
         let listed = members::members(&Store::new(input.db()?))?.records;
         let member_name =
             listed.into_iter().find(|one| one.id == sender.member_id).map(|one| one.name);
@@ -344,16 +355,25 @@ impl Transfer<'_> {
     }
 }
 
-/// Refuses to replace a backup with an earlier state from a member that may be behind. The leader's revision may well be
-/// lower, after a restore.
-fn refuse_worse(order: &Order<'_>, sender: &Sender, input: &Input) -> Result<(), Error> {
+/// Refuses to replace a backup with an earlier state from a member that may be behind or wrong. The leader's revision may
+/// well be lower, after a restore.
+fn refuse_worse(
+    order: &Order<'_>,
+    sender: &Sender,
+    disagreement: Option<&Disagreement>,
+    input: &Input,
+) -> Result<(), Error> {
     let Output { path, replaced, .. } = &order.outlet.output;
     // The verification reports a damaged snapshot.
     let space = input.db().ok().and_then(|db| KeySpace::open(&Store::new(db)).ok());
     let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {
         return Ok(());
     };
-    let Some(doubt) = sender.doubts(revision).pop() else { return Ok(()) };
+    let (doubt, better) = match disagreement.filter(|found| !found.has_quorum()) {
+        Some(found) => (Some(found.finding()), "another member"),
+        None => (sender.doubts(revision, disagreement).pop(), "the leader"),
+    };
+    let Some(doubt) = doubt else { return Ok(()) };
     let why =
         match status(path, &order.options.reading, order.progress).map(|old| old.answer.status) {
             Ok(Some(old)) if old.revision.max(old.compact_revision) > revision => {
@@ -365,7 +385,7 @@ fn refuse_worse(order: &Order<'_>, sender: &Sender, input: &Input) -> Result<(),
             _ => return Ok(()),
         };
     let message = format!(
-        "the existing file {why} than {revision}, and {}: ask the leader, or choose another name",
+        "the existing file {why} than {revision}, and {}: ask {better}, or choose another name",
         doubt.message
     );
     Err(Error::new(Cause::Option(message.into())).at(path).while_doing("nothing was written"))
@@ -389,10 +409,10 @@ mod tests {
             applied_index: 0,
             db_bytes: 0,
         };
-        assert_eq!(follower.doubts(10), []);
-        assert!(follower.doubts(7)[0].message.contains("lags 3 revisions"));
+        assert_eq!(follower.doubts(10, None), []);
+        assert!(follower.doubts(7, None)[0].message.contains("lags 3 revisions"));
         let learner = Sender { is_learner: true, applied_index: 1, ..follower.clone() };
-        assert!(learner.doubts(10)[0].message.contains("learner"));
+        assert!(learner.doubts(10, None)[0].message.contains("learner"));
         let corrupt_leader = Sender { member_id: MemberId(2), ..follower.clone() };
         assert!(corrupt_leader.health() < learner.health() && learner.health() < follower.health());
     }
