@@ -6,6 +6,8 @@
 use super::{
     choose::Best,
     contents::Held,
+    divergence::Divergence,
+    divergence_text::correct_ledger,
     facts::StateFacts,
     inputs::{Inputs, space},
     proposal::Proposal,
@@ -56,6 +58,8 @@ pub(super) struct Checked {
     pub choices: Vec<Choice>,
     /// The data dirs with another history, whose writes the state has.
     pub apart: Vec<usize>,
+    /// Set if members hold different data after the same entries.
+    pub divergence: Option<Divergence>,
     /// The settings in the db of the state.
     pub meta: MetaRecords,
 }
@@ -72,13 +76,19 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     let unread = Some(inputs.given.unread.clone()).filter(|unread| !unread.is_empty());
     let unsure = best.unsure.map(|(place, why)| Obstacle::Unsure(place, why));
     let obstacle = unread.map(Obstacle::Unread).or(unsure);
-    let (choices, apart) = (best.choices.clone(), best.apart.clone());
+    let (mut choices, apart) = (best.choices.clone(), best.apart.clone());
     let offered =
         best.salvage.as_ref().filter(|_| obstacle.is_none() && best.survey.kinship == Kinship::One);
     let salvage = offered
         .and_then(|one| Some(recovery(inputs, one, one.candidate.facts(inputs)?.state.as_ref()?)))
         .transpose()?;
-    let checked = Checked { salvage, obstacle, choices, apart, ..Checked::default() };
+    let divergence = best.divergence.clone().filter(|_| best.survey.kinship == Kinship::One);
+    if let Some(divergence) = &divergence {
+        for choice in &mut choices {
+            correct_ledger(divergence, choice.base, &mut choice.ledger);
+        }
+    }
+    let checked = Checked { salvage, obstacle, choices, apart, divergence, ..Checked::default() };
     let chosen = best.chosen.as_ref().and_then(|one| {
         let facts = one.candidate.facts(inputs)?;
         Some((one, facts, facts.state.as_ref()?))
@@ -86,7 +96,11 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     let Some((one, facts, state)) = chosen else {
         return Ok(Checked { alone: of_histories(inputs, best)?, ..checked });
     };
-    let recovery = recovery(inputs, one, state)?;
+    let mut recovery = recovery(inputs, one, state)?;
+    if let Some(divergence) = &checked.divergence {
+        correct_ledger(divergence, one.candidate.base, &mut recovery.ledger);
+        recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::of).collect();
+    }
     let is_empty = state.revision <= 1 && recovery.is_whole();
     let obstacle = checked
         .obstacle

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use super::{
     contents::Contents,
+    divergence::{Divergence, Evidence},
     facts::Facts,
     file::{FileStanding, beside},
     history::{Relation, relate},
@@ -34,22 +35,35 @@ pub(super) struct Best {
     pub survey: Survey,
     /// The comparison of the members' dbs as they are.
     pub contents: Contents,
+    pub divergence: Option<Divergence>,
     pub files: Vec<FileStanding>,
     /// The data dirs with another history than the state, which has all their writes nevertheless.
     pub apart: Vec<usize>,
     pub unsure: Option<(usize, Unsure)>,
 }
 
-/// Builds the best state of `inputs`.
-pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
+/// Builds the best state of `inputs`. `contents` compares the members' dbs as they are.
+pub(super) fn best(
+    inputs: &Inputs<'_>,
+    contents: Contents,
+    divergence: Option<Divergence>,
+) -> Result<Best, AgainstError> {
     let survey = Survey::new(&inputs.facts);
-    let contents = States::default().contents(inputs, &survey)?;
     let states = States::repaired(inputs)?;
     let repaired = (!states.is_empty()).then(|| states.contents(inputs, &survey)).transpose()?;
     let mut survey = survey.corrected(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
     survey.apply_contents(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
+    let divergence = divergence.filter(|_| survey.kinship == Kinship::One);
+    let mut outvoted = divergence.as_ref().map(|it| it.outvoted(&inputs.facts)).unwrap_or_default();
+    if repaired.as_ref().is_some_and(|repaired| repaired.groups.len() < 2) {
+        // After the repair from their WAL, these agree with the others.
+        outvoted.retain(|place| !states.has(*place));
+    }
+    if survey.chosen.is_none_or(|place| outvoted.contains(&place)) && !outvoted.is_empty() {
+        survey.choose(&inputs.facts, |place| !outvoted.contains(&place));
+    }
     let Proposals { mut all, mut salvage, unsure, .. } =
-        Proposals::of(inputs, (&survey, &contents), states)?;
+        Proposals::of(inputs, (&survey, &contents), states, &outvoted)?;
     if let Some(wanted) = salvage.take_if(|_| inputs.given.salvage) {
         all = vec![wanted];
     }
@@ -65,7 +79,11 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
     let wins = |one: &Proposal| {
         let is_alone = survey.kinship == Kinship::One
             || apart(inputs, &survey, one).into_iter().all(|place| one.has(place));
-        unsure.is_none() && is_alone && !rivals.iter().any(|(_, other)| loses(one, other))
+        let is_allowed = divergence.as_ref().is_none_or(|found| can_be_chosen(one, found));
+        unsure.is_none()
+            && is_alone
+            && is_allowed
+            && !rivals.iter().any(|(_, other)| loses(one, other))
     };
     let winner = rivals.iter().find(|(_, one)| wins(one)).copied();
     // A backup is described by what it has beyond the members.
@@ -85,6 +103,7 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
         choices: Vec::new(),
         survey,
         contents,
+        divergence,
         files,
         apart: Vec::new(),
         unsure,
@@ -94,6 +113,16 @@ pub(super) fn best(inputs: &Inputs<'_>) -> Result<Best, AgainstError> {
         None => best.refuse(inputs, &Vec::from_iter(rivals.into_iter().map(|(_, one)| one))),
     }
     Ok(best)
+}
+
+/// Whether a state can be chosen although members have diverged. It is not enough that it has the writes of all others, because a
+/// member that has applied entries twice has them too. A repair of damage rests on other evidence than a quorum.
+fn can_be_chosen(one: &Proposal, divergence: &Divergence) -> bool {
+    let is_repaired = one.candidate.mending.is_some() || !one.candidate.repairs.is_empty();
+    let has_minority = divergence.contents.groups.iter().any(|group| group.len() > 1);
+    divergence.evidence() != Evidence::Missing
+        || (is_repaired && one.is_clean())
+        || (divergence.may_be_damage() && !has_minority)
 }
 
 /// How much of the input at `place` a state lacks: of its own db, and of its other parts.
@@ -244,7 +273,8 @@ impl Best {
             other: other.place,
             at: None,
         }));
-        if !self.survey.is_contradictory() && !partings.is_empty() {
+        let has_diverged = self.divergence.as_ref().is_some_and(|found| found.shares_wal);
+        if !self.survey.is_contradictory() && !has_diverged && !partings.is_empty() {
             let groups = of_dirs
                 .iter()
                 .map(|one| one.places.iter().copied().filter(is_dir).collect())

@@ -52,31 +52,65 @@ pub struct Content<'a> {
     pub space: KeySpace<'a>,
 }
 
+/// The result of comparing two inputs.
+pub(super) enum Likeness {
+    Equal,
+    Different(Difference),
+    /// They need not be equal, for example because a restore may lie between them.
+    Unknown,
+}
+
 impl Content<'_> {
-    /// The difference from `newer`, which has at least as many revisions.
-    fn compare(&self, newer: &Self, progress: &dyn Progress) -> Result<Option<Difference>, Error> {
-        let difference = compare(&newer.space, &self.space, progress)?;
-        if difference.is_some() || self.applied.is_none() || self.applied != newer.applied {
-            return Ok(difference);
+    /// Compares it with `newer`, which has at least as many revisions.
+    pub(super) fn likeness(
+        &self,
+        newer: &Content<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Likeness, Error> {
+        if let Some(difference) = compare(&newer.space, &self.space, progress)? {
+            return Ok(Likeness::Different(difference));
         }
-        // After the same entry, members have the same revision and the same other records.
-        let (own, other) = (self.space.current_revision(), newer.space.current_revision());
-        let (first_revision, keys, count) = if own == other {
-            let keys = records::differing(&self.store, &newer.store)?;
-            let count = keys.len() as u64;
-            (None, keys.into_iter().take(NAMED).collect(), count)
-        } else {
-            let lacking = Held::behind(&newer.space, own)?;
-            (Some(own.saturating_add(1)), lacking.keys, lacking.count)
+        let Some((own_index, other_index)) = self.applied.zip(newer.applied) else {
+            return Ok(Likeness::Equal);
         };
-        Ok((first_revision.is_some() || count > 0).then_some(Difference {
-            first_revision,
-            compared_to: other,
-            keys_at: other,
-            keys,
-            count,
+        // An entry makes at most one revision.
+        let revision = newer.space.current_revision();
+        if revision.abs_diff(self.space.current_revision()) > other_index.saturating_sub(own_index)
+        {
+            return self.lacks_revisions_of(newer).map(Likeness::Different);
+        }
+        if own_index != other_index {
+            return Ok(Likeness::Equal);
+        }
+        // After the same entry, members also have the same leases, users and roles.
+        let keys = records::differing(&self.store, &newer.store)?;
+        if keys.is_empty() {
+            return Ok(Likeness::Equal);
+        }
+        Ok(Likeness::Different(Difference {
+            first_revision: None,
+            compared_to: revision,
+            keys_at: revision,
+            count: keys.len() as u64,
+            keys: keys.into_iter().take(NAMED).collect(),
             other_revisions: true,
         }))
+    }
+
+    /// The difference that consists of the revisions that only `newer` has.
+    pub(super) fn lacks_revisions_of(&self, newer: &Content<'_>) -> Result<Difference, Error> {
+        let (own, other) = (self.space.current_revision(), newer.space.current_revision());
+        let lacking = Held::behind(&newer.space, own)?;
+        // A compaction may have removed an earlier difference.
+        let is_compacted = newer.space.compact_revision() > own;
+        Ok(Difference {
+            first_revision: (!is_compacted).then_some(own.saturating_add(1)),
+            compared_to: other,
+            keys_at: other,
+            keys: lacking.keys,
+            count: lacking.count,
+            other_revisions: true,
+        })
     }
 }
 
@@ -86,30 +120,45 @@ impl Contents {
     /// # Errors
     /// If a page or record is damaged.
     pub fn compare(spaces: &[Content<'_>], progress: &dyn Progress) -> Result<Self, Error> {
+        Self::group(&newest_first(spaces), |first, other| other.likeness(first, progress))
+    }
+
+    /// Groups `spaces`. `likeness` gets the first input of a group and another input, in the order of `spaces`.
+    pub(super) fn group<'a>(
+        spaces: &[&Content<'a>],
+        likeness: impl Fn(&Content<'a>, &Content<'a>) -> Result<Likeness, Error>,
+    ) -> Result<Self, Error> {
         let mut groups: Vec<Vec<&Content<'_>>> = Vec::new();
         let mut differences = Vec::new();
-        // An older state does not show what differs only later, so the newest come first.
-        let mut spaces: Vec<_> = spaces.iter().collect();
-        spaces.sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
         for space in spaces {
-            let mut equal = Vec::new();
+            let (mut equal, known) = (Vec::new(), differences.len());
             for (number, group) in groups.iter().enumerate() {
                 let Some(first) = group.first() else { continue };
-                match space.compare(first, progress)? {
-                    None => equal.push(number),
-                    Some(difference) => {
-                        differences.push(Differing {
-                            one: first.place,
-                            other: space.place,
-                            difference,
-                        });
+                match likeness(first, space)? {
+                    Likeness::Equal => equal.push(number),
+                    Likeness::Different(difference) => {
+                        let (one, other) = (first.place, space.place);
+                        differences.push(Differing { one, other, difference });
                     }
+                    Likeness::Unknown => {}
                 }
             }
             match equal.as_slice() {
-                [] => groups.push(vec![space]),
+                [] if groups.is_empty() || differences.len() > known => {
+                    // An input that agrees with the new group too does not show which group is right.
+                    for group in &mut groups {
+                        let mut kept = Vec::from_iter(group.first().copied());
+                        for other in group.iter().skip(1) {
+                            if !matches!(likeness(other, space)?, Likeness::Equal) {
+                                kept.push(*other);
+                            }
+                        }
+                        *group = kept;
+                    }
+                    groups.push(vec![space]);
+                }
                 [only] => groups.get_mut(*only).into_iter().for_each(|group| group.push(space)),
-                // It ends before the others differ, so it does not show which are right.
+                // It is unrelated, or it ends before the others differ.
                 _ => {}
             }
         }
@@ -150,6 +199,13 @@ impl Contents {
         let all: usize = self.groups.iter().map(Vec::len).sum();
         self.groups.first().is_some_and(|largest| largest.len() * 2 > all)
     }
+}
+
+/// Sorts by revision, because an older state does not show what differs only later.
+pub(super) fn newest_first<'s, 'a>(spaces: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
+    let mut spaces: Vec<_> = spaces.iter().collect();
+    spaces.sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
+    spaces
 }
 
 /// Data that one path has and another one lacks.

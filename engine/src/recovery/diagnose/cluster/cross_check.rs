@@ -6,11 +6,9 @@
 use std::collections::BTreeMap;
 
 use super::{
-    contents::Contents,
+    divergence::Divergence,
     inputs::{Disagreement, Inputs},
     route::{Conflict, compare},
-    states::States,
-    survey::Survey,
 };
 use crate::{
     base::finding::{self, Code, Finding, Place},
@@ -20,8 +18,11 @@ use crate::{
 /// Maximum number of older dbs that one db is replayed from.
 const BASES: usize = 3;
 
-/// Marks the damaged dbs in the facts of `inputs`, and notes the doubts.
-pub(super) fn cross_check(inputs: &mut Inputs<'_>) -> Result<(), AgainstError> {
+/// Marks the damaged dbs in the facts of `inputs`, and notes the doubts. Returns the places of these dbs.
+pub(super) fn cross_check(
+    inputs: &mut Inputs<'_>,
+    divergence: Option<&Divergence>,
+) -> Result<Vec<usize>, AgainstError> {
     // Deltas add revisions without their entries. A complete log has replaced a db that differs from it.
     let usable = inputs.all().filter(|(_, one, opened)| {
         opened.deltas.is_empty() && one.ways().first() != Some(&Way::FromWal)
@@ -33,12 +34,13 @@ pub(super) fn cross_check(inputs: &mut Inputs<'_>) -> Result<(), AgainstError> {
     }));
     order.sort_unstable();
     let order = Vec::from_iter(order.into_iter().map(|(.., place)| place));
-    let mut search = Search { inputs, damaged: BTreeMap::new(), doubts: Vec::new() };
+    let mut search = Search { inputs, divergence, damaged: BTreeMap::new(), doubts: Vec::new() };
     for (at, new) in order.iter().enumerate() {
         let (older, later) = order.split_at(at);
         search.check(*new, older.iter().rev().chain(later.iter().skip(1)).copied())?;
     }
     let Search { damaged, mut doubts, .. } = search;
+    let mut marked = Vec::new();
     for (place, found) in &damaged {
         // Two members do not lose the same records. The backup may have inherited a stale page instead.
         let member = |place: &usize| inputs.facts.get(*place).and_then(|one| one.member);
@@ -47,39 +49,32 @@ pub(super) fn cross_check(inputs: &mut Inputs<'_>) -> Result<(), AgainstError> {
                 && (&its.mismatch.keys, &its.mismatch.others)
                     == (&found.mismatch.keys, &found.mismatch.others)
         });
-        match found.trusts_backup && is_shared {
-            true => doubts.push(doubt(inputs, found)),
-            false => mark_damaged(inputs, *place, found),
+        if found.trusts_backup && is_shared {
+            doubts.push(doubt(inputs, found));
+        } else {
+            mark_damaged(inputs, *place, found);
+            marked.push(*place);
         }
     }
     doubts.retain(|it| inputs.facts.get(it.old).is_some_and(|old| old.state.is_some()));
     inputs.disagreements = doubts;
-    Ok(())
-}
-
-/// Compares the members as they were before some were marked as damaged, so that the answer still lists their differences. Returns
-/// `None` unless that comparison blames the same members.
-pub(super) fn unmarked_contents(inputs: &Inputs<'_>) -> Result<Option<Contents>, AgainstError> {
-    if inputs.lost_writes.is_empty() {
-        return Ok(None);
-    }
-    let unmarked = Inputs::new(inputs.examined, inputs.given, inputs.progress);
-    let contents = States::default().contents(&unmarked, &Survey::new(&unmarked.facts))?;
-    let is_sound = |place: &usize| inputs.facts.get(*place).is_some_and(|one| one.state.is_some());
-    let agrees = contents.right().is_some_and(|right| right.iter().all(is_sound));
-    Ok(agrees.then_some(contents))
+    Ok(marked)
 }
 
 struct Search<'s> {
     inputs: &'s Inputs<'s>,
+    divergence: Option<&'s Divergence>,
     damaged: BTreeMap<usize, Conflict>,
     doubts: Vec<Disagreement>,
 }
 
 impl Search<'_> {
-    fn is_base(&self, place: usize) -> bool {
-        !self.damaged.contains_key(&place)
-            && self.inputs.facts.get(place).is_some_and(|one| !one.differs_from_log())
+    /// Whether a replay on the db at `old` can show damage in that at `new`.
+    fn is_base(&self, old: usize, new: usize) -> bool {
+        let facts = &self.inputs.facts;
+        !self.damaged.contains_key(&old)
+            && facts.get(old).is_some_and(|one| !one.differs_from_log())
+            && !self.divergence.is_some_and(|found| found.is_misleading_base(facts, old, new))
     }
 
     /// Compares the db at `new` with the `others` in turn, until one settles whether it is sound.
@@ -93,7 +88,7 @@ impl Search<'_> {
             if self.damaged.contains_key(&new) || doubts.len() == BASES {
                 break;
             }
-            if !self.is_base(old) {
+            if !self.is_base(old, new) {
                 continue;
             }
             match compare(self.inputs, old, new)? {

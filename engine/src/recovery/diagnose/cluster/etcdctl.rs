@@ -56,6 +56,11 @@ impl Etcdctl {
         format!("{} {}", self.program, shell::line(arguments))
     }
 
+    /// The command that prints the status of each endpoint. Only its JSON has the revision.
+    pub(super) fn status(&self) -> String {
+        self.line(&["endpoint", "status", "--write-out=json"])
+    }
+
     /// Directs `command` at the members. It must read etcdctl's variables.
     pub(super) fn directed(&self, command: &str) -> String {
         format!("{} {command}", self.variables)

@@ -1,20 +1,10 @@
 //! Builds the best state of all paths, checks it, and creates the answer.
 
 use super::{
-    answer::Answer,
-    check::check,
-    choose::best,
-    cross_check::{cross_check, unmarked_contents},
-    distribution::Distribution,
-    examined::Examined,
-    gathered::Gathered,
-    given::Given,
-    inputs::Inputs,
-    judge::judge_checked,
-    pair::Again,
-    roster::Roster,
-    stray_notes::with_notes,
-    task::Task,
+    answer::Answer, check::check, choose::best, cross_check::cross_check,
+    distribution::Distribution, divergence::Divergence, examined::Examined, gathered::Gathered,
+    given::Given, inputs::Inputs, judge::judge_checked, pair::Again, roster::Roster,
+    states::States, stray_notes::with_notes, survey::Survey, task::Task,
 };
 use crate::{
     base::{ids::ClusterId, progress::Progress},
@@ -61,8 +51,18 @@ pub(crate) fn recovered(
     progress: &dyn Progress,
 ) -> Result<Recovered, AgainstError> {
     let mut inputs = Inputs::new(examined, given, progress);
-    cross_check(&mut inputs)?;
-    let best = best(&inputs)?;
+    let survey = Survey::new(&inputs.facts);
+    let mut contents = States::default().contents(&inputs, &survey)?;
+    let mut divergence = Divergence::find(&inputs, &survey, &contents)?;
+    let damaged = cross_check(&mut inputs, divergence.as_ref())?;
+    if !damaged.is_empty() {
+        // These dbs give no state any more, but the answer still lists their differences.
+        contents = States::default().contents(&inputs, &Survey::new(&inputs.facts))?;
+        if let Some(divergence) = &mut divergence {
+            divergence.contents.changed.extend(damaged);
+        }
+    }
+    let best = best(&inputs, contents, divergence)?;
     let checked = check(&inputs, &best)?;
     let built = best.chosen.as_ref().and_then(|one| one.candidate.built.as_ref());
     built.iter().try_for_each(|(opened, _)| opened.check())?;
@@ -74,11 +74,10 @@ pub(crate) fn recovered(
         facts.map_err(member::Error::from)?,
         paired.map(noted).transpose().map_err(member::Error::from)?,
     );
-    let unmarked = unmarked_contents(&inputs)?.filter(|_| best.chosen.is_some());
     let gathered = Gathered {
         facts: &facts,
         survey: &best.survey,
-        contents: unmarked.as_ref().unwrap_or(&best.contents),
+        contents: &best.contents,
         alone: &checked.alone,
         paired: paired.as_ref(),
         files: &best.files,

@@ -5,6 +5,8 @@ use super::{
     check::{BUMP, Checked, Obstacle},
     contents::{Differing, Held},
     displaced::{displaced, mismatch},
+    divergence::Divergence,
+    divergence_text,
     facts::Facts,
     gathered::Gathered,
     given::Given,
@@ -43,7 +45,10 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
                 ..Recovery::default()
             }
         });
-    judge_checked(gathered, &Checked { recovery, ..Checked::default() }, &Given::default(), &[])
+    let divergence =
+        Divergence::of_dirs(gathered.facts, gathered.survey, gathered.contents).if_any();
+    let checked = Checked { recovery, divergence, ..Checked::default() };
+    judge_checked(gathered, &checked, &Given::default(), &[])
 }
 
 /// Creates the answer about a checked state. `logged` are members that only the logs may name.
@@ -71,7 +76,9 @@ pub(super) fn judge_checked(
         Kinship::Histories { .. } => histories(gathered, &mut found),
         Kinship::One => {
             found.extend(mismatch(gathered));
-            contents(gathered, &mut found);
+            if let Some(divergence) = &checked.divergence {
+                found.extend(divergence_text::findings(gathered, divergence));
+            }
             if let Some(quorum) = &gathered.survey.quorum {
                 votes(gathered, checked, quorum, &mut found);
             }
@@ -95,12 +102,18 @@ pub(super) fn judge_checked(
         seen.push(finding.clone());
         new
     });
-    let verdict = verdict(gathered, checked);
+    let mut verdict = verdict(gathered, checked);
+    if checked.divergence.is_some() {
+        verdict = verdict.max(Verdict::Recoverable);
+    }
     let sound = verdict != Verdict::RecoverableWithLoss
         && gathered.facts.iter().all(|one| is_sound(one, alone_path))
         && !found.iter().any(|finding| finding.severity == Severity::Damage);
     let state = subject.and_then(|subject| subject.state.as_ref());
     let mut summary = summary(gathered, checked);
+    if let Some(divergence) = &checked.divergence {
+        summary = divergence_text::summary(gathered, divergence, &summary);
+    }
     if verdict == Verdict::Healthy && !sound {
         // The verdict is that on the chosen state, but the exit code covers every path.
         summary += "; another path needs attention";
@@ -137,10 +150,10 @@ pub(super) fn judge_checked(
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINERS),
         next: next.steps,
         members: members(gathered, checked),
-        differences: differences(gathered),
+        differences: differences(gathered, checked),
         entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
         revision_committed: state.and_then(|state| state.revision_committed),
-        lacking: lacking(gathered),
+        lacking: lacking(gathered, checked),
         sound,
     }
 }
@@ -220,6 +233,12 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     if let Some(joined) = checked.recovery.as_ref().filter(|it| it.is_joined()) {
         let paths = Vec::from_iter(joined.taken.iter().map(|it| it.path.clone()));
         return Some(format!("the state is joined from the intact parts of {}", listed(&paths)));
+    }
+    if let Some((divergence, place)) = checked.divergence.as_ref().zip(gathered.survey.chosen)
+        && gathered.survey.pair.is_none()
+        && let Some(reason) = divergence_text::reason(divergence, place)
+    {
+        return Some(reason);
     }
     if chosen.is_file {
         let beside = gathered.files.iter().find(|file| Some(file.place) == gathered.survey.chosen);
@@ -311,52 +330,6 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             gathered.paths(last)
         );
         found.push(Finding::note(Code::WrittenLast, Place::File, message));
-    }
-}
-
-fn contents(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
-    if gathered.contents.groups.len() < 2 {
-        return;
-    }
-    let right = gathered.contents.right();
-    let mut named = Vec::new();
-    for Differing { one, other, difference } in &gathered.contents.differences {
-        let which = match right {
-            Some(right) if right.contains(one) != right.contains(other) => {
-                let (wrong, right_one) =
-                    if right.contains(one) { (other, one) } else { (one, other) };
-                if named.contains(wrong) {
-                    continue;
-                }
-                named.push(*wrong);
-                let (wrong, right_one) = (gathered.path(*wrong), gathered.path(*right_one));
-                if gathered.contents.has_majority() {
-                    format!(
-                        "{wrong} differs from {right_one}, which most members agree with: {wrong} is wrong"
-                    )
-                } else {
-                    format!(
-                        "{wrong} differs from {right_one} and from its own log: {wrong} is wrong"
-                    )
-                }
-            }
-            _ => format!("{} and {} differ", gathered.path(*one), gathered.path(*other)),
-        };
-        let first = difference
-            .first_revision
-            .map(|revision| format!(", first at revision {revision}"))
-            .unwrap_or_default();
-        let message = format!(
-            "{which}; as of revision {} {}{}{first}",
-            difference.compared_to,
-            counted(difference.count, "key differs", "keys differ"),
-            key_list(difference.count, &difference.keys),
-        );
-        found.push(Finding::damage(Code::ContentDiffers, Place::File, message));
-    }
-    if right.is_none() && gathered.survey.chosen.is_none() {
-        let message = "the members hold different contents and no majority of them agrees: the files do not show which is right";
-        found.push(Finding::damage(Code::ContentUndecided, Place::File, message));
     }
 }
 
@@ -567,6 +540,9 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
     let lines = || checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
     let is_told = |place: usize| lines().any(|line| line.place == place && line.is_open());
     for file in gathered.files.iter().filter(|file| !is_told(file.place)) {
+        if have_diverged(checked, file.place, file.beside) {
+            continue;
+        }
         let (path, chosen) = (gathered.path(file.place), gathered.path(file.beside));
         let held = |held: &Held| {
             format!(
@@ -615,6 +591,11 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
     }
 }
 
+/// Whether the findings about divergence have described the difference between two inputs.
+fn have_diverged(checked: &Checked, one: usize, other: usize) -> bool {
+    checked.divergence.as_ref().is_some_and(|found| found.contents.between(one, other).is_some())
+}
+
 fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
     let voters = || quorum.conf.voters.iter().map(|id| MemberId(*id));
     QuorumAnswer {
@@ -639,6 +620,7 @@ fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
 
 fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
     let standings = gathered.survey.standings.iter();
+    let suspects = checked.divergence.as_ref().map(Divergence::suspects).unwrap_or_default();
     let one = |(place, (one, standing)): (usize, (&Facts, _))| {
         let standing: &super::survey::Standing = standing;
         let log = one.log.as_ref();
@@ -658,7 +640,9 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
                     verdict.max(Verdict::RecoverableWithLoss).as_str()
                 }
                 // Its files are sound, but it must not start.
-                (Some(verdict), _) if checked.apart.contains(&place) => {
+                (Some(verdict), _)
+                    if checked.apart.contains(&place) || suspects.contains(&place) =>
+                {
                     verdict.max(Verdict::Recoverable).as_str()
                 }
                 (Some(verdict), _) => verdict.as_str(),
@@ -695,14 +679,16 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
     gathered.facts.iter().zip(standings).enumerate().map(one).collect()
 }
 
-fn differences(gathered: &Gathered<'_>) -> Vec<DifferenceAnswer> {
-    let right = gathered.contents.right().unwrap_or_default();
+fn differences(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnswer> {
+    let (contents, right) = match &checked.divergence {
+        Some(divergence) => (&divergence.contents, divergence.right()),
+        None => (gathered.contents, gathered.contents.right().unwrap_or_default()),
+    };
     let of_files = gathered.files.iter().filter_map(|file| file.differing.as_ref());
-    gathered
-        .contents
+    contents
         .differences
         .iter()
-        .chain(of_files)
+        .chain(of_files.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
         .map(|Differing { one, other, difference }| {
             let (wrong, with) = if right.contains(other) { (one, other) } else { (other, one) };
             DifferenceAnswer {
@@ -717,7 +703,7 @@ fn differences(gathered: &Gathered<'_>) -> Vec<DifferenceAnswer> {
         .collect()
 }
 
-fn lacking(gathered: &Gathered<'_>) -> Vec<LackingAnswer> {
+fn lacking(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
     let mut lacking: Vec<LackingAnswer> = Vec::new();
     for (alone, held) in gathered.alone {
         lacking.push(LackingAnswer {
@@ -744,7 +730,7 @@ fn lacking(gathered: &Gathered<'_>) -> Vec<LackingAnswer> {
             lacking.push(LackingAnswer {
                 path: gathered.path(path),
                 held_by: gathered.path(by),
-                reason: "older",
+                reason: if have_diverged(checked, by, path) { "another-history" } else { "older" },
                 entries: None,
                 revisions,
                 keys_written: held.count,

@@ -2,7 +2,7 @@
 //!
 //! [`Facts`] are collected about each path. [`Survey`] compares the logs: whether the paths belong together, who votes,
 //! which log is the most up-to-date, and which entries a later term overruled. [`Contents`] compares the states that
-//! must be equal. `rules` proposes states, `choose` takes the one with the best ledger, `check` adds bump and quota, and
+//! must be equal, and `divergence` decides which of them are wrong. `rules` proposes states, `choose` takes the one with the best ledger, `check` adds bump and quota, and
 //! `judge` and `steps` put the result into the words of an [`Answer`].
 //!
 //! Everything is based on two rules of raft. An entry is committed once a majority of the voters has it. A log is more
@@ -21,6 +21,9 @@ mod corrupt;
 mod cross_check;
 mod displaced;
 mod distribution;
+mod divergence;
+mod divergence_steps;
+mod divergence_text;
 mod elsewhere;
 mod etcdctl;
 mod examined;
@@ -54,6 +57,8 @@ mod sabotaged;
 mod settle;
 #[cfg(test)]
 mod simulated;
+mod snapshot_pair;
+mod snapshot_source;
 mod space;
 mod states;
 mod step;

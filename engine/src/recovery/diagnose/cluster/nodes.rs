@@ -75,6 +75,20 @@ impl<'n> Nodes<'n> {
         }
     }
 
+    /// The step that stops the member `name`.
+    pub fn stop(&self, why: &str, name: String) -> Step {
+        let ours = step(why, self.command(NodeAction::Stop, &[name]));
+        match (&self.distribution, self.launch) {
+            (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
+            (None, Some(_)) => ours,
+            (None, None) => {
+                let why = format!("{why}. For a static pod or a container, stop that instead");
+                let manual = step(why, "systemctl stop etcd");
+                if self.are_ours() { manual.shortened([ours]) } else { manual }
+            }
+        }
+    }
+
     /// What [`Nodes::start`] leaves to the user, as a clause to add, or an empty text.
     pub fn start_caveat(&self) -> &'static str {
         match self.launch {

@@ -24,31 +24,36 @@ use crate::{
     recovery::start_command::{Node, Start},
 };
 
-/// Members whose contents differ from those of the majority.
-fn wrong(gathered: &Gathered<'_>) -> Vec<MemberId> {
-    let Some(right) = gathered.contents.right() else { return Vec::new() };
-    let places = gathered.contents.groups.iter().flatten();
-    let places = places.filter(|place| !right.contains(place));
-    places.filter_map(|place| gathered.facts.get(*place)?.member).collect()
-}
-
 /// The voters and learners whose dirs can be started and have the right contents.
 pub(super) struct Good {
     voters: Vec<MemberId>,
     learners: Vec<MemberId>,
+    /// The members that have diverged from them.
+    wrong: Vec<MemberId>,
 }
 
 impl Good {
-    pub(super) fn new(gathered: &Gathered<'_>, quorum: &Quorum) -> Self {
+    pub(super) fn new(gathered: &Gathered<'_>, quorum: &Quorum, wrong: &[MemberId]) -> Self {
         let roster = Roster::new(gathered);
-        let wrong = wrong(gathered);
         let right = |id: &MemberId| !wrong.contains(id);
         let learners = quorum.conf.learners.iter().map(|id| MemberId(*id));
         let learners = learners.filter(|id| startable(gathered, *id).is_some());
         Self {
             voters: roster.sorted(quorum.intact.iter().copied().filter(right)),
             learners: roster.sorted(learners.filter(right)),
+            wrong: wrong.to_vec(),
         }
+    }
+
+    /// The members that a step must start.
+    fn stopped(&self, gathered: &Gathered<'_>) -> Vec<MemberId> {
+        let is_stopped = |id: &MemberId| startable(gathered, *id).is_some_and(|one| !one.running);
+        self.voters.iter().chain(&self.learners).copied().filter(is_stopped).collect()
+    }
+
+    /// Whether a step must start one of these members.
+    pub(super) fn has_stopped(&self, gathered: &Gathered<'_>) -> bool {
+        !self.stopped(gathered).is_empty()
     }
 
     /// Whether these voters can elect a leader.
@@ -118,8 +123,8 @@ pub(super) fn start(
     let gathered = nodes.gathered;
     let voters = quorum.conf.voters.len();
     let roster = Roster::new(gathered);
-    let runs = |id: MemberId| startable(gathered, id).is_some_and(|one| one.running);
-    let ids = || good.voters.iter().chain(&good.learners).copied().filter(|id| !runs(*id));
+    let stopped = good.stopped(gathered);
+    let ids = || stopped.iter().copied();
     ids().next()?;
     let names: Vec<String> = ids().map(|id| roster.display_name(id)).collect();
     let is_damaged = gathered.damaged(&good.voters) > 0;
@@ -232,17 +237,15 @@ pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &m
                 "once the others run, delete the node of {shown}, which removes its member"
             );
             let rejoin = distribution.rejoin(&format!("on the node of {shown}"));
-            When::new(gathered, &roster, id, here(id))
+            When::new(good, &roster, id, here(id))
                 .add(vec![step(remove, "kubectl delete node NAME"), rejoin], steps);
         }
         return;
     }
-    let (kept, damaged): (Vec<_>, Vec<_>) = quorum
-        .conf
-        .learners
-        .iter()
-        .map(|id| MemberId(*id))
-        .partition(|id| good.learners.contains(id) || here(*id).is_none());
+    let (kept, damaged): (Vec<_>, Vec<_>) =
+        quorum.conf.learners.iter().map(|id| MemberId(*id)).partition(|id| {
+            good.learners.contains(id) || (here(*id).is_none() && !good.wrong.contains(id))
+        });
     let urls = good.client_urls(gathered).concat();
     let etcdctl = Etcdctl::new(nodes, &urls);
     // etcd allows only one learner by default.
@@ -252,15 +255,14 @@ pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &m
         && matches!(lost[..], [only] if roster.member(only).is_some());
     // etcd adds a member only if it reaches all voters, so all lost ones must be removed before.
     for id in lost.iter().chain(&damaged) {
-        let when = When::new(gathered, &roster, *id, here(*id));
+        let when = When::new(good, &roster, *id, here(*id));
         let fault = match &when {
             When::OnlyIf(_) => String::new(),
             When::Always(fault) => format!("{fault}: "),
         };
-        let why = format!(
-            "{fault}once the others run, remove it from the cluster{}",
-            etcdctl.to_fill_in()
-        );
+        let have_run = good.wrong.contains(id) && !good.has_stopped(gathered);
+        let once = if have_run { "" } else { "once the others run, " };
+        let why = format!("{fault}{once}remove it from the cluster{}", etcdctl.to_fill_in());
         let remove = step(why, again(&etcdctl.line(&["member", "remove", &id.to_string()])));
         when.add(vec![if rejoin_removes { remove.shortened([]) } else { remove }], steps);
     }
@@ -273,12 +275,15 @@ pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &m
         members.push(id);
         let returning = Returning { roster: &roster, etcdctl: &etcdctl, member, role, missing };
         let mut returns = returning.steps(here(id), &roster.sorted(members.iter().copied()));
+        if here(id).is_none() && good.wrong.contains(&id) {
+            returns.insert(0, move_unknown_dir_away(&roster.display_name(id)));
+        }
         if role.can_rejoin(nodes) {
             let short =
                 nodes.rejoin(&roster.display_name(id), Some(id), &[roster.name(id)], urls.first());
             shorten(&mut returns, vec![short]);
         }
-        When::new(gathered, &roster, id, here(id)).add(returns, steps);
+        When::new(good, &roster, id, here(id)).add(returns, steps);
     }
 }
 
@@ -310,15 +315,13 @@ enum When {
 
 impl When {
     /// `here` is the member's dir.
-    fn new(gathered: &Gathered<'_>, roster: &Roster, id: MemberId, here: Option<&Facts>) -> Self {
+    fn new(good: &Good, roster: &Roster, id: MemberId, here: Option<&Facts>) -> Self {
         let shown = roster.display_name(id);
         match here {
+            _ if good.wrong.contains(&id) => Self::Always(format!("{shown} has diverged")),
             None => Self::OnlyIf(format!(
                 "only if the data dir of {shown} is lost for good; if it is not, check it together with these before you start it"
             )),
-            Some(_) if wrong(gathered).contains(&id) => {
-                Self::Always(format!("the contents of {shown} are wrong"))
-            }
             Some(one) if one.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
                 "only if the log of {shown} is lost for good; if its server keeps it outside {} with --wal-dir, just start it",
                 one.path.display()
@@ -435,6 +438,14 @@ pub(super) fn move_away(one: &Facts, shown: &str) -> Step {
         ),
         moves.join(" && "),
     )
+}
+
+/// The same for a member of which only a snapshot was given.
+fn move_unknown_dir_away(shown: &str) -> Step {
+    let why = format!(
+        "on the node of {shown}: stop its etcd so that nothing restarts it, and move its old data dir away. Replace DATA-DIR with its path. If the member has a separate WAL dir, move that too"
+    );
+    step(why, renamed(Path::new("DATA-DIR"), ".damaged"))
 }
 
 /// A command that renames `files`, so that a server ignores them and nothing is lost.

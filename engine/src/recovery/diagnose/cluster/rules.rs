@@ -25,6 +25,8 @@ pub(super) struct Proposals<'p> {
     survey: &'p Survey,
     contents: &'p Contents,
     states: States,
+    /// The inputs from members that are known to be wrong. No state begins with one of them.
+    outvoted: &'p [usize],
     pub all: Vec<Proposal>,
     /// The newest joined state, if it has holes and no other state reaches as far.
     pub salvage: Option<Proposal>,
@@ -37,9 +39,18 @@ impl<'p> Proposals<'p> {
         inputs: &'p Inputs<'p>,
         (survey, contents): (&'p Survey, &'p Contents),
         states: States,
+        outvoted: &'p [usize],
     ) -> Result<Self, AgainstError> {
-        let mut found =
-            Self { inputs, survey, contents, states, all: Vec::new(), salvage: None, unsure: None };
+        let mut found = Self {
+            inputs,
+            survey,
+            contents,
+            states,
+            outvoted,
+            all: Vec::new(),
+            salvage: None,
+            unsure: None,
+        };
         let rules = RULES.as_slice();
         #[cfg(test)]
         let rules = if sabotage::IS_ON.get() { &[sabotage::oldest_input as Rule] } else { rules };
@@ -57,6 +68,9 @@ impl<'p> Proposals<'p> {
 
     /// Adds a state, and then that state with each log that continues it. Returns whether the state is possible.
     fn offer(&mut self, mut candidate: Candidate) -> Result<bool, AgainstError> {
+        if self.outvoted.contains(&candidate.base) {
+            return Ok(false);
+        }
         candidate.unsettled.extend(joined_candidates::overwritten_values(self.inputs, &candidate)?);
         let Some(mut last) = Proposal::judged(self.inputs, candidate)? else { return Ok(false) };
         while let Some(longer) = self.longer(&last)? {
@@ -173,6 +187,10 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
 /// Each hole of a damaged input, filled from the others.
 fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
     let inputs = found.inputs;
+    // The right members have an intact state, and a join could add records of the wrong ones to it.
+    if !found.outvoted.is_empty() && found.all.iter().any(|one| !one.is_doubtful) {
+        return Ok(());
+    }
     let is_disputed =
         |one: &Proposal| one.is_doubtful || one.ledger.open().any(|line| line.is_disputed);
     let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);

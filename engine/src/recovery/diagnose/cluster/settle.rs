@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     check::Checked,
+    divergence_steps,
     gathered::Gathered,
     given::{Given, GivenPath},
     recover::{base, task},
@@ -30,7 +31,11 @@ pub(super) fn settle(
     let Some(recovery) = &checked.recovery else { return Vec::new() };
     let doubts = Doubts { gathered, recovery, given, request: given.paths(gathered.facts) };
     let mut steps = Vec::from_iter(doubts.unread());
-    steps.extend(doubts.unused_inputs());
+    match &checked.divergence {
+        // Leaving out a member that has diverged would only hide it.
+        Some(divergence) if is_doubt => steps.extend(divergence_steps::diff(gathered, divergence)),
+        _ => steps.extend(doubts.unused_inputs()),
+    }
     steps.extend(doubts.old_segments());
     steps.extend(doubts.beside());
     let is_unproven =

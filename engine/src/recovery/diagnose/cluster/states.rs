@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{
-    contents::{Content, Contents},
+    contents::{Content, Contents, Likeness, newest_first},
     facts::Facts,
     inputs::{Inputs, space},
     survey::Survey,
 };
 use crate::{
     input::member::{self, Opened, Options},
-    keyspace::schema::Store,
+    keyspace::{mvcc, schema::Store},
     recovery::diagnose::{AgainstError, Way, proven::Proven},
 };
 
@@ -35,6 +35,10 @@ impl States {
         self.0.is_empty()
     }
 
+    pub fn has(&self, place: usize) -> bool {
+        self.0.contains_key(&place)
+    }
+
     pub fn take(&mut self, place: usize) -> Option<Proven> {
         self.0.remove(&place)
     }
@@ -54,6 +58,17 @@ impl States {
 
     /// Compares the states that must be equal.
     pub fn contents(&self, inputs: &Inputs<'_>, survey: &Survey) -> Result<Contents, AgainstError> {
+        self.compared(inputs, survey, &[], |first, other| other.likeness(first, inputs.progress))
+    }
+
+    /// Compares these states and the `snapshots` after them with `likeness`.
+    pub fn compared(
+        &self,
+        inputs: &Inputs<'_>,
+        survey: &Survey,
+        snapshots: &[Content<'_>],
+        likeness: impl Fn(&Content<'_>, &Content<'_>) -> Result<Likeness, mvcc::Error>,
+    ) -> Result<Contents, AgainstError> {
         let mut compared = Vec::new();
         for one in survey.comparable(&inputs.facts) {
             let again = one.to.map(|to| self.up_to(inputs, one.place, to)).transpose()?;
@@ -74,7 +89,9 @@ impl States {
                 });
             }
         }
-        let contents = Contents::compare(&spaces, inputs.progress);
+        let mut all = newest_first(&spaces);
+        all.extend(snapshots);
+        let contents = Contents::group(&all, likeness);
         compared.iter().filter_map(|(_, again)| again.as_ref()).try_for_each(Opened::check)?;
         let is_changed = |place: &usize| match self.0.get(place) {
             Some(proven) => !proven.unsettled.is_empty(),

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use super::{
     check::{BUMP, Checked, Obstacle},
     corrupt,
+    divergence::{Divergence, Evidence},
+    divergence_steps,
     elsewhere::find_logs,
     etcdctl::Etcdctl,
     examined::holder,
@@ -18,12 +20,12 @@ use super::{
     replace::{Good, replace, start},
     space::free_space,
     step::Step,
-    survey::{Kinship, Standing},
+    survey::{Kinship, Quorum, Standing},
     task::Task,
     words::{limit, listed, step},
 };
 use crate::{
-    base::{finding::Code, shell},
+    base::{finding::Code, ids::MemberId, shell},
     input::member::StrayKind,
     input::replay::restored::Unsure,
     keyspace::schema::members::Member,
@@ -73,12 +75,15 @@ pub(super) fn next(
     }
     next.extend("end the process that has locked the db", locked(gathered));
     next.extend("compare the data dirs of all voters", corrupt::compare_all(gathered));
-    if frees_space_first(gathered) {
+    if frees_space_first(gathered, checked) {
         let mut steps = Vec::new();
         rest.free_space(&mut steps);
         next.extend("compact and defragment, then disarm the alarm NOSPACE", steps);
     }
-    next.add(|steps| Some(running(&nodes, steps)));
+    // A member that has diverged passes a health check, and the snapshot of one member is not enough.
+    if checked.divergence.is_none() {
+        next.add(|steps| Some(running(&nodes, steps)));
+    }
     next.add(|steps| {
         let paths = given.paths(gathered.facts);
         let named = gathered.facts.iter().filter(|one| paths.iter().any(|it| it.path == one.path));
@@ -145,15 +150,24 @@ fn of_one_history(
 ) {
     let gathered = nodes.gathered;
     let chosen = gathered.chosen();
-    let quorum = gathered.survey.quorum.as_ref().filter(|quorum| quorum.majority);
-    let quorum = quorum.filter(|_| chosen.is_some_and(|chosen| !chosen.is_file));
-    let majority = quorum.map(|quorum| (quorum, Good::new(gathered, quorum)));
+    let divergence = checked.divergence.as_ref();
+    let wrong = divergence.and_then(|found| divergence_steps::wrong_members(gathered, found));
+    let quorum = working_quorum(gathered, divergence, wrong.as_deref());
+    let wrong = wrong.unwrap_or_default();
+    let majority = quorum.as_ref().map(|quorum| (quorum, Good::new(gathered, quorum, &wrong)));
     let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
+    let first_step = next.steps.len();
     if let Some((quorum, good)) = &majority {
+        let wrong_names = divergence_steps::names(gathered, &wrong);
+        let what = format!("save the data of {wrong_names}");
+        next.extend(&what, divergence_steps::save_wrong(nodes, &wrong));
+        if good.has_stopped(gathered) {
+            next.steps.extend(divergence_steps::stop_wrong(nodes, &wrong));
+        }
         next.add(|steps| start(nodes, checked, (quorum, good), steps));
         let urls = good.client_urls(gathered);
         let is_corrupt = corrupt::is_raised(gathered);
-        if !frees_space_first(gathered) && !is_corrupt {
+        if !frees_space_first(gathered, checked) && !is_corrupt {
             free_space(nodes, &urls, &mut next.steps);
         }
         replace(nodes, quorum, good, &mut next.steps);
@@ -162,9 +176,27 @@ fn of_one_history(
             // That alarm refuses a compaction too.
             free_space(nodes, &urls, &mut next.steps);
         }
+        if let Some(divergence) = divergence.filter(|_| !wrong.is_empty()) {
+            if wrong.iter().any(|id| divergence_steps::may_run(gathered, *id)) {
+                next.steps.push(divergence_steps::confirm(nodes, divergence));
+            }
+            if divergence.has_snapshots() {
+                let steps = next.steps.get_mut(first_step..).unwrap_or_default();
+                divergence_steps::limit_to_sources(gathered, divergence, steps);
+            }
+            next.first = Some(match next.first.take() {
+                Some(first) => format!("{first}, then replace {wrong_names}"),
+                None => format!("replace {wrong_names}, and keep the old data"),
+            });
+        }
         let removed = rest.removed(&urls.concat(), &mut next.steps);
         if let Some(first) = next.first.as_mut().filter(|_| !removed.is_empty()) {
             *first += &format!(", then add {} again", listed(&removed));
+        }
+    } else if let Some(divergence) = divergence.filter(|found| needs_snapshots(gathered, found)) {
+        without_quorum(nodes, divergence, next);
+        if divergence.evidence() == Evidence::Wal {
+            next.add(|steps| rest.minority(steps));
         }
     } else {
         next.extend("find the missing logs", find_logs(gathered));
@@ -177,12 +209,21 @@ fn of_one_history(
         );
     }
     match chosen {
+        None if divergence.is_some_and(|found| needs_snapshots(gathered, found)) => {
+            let mut steps = choices(gathered, checked);
+            limit(&mut steps, "only if no quorum agrees, and you know which data is right");
+            next.steps.extend(steps);
+        }
         None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
         Some(_) if gathered.runs() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
             let mut again =
                 [step("stop the servers, then check their files again", doctor(gathered, &all))];
-            limit(&mut again, "only if the running members have no leader");
+            let only_if = match (divergence, &majority) {
+                (Some(_), None) => "only if no quorum agrees, so that you need a new cluster",
+                _ => "only if the running members have no leader",
+            };
+            limit(&mut again, only_if);
             next.steps.extend(again);
         }
         Some(chosen) => {
@@ -190,6 +231,62 @@ fn of_one_history(
         }
     }
     next.extend("find more copies, or save what is left", salvage(gathered, checked, given));
+}
+
+/// The voters, if those that are intact may be able to go on without the `wrong` ones.
+fn working_quorum(
+    gathered: &Gathered<'_>,
+    divergence: Option<&Divergence>,
+    wrong: Option<&[MemberId]>,
+) -> Option<Quorum> {
+    let of_dirs = || {
+        let has_chosen_dir = gathered.chosen().is_some_and(|chosen| !chosen.is_file);
+        gathered.survey.quorum.clone().filter(|quorum| quorum.majority && has_chosen_dir)
+    };
+    let Some(divergence) = divergence else { return of_dirs() };
+    match (divergence.evidence(), wrong) {
+        // Nothing suggests that a voter without a data dir here is lost.
+        (Evidence::Quorum(_), Some(_)) if gathered.runs() || divergence.has_snapshots() => {
+            let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
+            quorum.conf = gathered.conf();
+            let absent = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
+            quorum.intact.extend(absent);
+            Some(quorum)
+        }
+        (Evidence::Missing, _) => None,
+        _ if divergence.has_snapshots() || (gathered.runs() && wrong.is_none()) => None,
+        _ => of_dirs(),
+    }
+}
+
+/// Whether the data of each member must be saved if none can be replaced. It need not if the WAL repairs mere damage.
+fn needs_snapshots(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
+    let is_repaired = gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
+    gathered.runs() || divergence.has_snapshots() || !is_repaired
+}
+
+/// Adds the steps for members that have diverged, if the inputs do not show which to replace.
+fn without_quorum(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
+    let gathered = nodes.gathered;
+    let diff = divergence_steps::diff(gathered, divergence);
+    let saves = divergence_steps::save_each(nodes, divergence);
+    match divergence.evidence() {
+        Evidence::Quorum(_) if divergence.has_snapshots() => {
+            let wrong = gathered.paths(&divergence.wrong());
+            let what = format!(
+                "take a snapshot of each member to find the source of {wrong}, then replace that member"
+            );
+            next.extend(&what, saves);
+        }
+        _ if divergence.has_snapshots() => {
+            let what = "see which keys differ, then take a snapshot of each member";
+            next.extend(what, diff.into_iter().chain(saves));
+        }
+        _ => {
+            let what = "take a snapshot of each member, then compare them";
+            next.extend(what, saves.into_iter().chain(diff));
+        }
+    }
 }
 
 /// The step for a restored log that cannot be applied.
@@ -215,10 +312,11 @@ fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
 }
 
 /// Whether members run, and no step starts others that need space too.
-fn frees_space_first(gathered: &Gathered<'_>) -> bool {
+fn frees_space_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
     let has_majority = gathered.survey.quorum.as_ref().is_some_and(|quorum| quorum.majority);
     let waits = |one: &Facts| one.starts.is_some() && !one.running;
     gathered.runs()
+        && checked.divergence.is_none()
         && !corrupt::is_raised(gathered)
         && !(has_majority && gathered.facts.iter().any(waits))
 }
@@ -403,8 +501,13 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
     if can_lead && running.len() > 1 {
         let all: Vec<String> = running.iter().flat_map(|one| urls(one)).collect();
         let etcdctl = Etcdctl::new(nodes, &all);
+        let then = if running.iter().any(|one| one.differs_from_log()) {
+            "A member whose db differs from its WAL passes this check, and must still be replaced"
+        } else {
+            "If so, the cluster needs no recovery"
+        };
         let why = format!(
-            "a majority of the members is running: see whether they are healthy. If so, the cluster needs no recovery{}",
+            "a majority of the members is running: see whether they are healthy. {then}{}",
             etcdctl.to_fill_in()
         );
         let health = step(why, etcdctl.line(&["endpoint", "health"]));
@@ -448,16 +551,6 @@ fn nothing_chosen(
     checked: &Checked,
     steps: &mut Vec<Step>,
 ) -> &'static str {
-    if let [one, other, ..] = gathered.contents.groups.as_slice() {
-        let path = |group: &Vec<usize>| Some(&gathered.facts.get(*group.first()?)?.path);
-        if let (Some(one), Some(other)) = (path(one), path(other)) {
-            let why = "keep copies of all dirs, and see where the members differ";
-            let diff = Task::Diff(one.clone(), other.clone());
-            steps.push(step(why, (gathered.command)(&diff)));
-        }
-        steps.extend(choices(gathered, checked));
-        return "see where the members differ";
-    }
     if let [one, other, ..] = checked.choices.as_slice() {
         let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked) {
             true => "these have different histories: see what each of them has",
