@@ -4,6 +4,7 @@ pub mod advised;
 pub mod chronicle;
 pub mod complaints;
 pub mod dead_clusters;
+pub mod diverged;
 pub mod generated;
 pub mod histories;
 pub mod hot_copies;
@@ -39,5 +40,6 @@ pub fn trials(suite: &mut Suite) {
     troubles::trials(suite);
     complaints::trials(suite);
     advised::trials(suite);
+    diverged::trials(suite);
     typed::trials(suite);
 }

@@ -15,6 +15,7 @@ use crate::support::{
     markdown::repository,
     ours,
     peers::Line,
+    run::Ran,
     server::{Member, Spec, free_url},
 };
 
@@ -171,8 +172,13 @@ impl Ward {
         if command.starts_with("etcdctl ") { eventually(run) } else { run() }
     }
 
+    /// Runs a command with words in capitals, which may fail.
+    pub fn output(&self, command: &str) -> Result<Ran> {
+        self.desk.output(&self.filled(command))
+    }
+
     pub fn json(&self, command: &str) -> Result<Value> {
-        let ran = self.desk.output(&self.filled(&format!("{command} -w json")))?;
+        let ran = self.output(&format!("{command} -w json"))?;
         serde_json::from_slice(&ran.stdout).with_context(|| ran.to_string())
     }
 
@@ -187,6 +193,7 @@ impl Ward {
                 || only_if.ends_with("is to be a member again")
                 || only_if.starts_with("only if the data dir of") && is_lost
                 || only_if.starts_with("only if the missing logs") && !others_run
+                || only_if.starts_with("only if the cluster still runs") && others_run
                 || only_if.starts_with(OTHERS_RUN) && others_run;
             if applies && !command.contains("/path/to/") {
                 self.take(&text(&step["why"]), &command)
@@ -215,7 +222,14 @@ impl Ward {
         if why.contains("stop its etcd") {
             self.nodes[0].server = None;
         }
-        self.desk.run(command)
+        // A difference gives exit code 1.
+        if command.starts_with("etcdsnap diff ") {
+            let ran = self.desk.output(command)?;
+            ensure!(matches!(ran.code, Some(0 | 1)), "{ran}");
+            return Ok(());
+        }
+        let data_dir = self.nodes[0].spec.data_dir.display().to_string();
+        self.desk.run(&command.replace("DATA-DIR", &data_dir))
     }
 
     /// Checks that all nodes are the voters of one cluster, which has every acknowledged write. Returns how many keys it has.
