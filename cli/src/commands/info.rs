@@ -3,6 +3,7 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     clock::Start,
+    diagnose::StartOutcome,
     jobs::Answered,
     jobs::info::{Info, Server, info},
     jobs::moments::{Moments, moments},
@@ -40,22 +41,31 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     Ok(Answer::new(text, exit))
 }
 
-/// Lists the server versions that start, such as "3.5.35, 3.6.16; not 3.4.23 (the cluster version is 3.5.0)".
+/// Lists the server versions that start, and then the others, grouped by what happens instead: "3.5.35, 3.6.16; not 3.4.23 (the
+/// cluster version is 3.5.0)".
 fn started_by(servers: &[Server]) -> String {
-    if servers.is_empty() {
-        return "-".to_owned();
+    let mut parts = Vec::new();
+    for (outcome, lead) in [
+        (StartOutcome::Starts, ""),
+        (StartOutcome::Fails, "not "),
+        (StartOutcome::WrongData, "wrong data would be served by "),
+        (StartOutcome::Unknown, "unknown for "),
+        (StartOutcome::Unsupported, "do not use "),
+    ] {
+        let servers = Vec::from_iter(servers.iter().filter(|server| server.outcome == outcome));
+        let mut groups = Vec::new();
+        for group in servers.chunk_by(|one, other| one.why == other.why) {
+            let versions = Vec::from_iter(group.iter().map(|server| server.version)).join(", ");
+            groups.push(match group.first().and_then(|server| server.why.as_ref()) {
+                Some(why) => format!("{versions} ({})", escape(why)),
+                None => versions,
+            });
+        }
+        if !groups.is_empty() {
+            parts.push(format!("{lead}{}", groups.join(", ")));
+        }
     }
-    let starting: Vec<&str> =
-        servers.iter().filter(|server| server.starts).map(|server| server.version).collect();
-    let refusing: Vec<String> = servers
-        .iter()
-        .filter_map(|server| Some(format!("{} ({})", server.version, server.why.as_ref()?)))
-        .collect();
-    match (starting.join(", "), refusing.join(", ")) {
-        (starting, refusing) if refusing.is_empty() => starting,
-        (starting, refusing) if starting.is_empty() => format!("not {refusing}"),
-        (starting, refusing) => format!("{starting}; not {refusing}"),
-    }
+    parts.join("; ")
 }
 
 fn wal_entries(info: &Info) -> String {

@@ -323,6 +323,9 @@ impl Recovering<'_> {
             &escape(&format!("revision {revision} from {origin}, {applied} applied; {what}")),
         );
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
+        if let Some(rebuilt) = self.found.rebuilt() {
+            text += &wrapped("rebuilt: ", &escape(&rebuilt.to_string()));
+        }
         text += &joined(self.recovery);
         for repair in &self.recovery.repairs {
             text += &wrapped("repaired: ", &escape(&output::cause(repair).message));

@@ -24,7 +24,7 @@ pub use times::{interval, short_interval};
 pub use wrap::{error_line, finding_line, within, wrapped};
 
 use anyhow::Result;
-use etcdsnap_engine::{finding::Finding, jobs::StateRead};
+use etcdsnap_engine::{finding::Finding, jobs::StateRead, member::Rebuilt};
 use serde::Serialize;
 
 /// Formats one JSON document on one line.
@@ -44,11 +44,13 @@ pub fn json_about<'s>(
         value: T,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         input_findings: Vec<Finding>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        rebuilt: Option<Rebuilt>,
     }
-    json(&About {
-        value,
-        input_findings: states.into_iter().flat_map(StateRead::findings).collect(),
-    })
+    let states = Vec::from_iter(states);
+    let rebuilt = states.iter().find_map(|state| state.rebuilt.clone());
+    let input_findings = states.into_iter().flat_map(StateRead::findings).collect();
+    json(&About { value, input_findings, rebuilt })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.

@@ -13,7 +13,7 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
     let mut lines = Vec::new();
     let Some(report) = &state.report else { return lines };
     let target = &report.target;
-    if report.applied > 0 {
+    if report.applied > 0 && (state.rebuilt.is_none() || report.base != Base::Empty) {
         let refused = match report.refused {
             0 => String::new(),
             1 => "; 1 of them changed nothing, because the server rejected it too".to_owned(),
@@ -87,9 +87,10 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
 }
 
 /// Returns messages for stderr that are printed even with `--quiet`, because the answer may not be the one that the
-/// user needs. A command that `judges_logs` has no `--commit`, and reports their damage itself.
+/// user needs. A command that `judges_logs` has no `--commit`, and itself reports their damage and what it has rebuilt.
 pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
-    let mut lines = Vec::new();
+    let rebuilt = state.rebuilt.iter().filter(|_| !judges_logs);
+    let mut lines = Vec::from_iter(rebuilt.map(|rebuilt| format!("rebuilt: {rebuilt}")));
     let Some(report) = &state.report else { return lines };
     if let Some(sentence) = report.uncommitted() {
         let them = if report.entries_uncommitted() == 1 { "it" } else { "them" };

@@ -263,7 +263,8 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     }
     let told = shown(dir, "doctor cp1 cp2 cp3", 1);
     assert!(
-        told.contains("3 of 3 voters can start, 3 of them damaged") && !told.contains("intact"),
+        told.contains("3 of 3 voters can start after damaged files are moved away")
+            && !told.contains("intact"),
         "{told}"
     );
 }

@@ -43,10 +43,16 @@ fn db_of(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
+/// The answers without the field that says where they come from.
 fn answers(data: &Path, key: &str) -> [Value; 4] {
     let data = text(data);
-    [vec!["get", data, key], vec!["hashkv", data], vec!["members", data], vec!["keys", data]]
-        .map(|args| json(&[args, vec!["-w", "json"]].concat()))
+    [vec!["get", data, key], vec!["hashkv", data], vec!["members", data], vec!["keys", data]].map(
+        |args| {
+            let mut answer = json(&[args, vec!["-w", "json"]].concat());
+            answer.as_object_mut().unwrap().remove("rebuilt");
+            answer
+        },
+    )
 }
 
 fn total(data: &Path) -> Value {
@@ -67,7 +73,7 @@ fn a_record_that_cannot_be_decoded_is_read_from_the_log() {
     // The message must appear once, although the query runs twice.
     let output = etcdsnap(&["get", text(&data), &key]);
     let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(said.matches("to an empty db").count(), 1, "{said}");
+    assert_eq!(said.matches("rebuilt: ").count(), 1, "{said}");
 }
 
 #[test]

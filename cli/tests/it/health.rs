@@ -48,7 +48,10 @@ fn a_db_with_the_members_of_an_old_cluster_is_not_healthy() {
     assert!(codes(&found).contains(&"refusing-release"), "{found}");
     assert_begins(&found, &["etcdsnap recover "]);
     let info = said(dir.path(), "info data", 0);
-    assert_eq!([1, 2, 3].map(|at| info["servers"][at]["starts"] == true), [true, false, false]);
+    assert_eq!(
+        [1, 2, 3].map(|at| &info["servers"][at]["outcome"]),
+        ["unsupported", "fails", "fails"]
+    );
     assert!(!shown(dir.path(), "explain zombie-member", 0).contains("repair-membership"));
 }
 

@@ -47,6 +47,7 @@ mod nightly;
 mod node_files;
 mod node_steps;
 mod odd_dirs;
+mod on_disk;
 mod outputs;
 mod packed;
 mod parts;

@@ -34,7 +34,7 @@ fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
     }
     sh(dir, "head -c -9 packed.db.zst > cut.db.zst; head -c -9 plain.db > cut.db");
     for (input, code, failed, skipped) in [
-        ("data", 1, "against-wal", "trailer"),
+        ("data", 1, "against-wal", "snap trailer"),
         ("plain.db", 0, "", "against-wal wal"),
         ("packed.db.zst", 0, "", "against-wal wal"),
         ("cut.db", 1, "trailer", "against-wal wal"),
@@ -48,6 +48,7 @@ fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
         assert_eq!([those("failed"), those("skipped")], [failed, skipped], "{input}");
         for check in said(dir, &format!("verify {input}"), code)["checks"].as_array().unwrap() {
             let result = results[check["name"].as_str().unwrap()];
+            assert_eq!(result, check["status"], "{input}: {check}");
             assert_eq!(result != "failed", check["sound"], "{input}: {check}");
         }
     }

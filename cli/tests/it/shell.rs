@@ -179,6 +179,7 @@ fn demo_recovers_on_one_screen_and_leaves_nothing() {
     for words in [
         "DAMAGE: ",
         "RECOVERED: revision 301 from old.db with the log of damaged",
+        "verified: the snapshot's SHA-256 checksum",
         "old.db     148 correct, 80 missing, 4 outdated",
         "recovered  228 correct, 0 missing, 0 outdated",
     ] {

@@ -27,8 +27,12 @@ pub fn run(context: &Context) -> Result<String> {
     let mut text = wrapped(&format!(
         "A real etcd acknowledged {writes} writes and was killed. Its db is damaged, and its backup is old."
     ));
-    text += &step(context, "doctor damaged old.db", &["RECOVERABLE", "DAMAGE", ", etcd 3."])?;
-    text += &step(context, "recover damaged old.db --data-dir recovered", &["RECOVERED"])?;
+    text += &step(context, "doctor damaged old.db", &["RECOVERABLE: ", "damaged: ", "DAMAGE"])?;
+    text += &step(
+        context,
+        "recover damaged old.db --data-dir recovered",
+        &["RECOVERED", "rebuilt: ", "verified: "],
+    )?;
     text +=
         &format!("\nThe clients' own record, clients.txt, ends with {} keys:\n", expected.len());
     let (backup, recovered) = (stored("old.db")?, stored("recovered")?);

@@ -302,6 +302,9 @@ fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
     for finding in member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData)) {
         text += &found("  ", &if has_ledger { cause(finding) } else { finding.clone() }, verbose);
     }
+    if let Some(rebuilt) = &member.rebuilt {
+        text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
+    }
     text
 }
 

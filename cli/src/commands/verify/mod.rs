@@ -14,6 +14,7 @@ use etcdsnap_engine::{
         verify::Verified,
         verify_many::{Options, verify_jobs},
     },
+    snapshot::{Check, CheckStatus},
 };
 use serde::Serialize;
 
@@ -163,7 +164,8 @@ fn count(reports: &[Report], args: &args::Verify) -> Counts {
 
 /// Formats the report of one input.
 fn render(format: Format, report: &Report) -> Result<String> {
-    let Verified { path, sound, checks, findings, .. } = &report.verified.answer;
+    let verified = &report.verified.answer;
+    let Verified { path, sound, checks, findings, .. } = verified;
     let shown = escape(&path.display().to_string());
     let lines = |indent: &str| -> String {
         let lines = output::findings(findings);
@@ -176,7 +178,11 @@ fn render(format: Format, report: &Report) -> Result<String> {
             let mut table = Table::new(&["CHECK", "SOUND", "DETAIL"]).left();
             for check in checks {
                 let name = check.name.to_owned();
-                table.row(vec![name, check.sound.to_string(), escape(&check.detail)]);
+                let sound = match verified.status(check) {
+                    CheckStatus::Skipped => "-".to_owned(),
+                    _ => check.sound.to_string(),
+                };
+                table.row(vec![name, sound, escape(&check.detail)]);
             }
             format!("{shown}\n{}{}", table.render(), lines(""))
         }
@@ -188,19 +194,27 @@ fn render(format: Format, report: &Report) -> Result<String> {
         Format::Simple => {
             let causes = causes(findings);
             let damage = causes.iter().filter(|one| one.finding.severity == Severity::Damage);
-            let verdict = if *sound {
+            let is_warning = |check: &&Check| verified.status(check) == CheckStatus::Warning;
+            let warned = Vec::from_iter(checks.iter().filter(is_warning).map(|check| check.name));
+            let verdict = if *sound && !warned.is_empty() {
+                let sound = output::coloured("sound", Tone::Uneasy);
+                format!("{sound}, except for warnings about {}", warned.join(", "))
+            } else if *sound {
                 output::coloured("sound", Tone::Good)
             } else {
                 let found = counted(damage.count() as u64, "finding", "findings");
                 format!("{}, {found}", output::coloured("DAMAGED", Tone::Bad))
             };
             let mut text = format!("{shown}: {verdict}\n");
+            let width = checks.iter().map(|check| check.name.len()).fold(9, usize::max);
             for check in checks {
-                let (mark, tone) = match check.sound {
-                    true => ("ok  ", Tone::Good),
-                    false => ("BAD ", Tone::Bad),
+                let mark = match verified.status(check) {
+                    CheckStatus::Passed => output::coloured("ok  ", Tone::Good),
+                    CheckStatus::Warning => output::coloured("WARN", Tone::Uneasy),
+                    CheckStatus::Failed => output::coloured("BAD ", Tone::Bad),
+                    _ => "skip".to_owned(),
                 };
-                let first = format!("  {:<9} {} ", check.name, output::coloured(mark, tone));
+                let first = format!("  {:<width$} {mark} ", check.name);
                 text += &output::wrapped(&first, &escape(&check.detail));
             }
             text + &lines("  ")

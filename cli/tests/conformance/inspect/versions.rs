@@ -165,7 +165,7 @@ fn lowered(gateway: &Gateway, target: &str) -> Result<()> {
     bail!("the versions are not lowered to {target} after {PATIENCE:?}")
 }
 
-/// Returns what `info` prints about server versions, by release line.
+/// Returns what `info` prints about server versions, by release line. It makes no claim about an unsupported downgrade.
 fn said(path: &Path) -> Result<Vec<(Line, bool, Value)>> {
     let ran = ours::succeed(&ours::words(&["info", "-w", "json"], path, &[]))?;
     let info: Value = serde_json::from_slice(&ran.stdout).with_context(|| format!("{ran}"))?;
@@ -174,10 +174,12 @@ fn said(path: &Path) -> Result<Vec<(Line, bool, Value)>> {
     Line::ALL
         .into_iter()
         .zip(servers)
+        .filter(|(_, server)| server["outcome"] != "unsupported")
         .map(|(line, server)| {
             let version = server["version"].as_str().unwrap_or_default();
             ensure!(version.starts_with(line.release()), "{version} for {line}");
             let starts = server["starts"].as_bool().with_context(|| format!("{ran}"))?;
+            ensure!(starts || server["outcome"] == "fails", "{ran}");
             Ok((line, starts, server["why"].clone()))
         })
         .collect()

@@ -167,15 +167,15 @@ catalogue! {
     /// The db is empty or contains only zeros.
     DbBlank("db-blank", Member, [Damage],
         "The db file exists, but it is empty or every byte is zero. The usual cause is a power cut or a full disk. Its content is lost, unless the log has every entry since the first.",
-        "If the finding says that the state was rebuilt from the log, save that state. Otherwise give doctor the data dirs and your backups: a recovery can keep later writes that a restore loses.", [Diagnose, Save]),
+        "If the output says that the data was rebuilt, save that data. Otherwise give doctor the data dirs and your backups: a recovery can keep later writes that a restore loses.", [Diagnose, Save]),
     /// The db is damaged, and another source replaces it.
     DbDamaged("db-damaged", Member, [Damage],
         "Pages or records of the db are damaged. The commands use the db that the leader sent, or the complete log, instead.",
-        "Do not start a server on these files. Save the state that the commands show, and restore from it.", [Verify, Save]),
+        "Do not start a server on these files as they are. Check the disk, and run doctor, which says how to bring the member back.", [Diagnose, Verify, Save]),
     /// The db file is missing.
     DbMissing("db-missing", Member, [Damage],
         "The data dir has no db. Its content is lost, unless the log has every entry since the first or the file is somewhere else.",
-        "If the finding says that the state was rebuilt from the log, save that state. Otherwise look for the file, then give doctor the data dirs and your backups.", [Diagnose, Save]),
+        "If the output says that the data was rebuilt, save that data. Otherwise look for the file, then give doctor the data dirs and your backups.", [Diagnose, Save]),
     /// The data dir has no log.
     DbOnly("db-only", Cluster, [Note],
         "Only the db of this member is here. Writes that were only in its log are missing, and the member does not count as a complete voter.",
@@ -602,8 +602,8 @@ catalogue! {
         "Look for the log and pass its directory. If it is gone, save the db alone; it may lack the last writes.", [DiagnoseWithLog, SaveDbAlone]),
     /// Part of the log is missing.
     WalPurged("wal-purged", Member, [Damage],
-        "A segment of the log, or the raft snapshot that it continues from, is missing. No server starts on these files, and writes that were only in the missing part are lost from this member.",
-        "Use another member. If the finding says that the state is complete, save it and restore from that. Otherwise save the db alone.", [Save, SaveDbAlone]),
+        "A segment of the log, or the raft snapshot that it continues from, is missing. A server that needs the missing file does not start, and writes that were only in the missing part are lost from this member.",
+        "Use another member. If the finding says that the db and the WAL have all entries, save their data and restore from that. Otherwise save the db alone.", [Save, SaveDbAlone]),
     /// The db lacks something that the log wrote.
     WriteNotInDb("write-not-in-db", Member, [Damage, Note],
         "The db lacks a write that its log or an older db has, or it has another value. The disk, a defect of the server or something other than etcd caused this. If the server may have refused that write, the finding is only a note.",
@@ -760,4 +760,8 @@ catalogue! {
     DigestStates("digest-states", Snapshot, [Note],
         "They only let several threads check the digest. One thread has checked it instead, so nothing is lost.",
         "Nothing needs doing. A new copy gets the right states.", [Save]),
+    /// A release of etcd wrote the data that is newer than all tested ones.
+    UntestedRelease("untested-release", Member, [Note],
+        "The files were checked by the rules of the newest tested release. Whether the newer release starts on them is unknown, and it may store data that these rules do not cover.",
+        "Start the member with its own release. Use a newer etcdsnap if there is one.", [Info]),
 }

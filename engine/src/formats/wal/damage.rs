@@ -101,22 +101,27 @@ impl Damage {
     /// What servers do with such a log.
     pub fn servers(&self) -> &'static str {
         match self {
-            // Tested: etcd 3.4.23 refuses lengths from 10 MiB on; 3.5.35, 3.6.16 and 3.7.3 log "repaired".
-            Self::Length { says, left, .. } if says > left => {
-                "a server of 3.5 or later starts and silently cuts the log off at this place; 3.4 refuses the log"
-            }
-            Self::Padding { is_refused: false, .. } => {
-                "a server of 3.5 or later starts and silently cuts the log off at this place"
-            }
-            Self::Length { is_refused: false, .. }
-            | Self::Record(Error::Front { .. })
-            | Self::Zeros { .. } => "a server starts and silently cuts the log off at this place",
+            _ if self.is_refused() => "a server refuses this log",
             // No checksum covers the type.
             Self::Record(Error::WrongKind { .. }) => {
                 "a server refuses this log, or silently misreads the record"
             }
             Self::LostEnd { .. } => "a server that starts on this log does not notice the loss",
-            _ => "a server refuses this log",
+            // That depends on the release, on the segment, and on how far the db is.
+            _ => "a server either refuses this log, or silently cuts it off at this place",
+        }
+    }
+
+    /// Whether every release of etcd exits when it reads this damage.
+    pub(crate) fn is_refused(&self) -> bool {
+        match self {
+            // Tested: etcd 3.4.23 refuses lengths from 10 MiB on; 3.5.35, 3.6.16 and 3.7.3 log "repaired".
+            Self::Length { says, left, .. } if says > left => false,
+            Self::Length { is_refused, .. } | Self::Padding { is_refused, .. } => *is_refused,
+            Self::Record(Error::Front { .. } | Error::WrongKind { .. })
+            | Self::Zeros { .. }
+            | Self::LostEnd { .. } => false,
+            _ => true,
         }
     }
 }

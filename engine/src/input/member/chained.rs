@@ -235,6 +235,7 @@ fn apply(
     {
         return Ok(full);
     }
+    let base_file = full.base_file();
     let source = without_digest(&chain.full.path, full.source, full.unpacked.as_ref())?;
     let failed = |source| Error::Deltas { path: chain.full.path.clone(), source: Box::new(source) };
     let mut deltas = Deltas::new(Image::without_trailer(source.bytes()).db(Limits::default())?)
@@ -285,6 +286,7 @@ fn apply(
     // The manifest describes the full snapshot alone.
     let unpacked = full.unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked });
     Ok(Opened {
+        base_file,
         unpacked,
         remarks,
         deltas_lost_to,

@@ -6,7 +6,8 @@
 //! the pages and applies the log. If the db is missing or damaged and the log has all entries since the first, the
 //! state is created from the log alone, as a server does if it has no db.
 //!
-//! [`Opened`] contains the result. **Do not show any answer before [`Opened::check`] has passed**: it checks that all
+//! [`Opened`] has both the files on disk and the data that was built from them; `on_disk` tells them apart.
+//! **Do not show any answer before [`Opened::check`] has passed**: it checks that all
 //! files could be read and did not change. [`with`] does this for you, and tries again if they changed.
 //!
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
@@ -19,9 +20,11 @@ mod error;
 mod foreign_files;
 mod kind;
 mod mended;
+mod on_disk;
 mod open;
 mod opened;
 mod received;
+mod releases;
 mod restored;
 mod retry;
 mod siblings;
@@ -37,6 +40,8 @@ pub(crate) use archived::{Archived, Changes, Goal, RunLog, Start};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kind::{InputKind, LogClaim};
+pub use on_disk::Rebuilt;
+pub(crate) use on_disk::{DbOnDisk, WalComparison};
 pub use open::{Options, open};
 pub use opened::{DbState, Opened, WalFacts};
 pub use received::ReceivedDb;

@@ -10,6 +10,7 @@ use super::{
     by_kind::open_as,
     foreign_files::foreign_files,
     mended::{Values, with_conf, with_values},
+    on_disk::BaseFile,
     opened::{DbCheck, Raft, State},
     restored::if_restored,
     unapplied,
@@ -261,10 +262,12 @@ pub(super) fn open_file(
         require_etcd(&located.db, opened.image(), false, options)?;
     }
     let Some(wal_dir) = wal_dir else { return Ok(opened) };
+    let base_file = opened.base_file();
     let source = without_digest(&located.db, opened.source, opened.unpacked.as_ref())?;
     let continued =
         if_restored(on_file(located, source, wal_dir, options, progress)?, options, progress)?;
     Ok(Opened {
+        base_file,
         unpacked: opened.unpacked,
         remarks: opened.remarks,
         unapplied: opened.unapplied,
@@ -349,8 +352,10 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         self.check()?;
+        let base_file = self.base_file();
         let located = Located { member: None, ..self.located };
-        let continued = on_file(located, self.source, wal_dir, options, progress)?;
+        let continued =
+            Self { base_file, ..on_file(located, self.source, wal_dir, options, progress)? };
         let Self { unpacked, remarks, archived, unapplied, series, tree, doubts, .. } = self;
         Ok(Self { unpacked, remarks, archived, unapplied, series, tree, doubts, ..continued })
     }
@@ -384,6 +389,7 @@ pub(super) fn with_log(
     );
     let files = files.map_err(Error::Wal)?;
     let pages = unless_moved(file.as_ref(), pages)?;
+    let base_file = file.as_ref().and_then(|file| BaseFile::of(&Image::of_member(file.bytes())));
     let (facts, built) = {
         let log = files.as_log();
         let snapfiles = files.snapfiles();
@@ -403,11 +409,13 @@ pub(super) fn with_log(
     };
     let Built { source, unused, db_check, state, taken } = built;
     let outline = outline.filter(|_| unused.is_none() && taken.is_none());
+    let base_file =
+        base_file.filter(|_| taken.is_none()).map(|file| BaseFile { sha256: None, ..file });
     if let Some(taken) = taken {
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { unused, outline, raft: Some(raft), ..Opened::alone(located, source) })
+    Ok(Opened { unused, base_file, outline, raft: Some(raft), ..Opened::alone(located, source) })
 }
 
 fn db_of(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
@@ -704,6 +712,15 @@ impl<'a> StateBuilder<'_, 'a> {
         let damaged = findings.iter().any(is_damage);
         let state = if damaged || meta.is_none() { DbState::Damaged } else { DbState::Sound };
         let members = (!damaged).then(|| DbMembers::read(&Store::new(db))).flatten();
-        Ok(DbCheck { state, meta, members, findings, pages: Some(pages), error: None })
+        let has_freelist = db.meta().freelist.is_some();
+        Ok(DbCheck {
+            state,
+            meta,
+            members,
+            findings,
+            pages: Some(pages),
+            has_freelist,
+            error: None,
+        })
     }
 }

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{Archived, Error, Lacking, NotReplayed, Sibling};
+use super::{Archived, Error, Lacking, NotReplayed, Sibling, WalComparison, on_disk::BaseFile};
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
@@ -36,6 +36,10 @@ pub struct Opened {
     pub(super) source: Source,
     /// The member's database file, if the state was created without it.
     pub(super) unused: Option<Source>,
+    /// The db or snapshot file, if entries or deltas may have been applied to it.
+    pub(super) base_file: Option<BaseFile>,
+    /// Set once the db has been compared with its WAL.
+    pub(crate) wal_comparison: OnceLock<WalComparison>,
     pub(super) raft: Option<Raft>,
     /// The archive that held the file, if any.
     pub(super) unpacked: Option<Unpacked>,
@@ -103,13 +107,23 @@ pub(super) struct DbCheck {
     pub findings: Vec<Finding>,
     /// The findings in its pages, or `None` if they were not checked.
     pub pages: Option<Vec<Finding>>,
+    /// Whether it has a stored freelist.
+    pub has_freelist: bool,
     /// The error of opening it.
     pub error: Option<bolt::Error>,
 }
 
 impl DbCheck {
     pub fn of(state: DbState) -> Self {
-        Self { state, meta: None, members: None, findings: Vec::new(), pages: None, error: None }
+        Self {
+            state,
+            meta: None,
+            members: None,
+            findings: Vec::new(),
+            pages: None,
+            has_freelist: false,
+            error: None,
+        }
     }
 
     /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
@@ -194,6 +208,8 @@ impl Opened {
             located,
             source,
             unused: None,
+            base_file: None,
+            wal_comparison: OnceLock::new(),
             raft: None,
             unpacked: None,
             outline: None,
@@ -470,28 +486,6 @@ impl Opened {
     /// Facts about the log, if it was read.
     pub fn wal(&self) -> Option<&WalFacts> {
         self.raft.as_ref().map(|raft| &raft.facts)
-    }
-
-    /// Which of the tested etcd releases start on the member's files as they are. Empty if the db cannot be read or the
-    /// log is damaged.
-    pub fn starts(&self) -> Vec<(Server, Result<(), Obstacle>)> {
-        let Some(raft) = &self.raft else { return Vec::new() };
-        let Some(meta) = &raft.db_check.meta else { return Vec::new() };
-        let broken = self.report().is_some_and(|report| report.broken.is_some());
-        if broken || matches!(raft.facts.end, Some(LogEnd::Damaged(..))) {
-            return Vec::new();
-        }
-        let FullRead { requests, by_members, .. } = self.full_read(raft);
-        let starts = |server| {
-            let start = requests.start(server);
-            if raft.member.segments.first().is_some_and(|(name, _)| name.index > start) {
-                return Err(Obstacle::NoSegment(start));
-            }
-            requests.starts(server, meta)?;
-            let refusal = by_members.iter().find(|(refusing, _)| *refusing == server);
-            refusal.map_or(Ok(()), |(_, obstacle)| Err(obstacle.clone()))
-        };
-        Server::ALL.into_iter().map(|server| (server, starts(server))).collect()
     }
 
     /// Describes the damage if the log is damaged before its end, unless an earlier end was requested.

@@ -48,13 +48,18 @@ impl Opened {
         };
         let located = Located { member: None, ..self.located.clone() };
         let db = (Some(self.changed(&patched)?), self.outline.clone());
-        with_log(located, (files, false), db, options, progress).map(Some)
+        let restored = with_log(located, (files, false), db, options, progress)?;
+        Ok(Some(Self { base_file: self.base_file(), ..restored }))
     }
 
     /// A copy of this state without its log, as if it were a backup at `path`.
     pub(crate) fn as_backup(&self, path: &Path) -> Result<Self, Error> {
         let copy = self.source.try_clone().map_err(|source| self.moved(source))?;
-        Ok(Self { outline: self.outline.clone(), ..Self::alone(Located::file(path), copy) })
+        Ok(Self {
+            outline: self.outline.clone(),
+            base_file: self.base_file(),
+            ..Self::alone(Located::file(path), copy)
+        })
     }
 
     /// A copy of this state with the log in `wal_dir` applied, which must continue from it.
@@ -67,6 +72,8 @@ impl Opened {
         let files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let copy = self.source.try_clone().map_err(|source| self.moved(source))?;
         let located = Located { member: None, ..self.located.clone() };
-        with_log(located, (files, true), (Some(copy), self.outline.clone()), options, progress)
+        let db = (Some(copy), self.outline.clone());
+        let extended = with_log(located, (files, true), db, options, progress)?;
+        Ok(Self { base_file: self.base_file(), ..extended })
     }
 }

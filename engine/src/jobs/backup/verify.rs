@@ -5,19 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 #[cfg(feature = "kube")]
 use super::node_files;
 #[cfg(feature = "kube")]
 use crate::input::{archive::is_url, shelf};
 use crate::{
-    base::finding::{self, Code, Finding, Severity, counted},
+    base::finding::{self, Code, Finding, Severity},
     base::limits::Limits,
     base::progress::Progress,
     base::staging::IoError,
     error::Error,
-    formats::{bolt::Passes, wal::LogEnd},
+    formats::bolt::Passes,
     input::container::Checked,
     input::datadir::Kind,
     input::in_place::{Confirm, Wanted},
@@ -28,9 +28,8 @@ use crate::{
         reading::json,
         writing::{manifest_facts, scratch_for},
     },
-    keyspace::snapshot::{self, Check, Verification},
-    recovery::diagnose::stray_warnings,
-    recovery::diagnose::{log_findings, logical_damage},
+    keyspace::snapshot::{self, Check, CheckStatus, Statuses, Verification},
+    recovery::diagnose::{AGAINST_WAL, check_files, log_findings, stray_warnings, wal_detail},
 };
 
 /// The name of the check of the tar beside a backup.
@@ -48,26 +47,54 @@ pub struct Options {
 }
 
 /// The checks of an input and their findings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verified {
     /// The path that was given.
-    #[serde(serialize_with = "json::path")]
     pub path: PathBuf,
     /// Whether no damage was found.
     pub sound: bool,
     /// The checks, in the order in which they ran.
     pub checks: Vec<Check>,
     /// All findings: causes first, each with the number of findings that follow from it.
-    #[serde(serialize_with = "finding::by_cause")]
     pub findings: Vec<Finding>,
+    statuses: Statuses,
+}
+
+impl Serialize for Verified {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct CheckJson<'a> {
+            #[serde(flatten)]
+            check: &'a Check,
+            status: CheckStatus,
+        }
+        #[derive(Serialize)]
+        struct Json<'a> {
+            #[serde(serialize_with = "json::path")]
+            path: &'a Path,
+            sound: bool,
+            checks: Vec<CheckJson<'a>>,
+            #[serde(serialize_with = "finding::by_cause")]
+            findings: &'a [Finding],
+        }
+        let checks =
+            self.checks.iter().map(|check| CheckJson { check, status: self.status(check) });
+        let Self { path, sound, findings, .. } = self;
+        Json { path, sound: *sound, checks: checks.collect(), findings }.serialize(serializer)
+    }
 }
 
 impl Verified {
     pub(crate) fn of(path: &Path, verification: Verification) -> Self {
         let sound = verification.is_sound();
-        let Verification { checks, findings, .. } = verification;
-        Self { path: path.to_path_buf(), sound, checks, findings }
+        let Verification { checks, findings, statuses, .. } = verification;
+        Self { path: path.to_path_buf(), sound, checks, findings, statuses }
+    }
+
+    /// Tells how `check`, which is one of these checks, ended.
+    pub fn status(&self, check: &Check) -> CheckStatus {
+        self.statuses.of(check)
     }
 
     /// Whether the data is sound, whatever has become of the node files beside it.
@@ -84,6 +111,7 @@ impl Verified {
             sound: false,
             checks: Vec::new(),
             findings: vec![Finding::unreadable(why)],
+            statuses: Statuses::default(),
         }
     }
 }
@@ -100,9 +128,7 @@ pub fn verify(
     let unpacking = &options.reading.unpacking;
     #[cfg(feature = "kube")]
     if shelf::is_node_files(path) {
-        let (detail, findings) = node_files::check(path, None, unpacking, progress)?;
-        let mut verification = Verification::default();
-        verification.add(NODE_FILES, detail, findings);
+        let verification = node_files::check(path, None, unpacking, progress)?;
         return Ok(Answered::unread(path, Verified::of(path, verification)));
     }
     if unpacking.series_in(path).is_none() && member::is_continuous(path, unpacking) {
@@ -144,7 +170,7 @@ pub(in crate::jobs) fn remaining_checks(
     let mut verification = of_state(&input.located().path, input, Some(known), &options, progress)?;
     if of_strays(input, reading, &mut verification, progress)?.is_some() {
         let detail = "not checked: a file in the data dir cannot be read";
-        verification.add("strays", detail.to_owned(), Vec::new());
+        verification.skip("strays", detail);
     }
     remarks(input, &mut verification);
     Ok(verification)
@@ -158,15 +184,10 @@ fn of_state(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let (mut verification, is_usable) = of_input(input, known, progress)?;
-    let none =
-        || ("not compared: there is no log that can be applied to the db".to_owned(), Vec::new());
-    // Damaged records cannot be compared.
-    let compared = is_usable.then(|| against(input, &options.reading, progress));
-    if let Some((detail, findings)) =
-        compared.transpose()?.flatten().or_else(|| options.against_log.then(none))
-    {
-        verification.add("against-wal", detail, findings);
+    let (mut verification, is_usable) = of_input(input, known, &options.reading, progress)?;
+    if options.against_log && verification.checks.iter().all(|check| check.name != AGAINST_WAL) {
+        verification
+            .skip(AGAINST_WAL, "not compared: there is no log that can be applied to the db");
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
@@ -197,10 +218,7 @@ fn of_strays(
             "other files in the data dir may hold more".to_owned(),
             strays,
         ),
-        Some(_) => {
-            verification.findings.extend(strays);
-            finding::sort(&mut verification.findings);
-        }
+        Some(_) => verification.add_findings(strays),
     }
     Ok(unread)
 }
@@ -217,12 +235,10 @@ pub(super) fn of_node_files(
     // Only an encrypted backup gets node files, so no other is worth a request.
     let may_have = kind == Some(Kind::Encrypted) || !is_url(path);
     if may_have && node_files::is_beside(path, &reading.unpacking)? {
-        let (detail, findings) =
-            node_files::check(&shelf::node_files_of(path), store, &reading.unpacking, progress)?;
-        verification.add(NODE_FILES, detail, findings);
-    } else {
-        verification.findings.extend(store.and_then(|it| node_files::lacking_keys(it, progress)));
-        finding::sort(&mut verification.findings);
+        let tar = shelf::node_files_of(path);
+        verification.append(node_files::check(&tar, store, &reading.unpacking, progress)?);
+    } else if let Some(backup) = store.filter(|input| input.located().member.is_none()) {
+        verification.add_findings(node_files::lacking_keys(backup, progress));
     }
     Ok(())
 }
@@ -243,22 +259,16 @@ fn remarks(input: &Input, verification: &mut Verification) {
     let of = |codes: &[Code]| -> Vec<Finding> {
         input.remarks().iter().filter(|it| codes.contains(&it.code)).cloned().collect()
     };
-    if input.remarks().iter().any(|it| it.code == Code::DeltasApplied) {
-        // Only the state with the deltas has no digest.
-        let trailer = verification.checks.iter_mut().filter(|check| check.name == "trailer");
-        trailer.for_each(|check| {
-            check.detail = "the digest of the full snapshot is right, if it has one".to_owned()
-        });
-    }
     let transit =
         of(&[Code::Transit]).into_iter().map(|it| Finding::damage(it.code, it.place, it.message));
     let deltas = of(&[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);
-    let of_deltas =
-        match deltas.iter().map(|it| it.code).max_by_key(|code| *code == Code::DeltaLost) {
-            Some(Code::DeltaLost) => "one is missing or damaged",
-            Some(Code::DeltasLeftOut) => "not read",
-            _ => "no gap, all digests right",
-        };
+    let worst_of_deltas =
+        deltas.iter().map(|it| it.code).max_by_key(|code| *code == Code::DeltaLost);
+    let of_deltas = match worst_of_deltas {
+        Some(Code::DeltaLost) => "one is missing or damaged",
+        Some(Code::DeltasLeftOut) => "not read",
+        _ => "no gap, all digests right",
+    };
     for (name, detail, findings) in [
         ("transit", "the file was changed on its way", transit.collect()),
         ("deltas", of_deltas, deltas),
@@ -272,24 +282,28 @@ fn remarks(input: &Input, verification: &mut Verification) {
             verification.add(name, detail.to_owned(), findings);
         }
     }
+    if worst_of_deltas == Some(Code::DeltasLeftOut) {
+        verification.set_status("deltas", CheckStatus::Skipped);
+    }
 }
 
 /// Verifies `input`, and returns whether a server can use its db.
 fn of_input(
     input: &Input,
     known: Option<Verification>,
+    reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
     let Some(unpacked) = input.unpacked().filter(|unpacked| unpacked.kind.is_some()) else {
         let passes = if input.report().is_some() { Passes::Several } else { Passes::One };
-        return of_content(input, known, passes, progress);
+        return of_content(input, known, passes, reading, progress);
     };
     let Checked { mut findings, has_loss } = unpacked.checked.clone();
     // Every finding about a database with lost pages would only be a consequence.
     let (mut verification, is_usable) = if has_loss {
         (Verification::default(), false)
     } else {
-        of_content(input, known, Passes::Several, progress)?
+        of_content(input, known, Passes::Several, reading, progress)?
     };
     if findings.is_empty() && verification.is_usable() {
         findings = manifest_facts::compare(input, verification.hashed.as_ref(), progress)?;
@@ -309,9 +323,10 @@ fn of_content(
     input: &Input,
     known: Option<Verification>,
     passes: Passes,
+    reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
-    let mut verification = match known {
+    let of_data = match known {
         Some(known) => known,
         None => {
             input.file_db()?;
@@ -326,56 +341,13 @@ fn of_content(
             .map_err(|error| input.explain(error))?
         }
     };
-    let is_usable = verification.is_usable();
-    if let Some((detail, findings)) = log_check(input) {
-        verification.add("wal", detail, findings);
-    }
-    Ok((verification, is_usable))
+    let is_usable = of_data.is_usable();
+    Ok((check_files(input, of_data, reading, progress)?, is_usable))
 }
 
-/// Compares the db of `input` with its WAL.
-fn against(
-    input: &Input,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Option<(String, Vec<Finding>)>, Error> {
-    let Some(against) = logical_damage(input, reading, progress)? else { return Ok(None) };
-    let detail = if against.findings.iter().any(|it| it.code == Code::StrayData) {
-        "a part of the log was set aside, and the state lacks its entries"
-    } else if input.report().is_some_and(|it| it.broken.is_some()) {
-        "the log is damaged; the db differs from what its intact part wrote"
-    } else if against.is_whole {
-        match against.findings.is_empty() {
-            true => "the db equals the state that the log produces",
-            false => "the db differs from the state that the log produces",
-        }
-    } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
-        "the beginning of the log is missing; the db differs from what the log wrote since"
-    } else {
-        "the beginning of the log is missing, so only the newest records were compared"
-    };
-    Ok(Some((detail.to_owned(), against.findings)))
-}
-
-/// Describes the WAL of a member and returns its findings, or `None` if the WAL was not read.
+/// Describes the WAL of a member, or returns `None` if it was not read. The findings include those about a db that the WAL
+/// replaces.
 pub fn log_check(opened: &Opened) -> Option<(String, Vec<Finding>)> {
-    let facts = opened.wal()?;
-    let entries = match (facts.first_index, facts.last_index) {
-        (Some(first), Some(last)) => format!("entries {first} to {last}"),
-        _ => "no entries".to_owned(),
-    };
-    let checked = match &facts.end {
-        Some(LogEnd::Damaged(..)) => "damaged",
-        _ => "all checksums right",
-    };
-    let segments = counted(facts.segments as u64, "segment", "segments");
-    let detail = match opened.report() {
-        Some(report) => format!(
-            "{segments}, {entries}, {checked}; {} applied to the db; not known to be committed: {}",
-            counted(report.applied, "entry", "entries"),
-            report.entries_uncommitted()
-        ),
-        None => format!("{segments}, {entries}; not applied to the db"),
-    };
-    Some((detail, log_findings(opened)))
+    let findings = log_findings(opened);
+    Some((wal_detail(opened, &findings)?, findings))
 }

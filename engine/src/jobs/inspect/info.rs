@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::ids::{ClusterId, MemberId},
-    base::progress::Progress,
+    base::{limits::Limits, progress::Progress},
     error::Error,
     input::clock::{Bounds, Clock, Start},
     input::container::Manifest,
@@ -16,8 +16,8 @@ use crate::{
     jobs::{Answered, Input, ask_about_few, reading::json},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
-    keyspace::snapshot::Trailer,
-    recovery::diagnose,
+    keyspace::snapshot::{self, Trailer},
+    recovery::diagnose::{self, ServerStart, StartOutcome},
 };
 
 /// A description of an input. Optional fields are `None` if the input does not contain the information. This is
@@ -109,9 +109,11 @@ pub struct Info {
 pub struct Server {
     /// The server's version.
     pub version: &'static str,
-    /// Whether the server starts.
+    /// Whether the server starts with the right data. `outcome` says what happens otherwise.
     pub starts: bool,
-    /// The reason why the server does not start.
+    /// What happens when the server is started.
+    pub outcome: StartOutcome,
+    /// The cause of any outcome other than [`StartOutcome::Starts`].
     pub why: Option<String>,
 }
 
@@ -181,7 +183,7 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         term: meta.term,
         cluster_id: raft.map(|RaftIdentity { cluster, .. }| cluster),
         member_id: raft.map(|RaftIdentity { member, .. }| member),
-        servers: servers(input, &meta),
+        servers: servers(input, &meta, reading, progress)?,
         downgrade: meta.downgrade.as_ref().and_then(Downgrade::target).map(str::to_owned),
         storage_version: meta.storage_version,
         cluster_version: meta.cluster_version,
@@ -214,21 +216,28 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
     })
 }
 
-/// Lists which server versions start. The list is empty if the WAL could not be applied completely, because servers
-/// would refuse the member for that reason.
-fn servers(input: &Input, meta: &MetaRecords) -> Vec<Server> {
-    let starts = match (input.wal(), input.report()) {
-        (Some(_), Some(report)) if report.refused_at.is_none() => input.starts(),
-        (Some(_), _) => Vec::new(),
-        (None, _) => {
-            let restored = servers::Server::ALL.into_iter();
-            restored.map(|server| (server, server.starts_on_restored(meta))).collect()
-        }
-    };
-    let each = starts.into_iter().map(|(server, starts)| Server {
-        version: server.version(),
-        starts: starts.is_ok(),
-        why: starts.err().map(|obstacle| obstacle.to_string()),
+/// Predicts what each tested release does. That takes all checks of `verify`, because a server that starts on damaged files can
+/// serve wrong data.
+fn servers(
+    input: &Input,
+    meta: &MetaRecords,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<Vec<Server>, Error> {
+    let of_data = snapshot::verify(&input.image(), Limits::default(), progress)
+        .map_err(|error| input.explain(error))?;
+    let mut findings = diagnose::check_files(input, of_data, reading, progress)?.findings;
+    if let Some(unpacked) = input.unpacked() {
+        findings.extend_from_slice(&unpacked.checked.findings);
+    }
+    let is_data_dir = input.located().member.is_some() && input.wal().is_some();
+    let each = servers::Server::ALL.map(|server| {
+        let ServerStart { outcome, why, .. } = if is_data_dir {
+            ServerStart::on_data_dir(input, &findings, server)
+        } else {
+            ServerStart::after_restore(meta, &findings, server)
+        };
+        Server { version: server.version(), starts: outcome == StartOutcome::Starts, outcome, why }
     });
-    each.collect()
+    Ok(each.into())
 }

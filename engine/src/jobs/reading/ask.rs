@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::{Serialize, Serializer};
+use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::input::{of_archive, refused};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     input::archive::{self, Archive},
     input::container::{Container, Facts},
     input::datadir::Kind,
-    input::member::{Committed, Lacking, Options, may_be_continued, open_shared, still},
+    input::member::{Committed, Lacking, Options, Rebuilt, may_be_continued, open_shared, still},
     input::replay::{self, Base},
     jobs::Input,
     keyspace::snapshot::Depth,
@@ -45,6 +45,8 @@ pub struct StateRead {
     pub running: bool,
     /// Result of applying the WAL; `None` if no WAL was applied.
     pub report: Option<replay::Report>,
+    /// Set if the db file could not be used, and the state comes from other files.
+    pub rebuilt: Option<Rebuilt>,
     /// Entries that the state lacks because the WAL is damaged before its end.
     pub lacking: Option<Lacking>,
     /// If the state comes from a log that a restore created, without the restored data: the number of later requests that
@@ -76,6 +78,7 @@ impl StateRead {
             path: input.located().path.clone(),
             running: input.is_running(),
             report: input.report().cloned(),
+            rebuilt: input.rebuilt(),
             lacking: input.lacking(),
             without_restored: without_restored(input),
             db_alone: input.located().member.is_some() && input.files().is_none(),
@@ -106,9 +109,15 @@ impl StateRead {
         &self,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(
-            Some(("inputFindings", self.findings())).filter(|(_, all)| !all.is_empty()),
-        )
+        let mut json = serializer.serialize_map(None)?;
+        let findings = self.findings();
+        if !findings.is_empty() {
+            json.serialize_entry("inputFindings", &findings)?;
+        }
+        if let Some(rebuilt) = &self.rebuilt {
+            json.serialize_entry("rebuilt", rebuilt)?;
+        }
+        json.end()
     }
 
     /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.

@@ -1,5 +1,6 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
+mod checked;
 mod handover;
 mod outlined;
 mod running;
@@ -11,6 +12,8 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
+pub use self::checked::InputCheck;
+pub(crate) use self::checked::InputChecks;
 pub(crate) use self::handover::{Handover, old_wal_dir};
 use self::running::Restoring;
 use crate::{
@@ -26,7 +29,7 @@ use crate::{
         Input, Planned, Removed, StateRead,
         reading::json,
         recovery::several_inputs::name_newest,
-        writing::{existing_above, restore_plan, sources},
+        writing::{existing_above, findings_in_db_file, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
@@ -81,8 +84,10 @@ pub struct Restored {
     /// The input's v2 store, which is not restored. In JSON, the number of its keys.
     #[serde(rename = "v2Keys", serialize_with = "json::v2_keys")]
     pub v2: Summary,
-    /// Describes what was verified in the input.
+    /// Lists `checked` in words, and says which damage these checks would not notice.
     pub verified: String,
+    /// The checks that ran on the input.
+    pub checked: Vec<InputCheck>,
     /// What was removed.
     pub removed: Removed,
     /// Keys attached to leases that do not exist; `None` if there are none.
@@ -179,6 +184,7 @@ pub(super) fn restore_adjusted(
         adjust(input, &mut plan);
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
         restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
+        restored.findings.extend(findings_in_db_file(input));
         restored.findings.extend(restored.state.findings().into_iter().chain(strays));
         Ok(restored)
     })
@@ -189,6 +195,8 @@ pub(super) fn restore_adjusted(
 #[derive(Default)]
 pub(crate) struct Known<'k> {
     pub verification: Option<&'k Verification>,
+    /// The checks of the inputs that the state was built from.
+    pub checks: Option<&'k InputChecks>,
     /// The old members, with the names and URLs that other inputs add.
     pub members: Option<&'k [members::Member]>,
     /// What all inputs say about these members.
@@ -210,7 +218,9 @@ pub(crate) fn restore_input(
     let v2 = input.v2();
     let restoring = Restoring { input, plan, options, known: known.verification, progress };
     // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
-    let (committed, verified) = (input.committed(), restoring.covered());
+    let committed = input.committed();
+    let checks =
+        known.checks.cloned().unwrap_or_else(|| InputChecks::of(input, options.skip_hash_check));
     let state = StateRead::of(input);
     let is_unraised_kubernetes = Cell::new(false);
     let (outcome, verification, findings) = restoring.run(|outcome| {
@@ -235,7 +245,8 @@ pub(crate) fn restore_input(
         entries_replayed: state.entries_applied().unwrap_or_default(),
         committed,
         v2,
-        verified,
+        verified: checks.sentence(),
+        checked: checks.list(),
         removed,
         orphan_leases: orphan_leases(plan, outcome.cut.orphans),
         planned: Planned::new(outcome.files, outcome.space),

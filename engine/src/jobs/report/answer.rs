@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use super::facts::Facts;
 use crate::{
     base::finding::Severity,
-    input::member::Committed,
+    input::member::{Committed, Rebuilt},
     jobs::{Input, StateRead, reading::json},
     recovery::diagnose::{Verdict, cluster::Answer},
 };
@@ -91,6 +91,8 @@ struct OneJson<'a> {
     sound: bool,
     findings: usize,
     sha256: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rebuilt: Option<&'a Rebuilt>,
     #[serde(flatten)]
     committed: Committed,
 }
@@ -118,6 +120,8 @@ struct MemberJson<'a> {
     findings: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sha256: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rebuilt: Option<&'a Rebuilt>,
     #[serde(flatten)]
     committed: Option<Committed>,
     /// Why the input could not be read.
@@ -134,6 +138,7 @@ impl<'a, T> From<&'a Part<T>> for MemberJson<'a> {
             sound: part.is_sound(),
             findings: read.map(|read| read.findings),
             sha256: read.map(|read| read.sha256.as_str()),
+            rebuilt: read.and_then(|read| read.state.rebuilt.as_ref()),
             committed: read.map(|read| read.committed),
             error: part.read.as_ref().err().map(String::as_str),
         }
@@ -143,9 +148,9 @@ impl<'a, T> From<&'a Part<T>> for MemberJson<'a> {
 impl<T> Serialize for Report<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if let [Part { read: Ok(read), .. }] = self.parts.as_slice() {
-            let Summary { findings, sha256, committed, .. } = read;
-            let sound = self.is_sound();
-            return OneJson { sound, findings: *findings, sha256, committed: *committed }
+            let Summary { findings, sha256, committed, state, .. } = read;
+            let (sound, rebuilt) = (self.is_sound(), state.rebuilt.as_ref());
+            return OneJson { sound, findings: *findings, sha256, rebuilt, committed: *committed }
                 .serialize(serializer);
         }
         let Answer { entries_uncommitted, revision_committed, .. } = self.answer;

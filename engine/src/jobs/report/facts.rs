@@ -7,14 +7,17 @@ use super::{
     saved,
 };
 use crate::{
-    base::finding::{self, Finding, Severity},
+    base::finding::{self, Finding, Place, Severity},
     base::ids::MemberId,
-    base::progress::Progress,
+    base::{limits::Limits, progress::Progress},
     error::Error,
     forensics::salvage,
-    formats::bolt::{self, PageId, map::PageMap},
+    formats::bolt::{self, PageId, map::PageMap, meta::Meta},
     formats::pb::etcdserverpb::AlarmMember,
-    input::{clock::Clock, member},
+    input::{
+        clock::Clock,
+        member::{self, Base, DbOnDisk},
+    },
     jobs::{Input, Words, backup::verify::remaining_checks},
     keyspace::mvcc::{
         KeySpace,
@@ -25,8 +28,8 @@ use crate::{
         members::{Member, members, removed},
         small,
     },
-    keyspace::snapshot::Verification,
-    recovery::diagnose::{Diagnosis, Verdict},
+    keyspace::snapshot::{Image, Verification},
+    recovery::diagnose::{Diagnosis, ServerStart, Verdict, unopened},
 };
 
 /// Number of parts of a key that form its prefix. For Kubernetes these are the root, the resource and the namespace.
@@ -52,7 +55,11 @@ pub struct Facts<'a> {
     pub findings: Vec<(Finding, Option<u64>)>,
     /// The times of its revisions; empty if the database is damaged.
     pub clock: Clock,
-    /// The facts about the database; `None` if it cannot be opened.
+    /// What etcd does on a stopped member's files as they are.
+    pub start: Option<ServerStart>,
+    /// The pages of the db or snapshot file on disk; `None` if it cannot be opened.
+    pub file_pages: Option<FilePages>,
+    /// The facts about the data, with the WAL applied; `None` if there is no database.
     pub db: Option<DbFacts<'a>>,
     /// The Kubernetes objects; `None` if there are none or the database is damaged.
     #[cfg(feature = "kube")]
@@ -60,6 +67,16 @@ pub struct Facts<'a> {
     /// What salvage would recover. The outer `None` means that there is no damage that salvage could help with, the
     /// inner one that no part of a key space was recognised.
     pub saved: Option<Option<salvage::Report>>,
+}
+
+/// The pages of a file as it is on disk.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct FilePages {
+    /// Its active meta page.
+    pub meta: Meta,
+    /// The use of each page.
+    pub map: PageMap,
 }
 
 /// The facts about a database.
@@ -146,7 +163,7 @@ impl Keys {
 pub(super) fn gather<'a>(
     (input, reading): (&'a Input, &member::Options),
     (verified, clock): (Option<Verification>, Clock),
-    judged: &Diagnosis,
+    (judged, start): (&Diagnosis, Option<ServerStart>),
     #[cfg_attr(not(feature = "kube"), expect(unused_variables, reason = "only objects need keys"))]
     keys: &Keys,
     progress: &dyn Progress,
@@ -160,7 +177,7 @@ pub(super) fn gather<'a>(
     let of_db = match refused {
         None => verified.unwrap_or_default(),
         // The page reports such damage; it is no reason to fail.
-        Some(error) => unreadable(words.sentence(&error)),
+        Some(error) => unopened(Some(Finding::unreadable(words.sentence(&error)))),
     };
     let sound = of_db.is_sound();
     // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
@@ -171,20 +188,14 @@ pub(super) fn gather<'a>(
     let is_member = input.files().is_some();
     let all = if is_member { &judged.findings } else { &verification.findings };
     let mut found = all.clone();
+    if input.rebuilt().is_some() {
+        // The diagnosis has one finding for the whole db, but the page map needs the places.
+        found.extend(
+            verification.findings.iter().filter(|it| it.follows == Some(Place::File)).cloned(),
+        );
+    }
     finding::sort(&mut found);
-    let page_of = |number: usize, finding: &Finding| {
-        let store = store.as_ref()?;
-        let page = match number {
-            0..LOOKED_UP => store.page_of(&finding.place),
-            _ => finding.place.page(store.db().page_size()).map(PageId),
-        };
-        page.filter(|page| *page < store.db().meta().high_water_mark)
-    };
-    let placed = found.into_iter().enumerate().map(|(number, finding)| {
-        let page = page_of(number, &finding).map(|page| page.0);
-        (finding, page)
-    });
-    let findings = placed.collect();
+    let (file_pages, findings) = place_on_disk(input, reading, db.as_ref(), found, progress)?;
     let saved = if damaged && judged.verdict != Verdict::Empty {
         Some(saved::try_out(input, progress)?)
     } else {
@@ -204,6 +215,8 @@ pub(super) fn gather<'a>(
         verdict,
         findings,
         clock,
+        start,
+        file_pages,
         db,
         #[cfg(feature = "kube")]
         kube,
@@ -211,12 +224,45 @@ pub(super) fn gather<'a>(
     })
 }
 
-/// Returns the verification of a database that cannot be opened.
-fn unreadable(why: String) -> Verification {
-    let mut verification = Verification::default();
-    let finding = Finding::unreadable(why);
-    verification.add("pages", "the database cannot be opened".to_owned(), vec![finding]);
-    verification
+/// A finding, with its page if that is known.
+type PlacedFinding = (Finding, Option<u64>);
+
+/// Maps the pages of the db file on disk, and finds the page of each finding. `data` has the facts about the built data.
+fn place_on_disk(
+    input: &Input,
+    reading: &member::Options,
+    data: Option<&DbFacts<'_>>,
+    findings: Vec<Finding>,
+    progress: &dyn Progress,
+) -> Result<(Option<FilePages>, Vec<PlacedFinding>), Error> {
+    let is_data = input.located().member.is_none()
+        || matches!(input.db_on_disk(), DbOnDisk::Unchanged)
+        || input.report().is_none_or(|report| report.base == Base::Db && report.applied == 0);
+    let file = if is_data { None } else { Some(input.db_file(reading.access)?) };
+    let store = match &file {
+        Some(file) => Image::of_member(file.bytes()).db(Limits::default()).ok().map(Store::new),
+        None => data.map(|data| data.store),
+    };
+    let Some(store) = store else {
+        return Ok((None, findings.into_iter().map(|finding| (finding, None)).collect()));
+    };
+    let map = match data {
+        Some(data) if is_data => data.map.clone(),
+        _ => PageMap::read(store.db(), progress)?,
+    };
+    let meta = *store.db().meta();
+    let placed = findings.into_iter().enumerate().map(|(number, finding)| {
+        let page = match number {
+            0..LOOKED_UP => store.page_of(&finding.place),
+            _ => finding.place.page(store.db().page_size()).map(PageId),
+        };
+        (finding, page.filter(|page| *page < meta.high_water_mark).map(|page| page.0))
+    });
+    let placed = placed.collect();
+    if let Some(file) = &file {
+        file.check()?;
+    }
+    Ok((Some(FilePages { meta, map }), placed))
 }
 
 fn database<'a>(

@@ -11,7 +11,7 @@ use crate::{
     error::Error,
     input::member::{Options, until_still},
     jobs::{Input, Words, reading::ask::named, recovery::several_inputs::Examiner},
-    recovery::diagnose::cluster::Examined,
+    recovery::diagnose::{ServerStart, cluster::Examined},
 };
 
 /// Reads every input and calls `show` with its index and its facts. The answer contains the values that `show` returns.
@@ -34,7 +34,8 @@ pub fn report<T>(
     let keys = Keys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
-    let look = |(number, one)| look(number, one, reading, &keys, progress, words, &show);
+    let look =
+        |number, one, start| look(number, (one, start), reading, &keys, progress, words, &show);
     let (answer, looked) = until_still(|is_last| {
         let attempt = examiner.examine().map(|mut examined| {
             let answer = examiner.answer(&examined);
@@ -42,7 +43,11 @@ pub fn report<T>(
             for (one, member) in examined.iter_mut().zip(answer.iter().flat_map(|it| &it.members)) {
                 one.facts.judged.iter_mut().for_each(|it| it.findings.clone_from(&member.findings));
             }
-            (answer, Vec::from_iter(examined.into_iter().enumerate().map(look)))
+            let start = |number: usize| answer.as_ref().ok()?.members.get(number)?.start.clone();
+            let inputs = examined.into_iter().enumerate();
+            let looked =
+                Vec::from_iter(inputs.map(|(number, one)| look(number, one, start(number))));
+            (answer, looked)
         });
         let inputs = attempt.iter().flat_map(|(_, looked)| looked);
         examiner.held_still(is_last, inputs.map(|one| one.input.as_deref())).then_some(attempt)
@@ -71,7 +76,7 @@ struct Looked<T> {
 
 fn look<T>(
     number: usize,
-    examined: Examined,
+    (examined, start): (Examined, Option<ServerStart>),
     reading: &Options,
     keys: &Keys,
     progress: &dyn Progress,
@@ -86,7 +91,7 @@ fn look<T>(
     };
     let input = Input::from(opened);
     let known = (examined.verification, examined.clock);
-    let facts = gather((&input, reading), known, &judged, keys, progress, words);
+    let facts = gather((&input, reading), known, (&judged, start), keys, progress, words);
     let read = facts.map(|facts| Summary::new(&input, &facts, show(number, &input, &facts)));
     let read = read.map(Ok).map_err(|error| named(&input, error));
     Looked { input: Some(input), read }

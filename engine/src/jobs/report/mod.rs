@@ -15,7 +15,7 @@ mod look;
 mod saved;
 
 pub use answer::{Part, Report, Summary};
-pub use facts::{AuthFacts, DbFacts, Facts};
+pub use facts::{AuthFacts, DbFacts, Facts, FilePages};
 pub use files::FileFact;
 #[cfg(feature = "kube")]
 pub use kube::{Deleted, History, KubeFacts};

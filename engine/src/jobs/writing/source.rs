@@ -52,8 +52,13 @@ fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
 /// has replaced.
 pub fn findings(input: &Input, verification: Verification) -> Vec<Finding> {
     let mut findings = verification.findings;
-    findings.extend(input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned());
+    findings.extend(findings_in_db_file(input));
     findings
+}
+
+/// The damage and the warnings in a member's db file that the data with its WAL applied does not have.
+pub fn findings_in_db_file(input: &Input) -> impl Iterator<Item = Finding> {
+    input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned()
 }
 
 fn is_no_note(finding: &Finding) -> bool {

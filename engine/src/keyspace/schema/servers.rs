@@ -67,6 +67,18 @@ impl Server {
         }
     }
 
+    /// Says why it is an unsupported downgrade to run this release on a db with these settings, even if it starts. Only a
+    /// downgrade that the cluster has begun is supported.
+    pub(crate) fn unsupported_downgrade(self, meta: &MetaRecords) -> Option<String> {
+        let target = meta.downgrade.as_ref().and_then(Downgrade::target);
+        let versions = [target, meta.cluster_version.as_deref(), meta.storage_version.as_deref()];
+        // The first cluster version is 3.0, until the leader has asked all members.
+        let data =
+            versions.into_iter().flatten().filter_map(Version::parse).find(|it| it.minor > 0)?;
+        let is_older = self.line() < (data.major, data.minor);
+        is_older.then(|| format!("a downgrade from {}.{} is not supported", data.major, data.minor))
+    }
+
     /// Whether this release, which must be 3.6 or later, starts on a db with these settings. Source: etcd
     /// `server/storage/schema/schema.go`, `server/etcdserver/version/downgrade.go`.
     ///
@@ -152,6 +164,18 @@ pub enum Obstacle {
     /// It finds the segment for the raft snapshot with this index by its name, and no name fits.
     #[error("no segment of the log is named for entry {0} or an earlier one")]
     NoSegment(u64),
+}
+
+/// The release that wrote a db with these settings, such as `3.8`, if that is newer than all tested ones.
+pub(crate) fn newer_release(meta: &MetaRecords) -> Option<String> {
+    let versions = [meta.storage_version.as_deref(), meta.cluster_version.as_deref()];
+    let lines =
+        versions.into_iter().flatten().filter_map(Version::parse).map(|it| (it.major, it.minor));
+    let (major, minor) = lines.max()?;
+    Server::ALL
+        .iter()
+        .all(|server| server.line() < (major, minor))
+        .then(|| format!("{major}.{minor}"))
 }
 
 /// Lists the releases that do not start: `3.5.35 (reason)`, separated by commas. `None` if all of them start.

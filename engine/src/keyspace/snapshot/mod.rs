@@ -5,6 +5,7 @@
 //! has no digest, so only its structure can be verified.
 
 mod causes;
+mod checks;
 mod compact;
 mod deprecated;
 mod error;
@@ -17,6 +18,8 @@ mod verify;
 
 pub use crate::base::sha256::{Digest, Instructions};
 pub use crate::keyspace::status_hash::status_hash;
+pub use checks::{Check, CheckStatus, Verification};
+pub(crate) use checks::{RECORD_CHECKS, Statuses};
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
 pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
 #[expect(deprecated, reason = "released paths stay")]
@@ -30,5 +33,7 @@ pub(crate) use status::status_and_index;
 pub use status::{Status, status};
 pub(crate) use trailer::TRAILER;
 pub use trailer::{Image, Trailer};
-pub use verify::{Check, Depth, Verification, verify};
-pub(crate) use verify::{has_right_digest, verify_in, verify_records, verify_spilling};
+pub use verify::{Depth, verify};
+pub(crate) use verify::{
+    has_right_digest, pages_detail, verify_in, verify_records, verify_spilling,
+};

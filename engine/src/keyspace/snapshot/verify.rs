@@ -5,14 +5,14 @@ use std::{
     fs::File,
 };
 
-use serde::Serialize;
-
 use super::{
-    causes, marks,
+    causes,
+    checks::{CheckStatus, Verification},
+    marks,
     trailer::{self, Image, Trailer},
 };
 use crate::{
-    base::finding::{self, Cause, Code, Finding, Place, Purpose, Severity, counted},
+    base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::page_cache::{Others, Passes, Sequential},
     base::progress::{Interrupted, Progress},
@@ -21,74 +21,10 @@ use crate::{
         self, Db, ReadError,
         check::{self, Regular},
         meta::Meta,
-        page_set::PageSet,
     },
     keyspace::mvcc::{self, KeySpace, Scan, rules},
     keyspace::schema::{MetaRecords, RecordError, Store, auth, bucket, compacted, members, small},
 };
-
-/// One of the checks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
-    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. A member also has `wal`, and a compressed file `archive`.
-    pub name: &'static str,
-    /// Whether no damage was found.
-    pub sound: bool,
-    /// What was checked, or why it could not be.
-    pub detail: String,
-}
-
-#[cfg(feature = "html")]
-impl Check {
-    /// Whether nothing was checked. Callers may construct this type, so it cannot get a field for that.
-    pub(crate) fn is_skipped(&self) -> bool {
-        ["not checked", "not read", "no digest"].iter().any(|start| self.detail.starts_with(start))
-    }
-}
-
-/// The result of all checks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Verification {
-    /// All checks, in order.
-    pub checks: Vec<Check>,
-    /// All findings: first causes, then consequences, each sorted by severity and place.
-    pub findings: Vec<Finding>,
-    /// Number of live keys, or `None` if the key space could not be read completely.
-    pub live_keys: Option<u64>,
-    /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
-    pub file_digest: Option<Digest>,
-    /// How `file_digest` came about, unless the database is abridged.
-    pub(crate) hashed: Option<Hashed>,
-    /// All pages that are not free, if the scan has found them on its way.
-    pub(crate) used: Option<PageSet>,
-}
-
-impl Verification {
-    /// Whether no damage was found.
-    pub fn is_sound(&self) -> bool {
-        !self.findings.iter().any(|finding| finding.severity == Severity::Damage)
-    }
-
-    /// Whether at most the headers of meta pages are damaged. Servers and restores ignore these headers, and every copy
-    /// has correct ones.
-    pub fn is_usable(&self) -> bool {
-        !self.findings.iter().any(|finding| finding.hinders(Purpose::Serving))
-    }
-
-    /// Adds another check with its findings.
-    pub fn add(&mut self, name: &'static str, detail: String, mut findings: Vec<Finding>) {
-        let sound = !findings.iter().any(|finding| finding.severity == Severity::Damage);
-        self.checks.push(Check { name, sound, detail });
-        self.findings.append(&mut findings);
-        finding::sort(&mut self.findings);
-    }
-
-    /// The findings, grouped by cause.
-    pub fn causes(&self) -> Vec<Cause<'_>> {
-        finding::causes(&self.findings)
-    }
-}
 
 /// Verifies a db file or snapshot. Checks the digest and the structure in parallel.
 ///
@@ -147,11 +83,14 @@ pub(crate) fn verify_in(
     }
     let mut verification = Verification::default();
     let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
-    verification.findings = structure.findings;
+    let is_skipped = findings.iter().any(|finding| finding.code == Code::NoTrailer);
     verification.add("trailer", detail, findings);
-    verification.checks.extend(structure.checks);
+    if is_skipped {
+        verification.set_status("trailer", CheckStatus::Skipped);
+    }
     verification.live_keys = structure.live_keys;
-    verification.used = structure.used;
+    verification.used = structure.used.take();
+    verification.append(structure);
     verification.hashed = hashed.filter(|_| image.behind() == 0);
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
@@ -303,6 +242,13 @@ pub fn verify_records(
     Ok(verification.findings)
 }
 
+/// Describes the pages of the file that has this meta page.
+pub(crate) fn pages_detail(meta: &Meta) -> String {
+    let freelist = if meta.freelist.is_some() { "stored freelist" } else { "no stored freelist" };
+    let pages = counted(meta.high_water_mark.0, "page", "pages");
+    format!("{pages} of {} bytes, {freelist}", meta.page_size)
+}
+
 /// All checks except the digest. `meta` describes the pages.
 fn structure(
     db: &Db<'_>,
@@ -311,9 +257,7 @@ fn structure(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    let freelist = if meta.freelist.is_some() { "stored freelist" } else { "no stored freelist" };
-    let pages = counted(meta.high_water_mark.0, "page", "pages");
-    let detail = format!("{pages} of {} bytes, {freelist}", db.page_size());
+    let detail = pages_detail(meta);
     let mut verification = Verification::default();
     let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {
         let mut records = Verification::default();
@@ -321,16 +265,14 @@ fn structure(
     });
     if let Some(Regular { result, findings, used, .. }) = regular {
         let records = result?;
-        verification.findings = records.findings;
         verification.add("pages", detail, findings);
-        verification.checks.extend(records.checks);
-        return Ok(Verification { live_keys: records.live_keys, used: Some(used), ..verification });
+        (verification.live_keys, verification.used) = (records.live_keys, Some(used));
+        verification.append(records);
+        return Ok(verification);
     }
     verification.add("pages", detail, check::check(db, progress)?);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
-        let detail = "not checked: pages or elements overlap".to_owned();
-        let skipped = |name| Check { name, sound: false, detail: detail.clone() };
-        verification.checks.extend(["records", "keyspace", "members"].map(skipped));
+        verification.skip_records("pages or elements overlap");
         return Ok(verification);
     }
     of_records(&mut verification, db, Depth::All, scratch, progress)?;

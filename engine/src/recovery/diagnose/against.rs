@@ -14,9 +14,9 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::wire::{EntryRef, KeyValueRef},
-    input::member::{self, DbState, Opened},
+    input::member::{self, DbState, Opened, WalComparison},
     input::replay::{Base, Divergent, Line, Report, Rerun, empty_db, matching::differences},
-    keyspace::mvcc::{self, KeySpace, View},
+    keyspace::mvcc::{self, KeySpace, Record, View},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
     keyspace::snapshot::Image,
 };
@@ -65,10 +65,17 @@ pub fn against_log(
     if report.broken.is_some() {
         return before_damage(opened, options, progress);
     }
-    if wal.is_complete() {
-        return whole(opened, report, options, progress);
+    let against = if wal.is_complete() {
+        whole(opened, report, options, progress)?
+    } else {
+        rest(opened, report)?
+    };
+    if let Some(against) = &against {
+        let comparison =
+            if against.is_whole { WalComparison::Whole } else { WalComparison::Newest };
+        opened.wal_comparison.get_or_init(|| comparison);
     }
-    rest(opened, report)
+    Ok(against)
 }
 
 fn before_damage(
@@ -340,7 +347,11 @@ fn keys(
     // Nothing that both had at the same revision is left.
     let is_apart = mark > newest_ours.min(newest_theirs);
     let difference = if is_apart { None } else { compare(&ours, &theirs, progress)? };
-    let Some(difference) = difference else { return Ok(newest(newest_ours, newest_theirs)) };
+    let Some(difference) = difference else {
+        let moved = moved_record(&ours, &theirs, marks[0].min(marks[1]))?;
+        let moved = moved.map(|changed| Found { from: None, finding: changed.finding() });
+        return Ok(newest(newest_ours, newest_theirs).or(moved));
+    };
     let from = difference.first_revision;
     let found = |finding: Finding| Ok(Some(Found { from, finding }));
     let to = difference.compared_to;
@@ -376,6 +387,28 @@ fn keys(
             Finding::damage(Code::LogDiffers, Place::File, message)
         }
     })
+}
+
+/// Finds a record up to the compacted revision `mark` that is stored under another revision than the log gave it. No key differs
+/// then, but HashKV does.
+fn moved_record(
+    ours: &KeySpace<'_>,
+    theirs: &KeySpace<'_>,
+    mark: i64,
+) -> Result<Option<Changed>, mvcc::Error> {
+    let (Some(ours), Some(theirs)) = (ours.bucket(), theirs.bucket()) else { return Ok(None) };
+    for (stored, logged) in ours.items().zip(theirs.items()) {
+        let (stored, logged) = (stored?, logged?);
+        let Record { key, kv } = Record::decode(&logged)?;
+        if key.revision.main > mark || stored.value != logged.value {
+            break;
+        }
+        // All deletions of a key have the same value, and a compaction need not have removed the same ones.
+        if stored.key != logged.key && kv.version > 0 {
+            return Ok(Some(Changed { count: 1, first: vec![name(kv.key, key.revision.main)] }));
+        }
+    }
+    Ok(None)
 }
 
 /// Compares the newest revision in the db with the newest one that the log wrote.

@@ -3,7 +3,7 @@
 use super::{AgainstError, compare::is_same_but_value};
 use crate::{
     base::progress::Progress,
-    input::member::{Opened, Options},
+    input::member::{Opened, Options, WalComparison},
     input::replay::Report,
     keyspace::mvcc::{self, KeySpace, Record},
     keyspace::schema::{RecordKey, Store},
@@ -32,6 +32,7 @@ pub(super) fn changed_records(
     };
     let changed = differing(opened, &made);
     made.check()?;
+    opened.wal_comparison.get_or_init(|| WalComparison::Oldest);
     Ok(changed?)
 }
 

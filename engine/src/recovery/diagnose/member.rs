@@ -3,15 +3,15 @@
 use std::error::Error as _;
 
 use super::{
-    Against, Diagnosis, Verdict, Way, contents, in_the_way::in_the_way, leftovers, machine,
-    membership,
+    Against, Diagnosis, Verdict, Way, contents, file_checks::lacking_raft_snapshot,
+    in_the_way::in_the_way, leftovers, machine, membership,
 };
 use crate::{
     base::finding::{self, Code, Finding, Place, Purpose, Severity, counted},
     base::progress::Silent,
     formats::bolt,
     formats::wal::{At, LogEnd, SEGMENT_BYTES},
-    input::member::{DbState, Lacking, NotReplayed, Opened, ReceivedDb, Stray, WalFacts},
+    input::member::{DbOnDisk, DbState, Lacking, NotReplayed, Opened, ReceivedDb, Stray, WalFacts},
     input::replay::{Base, BootError, Error, Line, RaftFiles, Report},
     input::v2store,
     keyspace::schema::{Store, bucket},
@@ -85,13 +85,21 @@ pub(super) fn without_stray_notes(evidence: &Evidence<'_>) -> Result<Diagnosis, 
 
 /// Findings about a member's log, and about a db that the log replaces.
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
+    let mut findings = wal_findings(opened);
+    match opened.db_on_disk() {
+        DbOnDisk::Replaced(_) => findings.extend(db_finding(opened)),
+        DbOnDisk::Unchanged | DbOnDisk::Continued(_) => {
+            findings.extend_from_slice(opened.file_findings());
+        }
+    }
+    finding::sort(&mut findings);
+    findings
+}
+
+/// Findings about a member's WAL and raft snapshots, and about how they fit its db.
+pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     let mut found =
         Found { findings: Vec::new(), verdict: Verdict::Healthy, ways: vec![Way::Plain] };
-    if opened.report().is_some_and(|report| report.base != Base::Db) {
-        replaced(opened, &mut found);
-    } else {
-        found.findings.extend_from_slice(opened.file_findings());
-    }
     log(opened, &mut found);
     found.finish().findings
 }
@@ -208,8 +216,8 @@ impl Found {
 fn database(evidence: &Evidence<'_>, found: &mut Found) {
     let opened = evidence.opened;
     let rebuilt = opened.report().is_some_and(|report| report.base != Base::Db);
-    if rebuilt {
-        replaced(opened, found);
+    if rebuilt && let Some(finding) = db_finding(opened) {
+        found.add(Verdict::Recoverable, finding);
     }
     let Some(verification) = evidence.verification else {
         found.ways.clear();
@@ -274,15 +282,8 @@ pub(super) fn advised(finding: &Finding) -> Finding {
     finding
 }
 
-/// Adds a finding about a db that is replaced by the log or by a db that the leader sent.
-fn replaced(opened: &Opened, found: &mut Found) {
-    let from = match opened.report().map(|report| report.base) {
-        Some(Base::Received(_)) => "the db that the leader sent is used instead",
-        Some(Base::Empty) if opened.report().is_some_and(|is| is.broken.is_some()) => {
-            "the log begins with the first entry, so the state is rebuilt from it as far as it is intact"
-        }
-        _ => "the log has every entry since the first, so the state is rebuilt from it",
-    };
+/// One finding that says why a member's db file cannot be used, or `None` if it can.
+pub(super) fn db_finding(opened: &Opened) -> Option<Finding> {
     let causes = finding::causes(opened.file_findings()).into_iter();
     let damage = causes.map(|cause| cause.finding).filter(|f| f.severity == Severity::Damage);
     let damage: Vec<&Finding> = damage.collect();
@@ -296,10 +297,9 @@ fn replaced(opened: &Opened, found: &mut Found) {
             let first = first.map(|f| format!(", the first at {}: {}", f.place, f.message));
             (Code::DbDamaged, format!("the db is damaged in {places}{}", first.unwrap_or_default()))
         }
-        // If the leader sent a newer db, every server uses it instead of its own sound one.
-        Some(DbState::Sound) | None => return,
+        Some(DbState::Sound) | None => return None,
     };
-    found.damage(Verdict::Recoverable, code, format!("{what}; {from}"));
+    Some(Finding::damage(code, Place::File, what))
 }
 
 /// Describes a db without content.
@@ -450,7 +450,7 @@ fn snapfiles(opened: &Opened, found: &mut Found) {
         more => format!(", and {} more", counted(more, "snapfile", "snapfiles")),
     };
     let message = format!(
-        "the raft snapshot {name} cannot be read{more}: {error}. A server uses an older one, or the log from its first entry"
+        "the raft snapshot {name} cannot be read{more}: {error}. etcd up to 3.6 needs a raft snapshot that the WAL continues from, unless the WAL begins with the first entry"
     );
     found.warn(Verdict::Healthy, Code::SnapfileDamaged, message);
 }
@@ -572,17 +572,29 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         } else {
             format!("a server starts once these files are moved away: {}", aside.join(" "))
         };
-        let message = format!(
-            "no server starts on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry. \
-             The log has every entry that is needed: {next}"
-        );
+        let cause = match (report.base, opened.db_state()) {
+            (Base::Empty, Some(DbState::Missing | DbState::Blank)) => format!(
+                "no server starts on these files: the raft snapshot at entry {index} needs a db that contains this entry"
+            ),
+            (Base::Empty, _) => format!(
+                "etcd cannot rebuild the db from the WAL, because it begins at the raft snapshot at entry {index}"
+            ),
+            _ => format!(
+                "no server starts on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry"
+            ),
+        };
+        let message = format!("{cause}. The log has every entry that is needed: {next}");
         found.warn(Verdict::Recoverable, Code::SnapshotAhead, message);
     }
     if let Some(index) = report.without_snapfile {
-        let message = format!(
-            "no server starts on these files: the beginning of the log is missing, or the snapfile that replaces it. The db contains \
-             the entries up to {index}, and the log has the rest"
-        );
+        let cause = match lacking_raft_snapshot(opened) {
+            Some(_) => {
+                "etcd up to 3.6 does not start on these files: the raft snapshot that the WAL continues from is missing or damaged"
+            }
+            None => "no server starts on these files: the beginning of the WAL is missing",
+        };
+        let message =
+            format!("{cause}. The db contains the entries up to {index}, and the WAL has the rest");
         found.damage(Verdict::Recoverable, Code::WalPurged, message);
     }
     if let Some(sentence) = report.uncommitted() {

@@ -11,6 +11,7 @@ mod compare;
 mod contents;
 mod damaged_log;
 mod deprecated;
+mod file_checks;
 mod founded;
 mod guesses;
 mod in_the_way;
@@ -22,6 +23,7 @@ mod membership;
 mod proven;
 mod records;
 mod replayed;
+mod server_start;
 mod shown;
 mod versions;
 
@@ -29,10 +31,12 @@ pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Outcome;
+pub(crate) use file_checks::{AGAINST_WAL, check_files, unopened, wal_detail};
 pub(crate) use leftovers::stray_warnings;
 pub(crate) use logical_damage::logical_damage;
 pub use member::{Evidence, diagnose, log_findings};
 pub(crate) use records::fingerprint;
+pub use server_start::{ServerStart, StartOutcome};
 pub use shown::shown_findings;
 pub use versions::downgrade;
 

@@ -246,12 +246,14 @@ fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> 
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }
     let starts = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
-    let accepting = starts.iter().filter(|(_, starts)| starts.is_ok());
+    let is_supported = |server: &Server| server.unsupported_downgrade(meta).is_none();
+    let accepting = starts.iter().filter(|(server, starts)| starts.is_ok() && is_supported(server));
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
     let refusing = servers::refusing(starts)?;
-    let message = format!(
-        "of the tested servers, these do not start on the restored data: {refusing}; these do: {}",
-        accepting.join(", ")
-    );
+    let mut message =
+        format!("of the tested servers, these do not start on the restored data: {refusing}");
+    if !accepting.is_empty() {
+        message += &format!("; these do: {}", accepting.join(", "));
+    }
     Some(Finding::note(Code::RefusingServers, Place::File, message))
 }

@@ -22,11 +22,14 @@ use crate::{
     input::{container::ReadAt, shelf::node_files_of},
     jobs::{
         Input, Output,
-        backup::save::{Options, Order},
+        backup::{
+            save::{Options, Order},
+            verify::NODE_FILES,
+        },
         reading::{input::of_archive, json},
         writing::{file_target, new_object, write_small},
     },
-    keyspace::snapshot::Digest,
+    keyspace::snapshot::{Digest, Verification},
 };
 
 const UNENCRYPTED: &str =
@@ -102,15 +105,17 @@ pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result
     }
 }
 
-/// Verifies the tar at `path`, and compares it with the store of `input`. Returns what was checked, and the findings.
+/// Verifies the tar at `path`, and compares it with the store of `input`.
 pub(in crate::jobs) fn check(
     path: &Path,
     input: Option<&Input>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
-) -> Result<(String, Vec<Finding>), Error> {
+) -> Result<Verification, Error> {
+    let mut checks = Verification::default();
     if !packed::IS_BUILT {
-        return Ok(("not read: this build cannot open a tar".to_owned(), Vec::new()));
+        checks.skip(NODE_FILES, "not read: this build cannot open a tar");
+        return Ok(checks);
     }
     let stored = fetch(path, unpacking, progress)?;
     let digest = Digest::of(&stored);
@@ -127,19 +132,21 @@ pub(in crate::jobs) fn check(
                 Place::File,
                 "the node files were not checked, because that needs their identity",
             );
-            return Ok(("not read".to_owned(), vec![finding]));
+            checks.skip(NODE_FILES, "not read");
+            checks.add_findings([finding]);
+            return Ok(checks);
         }
         Err(error) => {
             let finding = Finding::damage(Code::NodeFiles, Place::File, format!("{error:?}"));
-            return Ok(("cannot be used".to_owned(), vec![finding]));
+            checks.add(NODE_FILES, "cannot be used".to_owned(), vec![finding]);
+            return Ok(checks);
         }
     };
     let count = counted(files.paths().count() as u64, "file", "files");
     let compared = if input.is_some() { "compared" } else { "not compared" };
-    Ok((
-        format!("{count}, {compared} with the store; sha256 {digest}"),
-        files.findings(input, progress)?,
-    ))
+    let detail = format!("{count}, {compared} with the store; sha256 {digest}");
+    checks.add(NODE_FILES, detail, files.findings(input, progress)?);
+    Ok(checks)
 }
 
 impl NodeFiles {

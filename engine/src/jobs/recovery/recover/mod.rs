@@ -19,6 +19,7 @@
 
 mod cluster;
 pub(super) mod founding;
+mod sources;
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +29,7 @@ pub use cluster::Cluster;
 use super::restore_nodes::{self, RestoredNodes};
 use super::{
     doctor::{Answer, Options, Recovery, Step, readings},
-    restore::{self, Restored},
+    restore::{self, InputChecks, Restored},
     several_inputs::{Examiner, require_pages},
 };
 use crate::{
@@ -37,7 +38,10 @@ use crate::{
     base::progress::Progress,
     base::time::Time,
     error::{Cause, Error, Hint},
-    input::{member, replay::restored},
+    input::{
+        member::{self, Rebuilt},
+        replay::restored,
+    },
     jobs::{
         Input, Words,
         backup::save::{self, Order, Saved},
@@ -70,6 +74,9 @@ pub struct Found {
     state: Option<Input>,
     /// The verification of the state, if it is an input as it was examined.
     verification: Option<Verification>,
+    /// The checks that the inputs of the state have passed.
+    checks: InputChecks,
+    rebuilt: Option<Rebuilt>,
     pub(super) reading: member::Options,
     /// The voters that any input lists.
     #[cfg(feature = "kube")]
@@ -133,6 +140,8 @@ pub(super) fn find_beside(
         let all = examined.iter().map(|one| &one.opened).chain([&recovered.built]);
         all.flatten().flat_map(super::known_voters::in_input).collect()
     };
+    let checks = sources::checks(&examined, &recovered);
+    let rebuilt = sources::rebuilt(&examined, &recovered);
     let base = examined.get_mut(recovered.base).filter(|_| recovered.built.is_none());
     let (mut opened, verification) = match base {
         Some(base) => (base.opened.take(), base.verification.take()),
@@ -148,6 +157,8 @@ pub(super) fn find_beside(
         state: opened.filter(|_| recovered.answer.recovery.is_some()).map(Input::from),
         answer: recovered.answer,
         verification,
+        checks,
+        rebuilt,
         #[cfg(feature = "kube")]
         voters,
         reading: readings.get(recovered.base).unwrap_or(&options.reading).clone(),
@@ -165,6 +176,11 @@ impl Found {
     /// What the state lacks or may lack, by its ledger. Inputs that hold the same writes share one finding.
     pub fn losses(&self) -> impl Iterator<Item = &Finding> {
         self.answer.findings.iter().filter(|it| is_loss(it))
+    }
+
+    /// Set if the state takes the place of a member's db that cannot be used.
+    pub fn rebuilt(&self) -> Option<&Rebuilt> {
+        self.rebuilt.as_ref()
     }
 
     /// What to know about the inputs, besides the repairs and the losses of the recovery. Notes ask for no action.
@@ -310,17 +326,20 @@ impl Found {
         let state = &state.at_moment(&options.reading, progress)?;
         let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
         if bump == 0 {
-            return order.save(state, &origin).map_err(|error| state.root_cause(error));
+            let mut saved = order.save(state, &origin).map_err(|error| state.root_cause(error))?;
+            saved.state.rebuilt.clone_from(&self.rebuilt);
+            return Ok(saved);
         }
         // Clients have seen the newest revision, also if an earlier one is written.
         let revision = crate::recovery::restore::raised(recovery.revision, bump)?;
-        let saved = raised(state, revision)
+        let mut saved = raised(state, revision)
             .and_then(|raised| {
                 order.save(&raised, &|| {
                     Origin::of(&raised, &options.reading, options.packing.created, progress)
                 })
             })
             .map_err(|error| state.root_cause(error))?;
+        saved.state.rebuilt.clone_from(&self.rebuilt);
         let entries_replayed = recovery.entries_applied;
         Ok(Saved {
             wal_applied: state.report().is_some(),
@@ -359,6 +378,7 @@ impl Found {
         plan.cluster.id = id.unwrap_or(plan.cluster.id);
         let known = restore::Known {
             verification: self.verification.as_ref(),
+            checks: Some(&self.checks),
             members: Some(&self.members),
             stored: Some(&self.stored),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
@@ -367,6 +387,7 @@ impl Found {
         let mut restored = restore::restore_input(state, &plan, options, &known, progress)
             .map_err(|error| state.root_cause(error))?;
         restored.entries_replayed = recovery.entries_applied;
+        restored.state.rebuilt.clone_from(&self.rebuilt);
         restored.warn_of_wal_dir(self.wal_dir.as_deref());
         let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
         restored.findings.splice(0..0, changes.into_iter().map(warning));

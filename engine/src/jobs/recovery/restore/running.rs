@@ -122,22 +122,4 @@ impl<'r> Restoring<'r> {
         let image = self.input.image().with_hashed(self.input.unpacked().map(|one| &one.hashed));
         if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
     }
-
-    /// Describes in one sentence what was verified.
-    pub fn covered(&self) -> String {
-        let confirmed = self.input.outline().and_then(|it| it.original(self.input.bytes()).digest);
-        let trailer = confirmed.map_or_else(|| self.image().trailer(), Trailer::Present);
-        match (trailer, self.options.skip_hash_check) {
-            (Trailer::Present(digest), _) => {
-                format!("sha256 {digest} and structure: every byte is as it was saved")
-            }
-            _ if self.input.archived.is_some() => "the sha256 of the base, the checksums of the entries, and the structure".to_owned(),
-            (_, true) => "structure only, the digest check was skipped: pages, key space, records and members are intact; \
-                          changed values would go unnoticed"
-                .to_owned(),
-            (_, false) => "structure only, there is no digest: pages, key space, records and members are intact; \
-                           changed values, or a copy made while a server was writing, would go unnoticed"
-                .to_owned(),
-        }
-    }
 }

@@ -370,6 +370,7 @@ impl<'e> Examiner<'e> {
             source: rebuilt.map(|it| it.source.clone()),
             reading,
             with_neighbours,
+            release: self.release,
             restored_with_bump,
             quota_bytes,
             salvage,

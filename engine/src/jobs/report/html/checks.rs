@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::{scope::Scope, text::strange};
 use crate::{
     jobs::{Input, report::Facts},
-    keyspace::snapshot::Check,
+    keyspace::snapshot::CheckStatus,
 };
 
 /// The checks that every report lists.
@@ -22,7 +22,7 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
             p.lead { "The checks that " code { "etcdsnap verify" } " makes. A skipped check proves nothing." }
             table.wide {
                 tbody {
-                    @for check in made { (row(check.name, &result(check), &check.detail)) }
+                    @for check in made { (row(check.name, &result(facts.verification.status(check)), &check.detail)) }
                     @for name in omitted { (row(name, &html! { "skipped" }, why_omitted(name, input))) }
                 }
             }
@@ -40,11 +40,12 @@ fn row(name: &str, result: &Markup, detail: &str) -> Markup {
     }
 }
 
-fn result(check: &Check) -> Markup {
-    html! {
-        @if check.is_skipped() { "skipped" }
-        @else if check.sound { span.ok { "passed" } }
-        @else { span.no { "failed" } }
+fn result(status: CheckStatus) -> Markup {
+    match status {
+        CheckStatus::Passed => html! { span.ok { "passed" } },
+        CheckStatus::Warning => html! { b.warned { "warning" } },
+        CheckStatus::Failed => html! { span.no { "failed" } },
+        CheckStatus::Skipped => html! { "skipped" },
     }
 }
 
@@ -56,6 +57,9 @@ fn label(name: &str) -> &'static str {
         "keyspace" => "Keys and their history",
         "members" => "List of members",
         "wal" => "Write-ahead log",
+        "snap" => "Raft snapshots",
+        "received-db" => "The db from the leader",
+        "rebuilt-db" => "The db that the WAL produces",
         "against-wal" => "Values compared with the log",
         "archive" => "Compression and encryption",
         "node-files" => "Keys and settings of the node",

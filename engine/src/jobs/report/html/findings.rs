@@ -79,9 +79,10 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
             dl.facts {
                 dt { "Input" } dd { (strange(input.located().path.display().to_string().as_bytes())) }
                 dt { "Kind" } dd { (kind) }
+                @if let Some(file) = &facts.file_pages {
+                    dt { "Transaction" } dd { (file.meta.txid.0) ", meta " (file.meta.slot) }
+                }
                 @if let Some(db) = &facts.db {
-                    @let meta = db.store.db().meta();
-                    dt { "Transaction" } dd { (meta.txid.0) ", meta " (meta.slot) }
                     @if let Some(version) = &db.meta.storage_version { dt { "Storage version" } dd { (strange(version.as_bytes())) } }
                     @if let Some(version) = &db.meta.cluster_version { dt { "Cluster version" } dd { (strange(version.as_bytes())) } }
                 }

@@ -6,7 +6,7 @@ use super::text::{grouped, percent, revision, several, strange};
 use crate::{
     base::text::{size, visible},
     formats::pb::etcdserverpb::AlarmType,
-    input::replay::NotableKind,
+    input::{member::Rebuilt, replay::NotableKind},
     jobs::{Input, report::DbFacts},
     recovery::diagnose::cluster::Answer,
 };
@@ -49,6 +49,16 @@ pub fn next(answer: &Answer) -> Markup {
                     p { "These files need no repair. If the cluster is down, give them to " code { "etcdsnap doctor" } ", which prints the steps." }
                 }
             }
+        }
+    }
+}
+
+/// Says which parts of the page describe the files, and which the data that was rebuilt from them.
+pub fn rebuilt(rebuilt: &Rebuilt) -> Markup {
+    html! {
+        p.lead {
+            b { "Rebuilt: " } (strange(rebuilt.to_string().as_bytes())) ". "
+            "The findings, the checks and the page map describe the files on disk. Everything else describes the rebuilt data."
         }
     }
 }

@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     base::{finding::Severity, text::size},
-    jobs::report::DbFacts,
+    jobs::report::FilePages,
 };
 
 /// Renders the section with the page map.
-pub fn section(scope: &Scope, db: &DbFacts<'_>, picture: &Picture, marks: &[Mark<'_>]) -> Markup {
+pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark<'_>]) -> Markup {
     let names = serde_json::to_string(&map::names()).unwrap_or_default();
-    let page_size = size(db.store.db().page_size());
+    let page_size = size(file.meta.page_size.into());
     // Limits squares to a width of 20 pixels.
     let widest = picture.columns.saturating_mul(20);
     let max = if picture.shares { String::new() } else { format!("max-width:{widest}px") };

@@ -31,6 +31,7 @@ impl Section {
     pub(super) fn new(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime) -> Self {
         let parts = parts(scope, input, facts, now);
         let content = html! {
+            @if let Some(rebuilt) = input.rebuilt() { (head::rebuilt(&rebuilt)) }
             @if let Some(db) = &facts.db {
                 (head::decides(input, db))
                 (head::figures(db))
@@ -70,7 +71,7 @@ fn parts(
     now: SystemTime,
 ) -> Vec<(&'static str, &'static str, Markup)> {
     let picture =
-        facts.db.as_ref().map(|db| Picture::new(&db.map, db.store.db().meta().high_water_mark.0));
+        facts.file_pages.as_ref().map(|file| Picture::new(&file.map, file.meta.high_water_mark.0));
     let marks = picture.as_ref().map(|picture| marks::marks(facts, picture)).unwrap_or_default();
     // Findings come first, unless all of them are notes.
     let grave = facts.findings.iter().any(|(finding, _)| finding.severity != Severity::Note);
@@ -98,10 +99,14 @@ fn parts(
             ("writers", "Writers", kube::writers(scope, &of.history)),
         ]);
     }
-    if let (Some(db), Some(picture)) = (&facts.db, &picture) {
+    if let Some(db) = &facts.db {
+        let map = match (&facts.file_pages, &picture) {
+            (Some(file), Some(picture)) => pages::section(scope, file, picture, &marks),
+            _ => html! {},
+        };
         parts.extend([
             ("space", "Space", space::space(scope, db)),
-            ("map", "Page map", pages::section(scope, db, picture, &marks)),
+            ("map", "Page map", map),
             ("history", "History", history::history(scope, db, &facts.clock)),
             ("keys", "Keys", keys::keys(scope, db)),
             ("member", "Member", member::member(scope, input, db)),

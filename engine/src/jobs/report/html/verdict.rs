@@ -7,7 +7,7 @@ use crate::{
     base::finding::{Code, Severity},
     jobs::{Input, report::Facts},
     keyspace::snapshot::Trailer,
-    recovery::diagnose::{Verdict, cluster::Answer},
+    recovery::diagnose::{StartOutcome, Verdict, cluster::Answer},
 };
 
 /// A verdict in the words of the page.
@@ -52,8 +52,12 @@ impl Judgement {
         {
             let voters = several(quorum.voters as u64, "voter", "voters");
             let (intact, verb) = (quorum.intact, if quorum.intact == 1 { "is" } else { "are" });
-            let start =
-                format!("{intact} of {voters} {verb} intact, a majority: start what is intact.");
+            let start = match quorum.damaged {
+                0 => {
+                    format!("{intact} of {voters} {verb} intact, a majority: start what is intact.")
+                }
+                _ => format!("{}: follow the steps below.", titled_sentence(&answer.summary)),
+            };
             sentence = match is_healthy(answer) {
                 true => start,
                 false => format!("{start} Only if that cannot be done: {sentence}"),
@@ -109,7 +113,16 @@ fn first(facts: &Facts<'_>) -> String {
 
 fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
     let (class, meaning) = match verdict {
-        Verdict::Healthy => ("good", "A server starts on these files and has everything."),
+        Verdict::Healthy => match facts.start.as_ref().map(|start| start.outcome) {
+            Some(StartOutcome::Starts) => {
+                ("good", "A server starts on these files and has everything.")
+            }
+            None => ("good", "No damage was found."),
+            Some(_) => (
+                "warn",
+                "No damage was found, but it is unknown whether a server starts with all data.",
+            ),
+        },
         Verdict::Recoverable => (
             "warn",
             "Everything is there, but something must be done before or after a server starts on it.",

@@ -8,8 +8,9 @@ use super::{
 };
 use crate::{
     base::finding::{self, Finding},
-    input::clock::Bounds,
+    input::{clock::Bounds, member::Rebuilt},
     keyspace::mvcc::KeyName,
+    recovery::diagnose::ServerStart,
 };
 
 /// The answer for all paths.
@@ -79,7 +80,7 @@ pub struct QuorumAnswer {
     pub voters: usize,
     /// Number of voters with a dir among the paths.
     pub here: usize,
-    /// Number of voters whose dir is complete and can be started.
+    /// Number of voters whose dir has all their data, and can be started once any damaged files are moved away.
     pub intact: usize,
     /// How many of these have damaged files, which must be moved away or which a server repairs.
     pub damaged: usize,
@@ -113,9 +114,11 @@ impl QuorumAnswer {
 /// Describes how many voters are intact and how many are needed.
 pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
     match (voters, intact) {
-        (1, _) if damaged > 0 => "the only voter is damaged, but can start".to_owned(),
+        (1, _) if damaged > 0 => {
+            "the only voter has all its data, but some of its files are damaged".to_owned()
+        }
         _ if damaged > 0 => format!(
-            "{intact} of the {voters} voters can start, {damaged} of them damaged; a majority is {needed}"
+            "{intact} of the {voters} voters have all their data, {damaged} of them with damaged files; a majority is {needed}"
         ),
         (1, 0) => "the only voter is not here or not intact".to_owned(),
         (1, _) => "the only voter is here and intact".to_owned(),
@@ -151,6 +154,12 @@ pub struct MemberAnswer {
     /// If the caller named no release, and its own starts: those before and after it that do not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_by: Vec<Refusal>,
+    /// What etcd does on these files as they are. `None` for a snapshot, for a running member, and if no file shows the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<ServerStart>,
+    /// Set if its db cannot be used, and its revision and keys come from other files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuilt: Option<Rebuilt>,
     /// `voter`, `learner`, `former`, `snapshot` or `unknown`.
     pub role: &'static str,
     /// Whether its log counts for the majority.

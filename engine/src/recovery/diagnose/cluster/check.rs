@@ -8,11 +8,11 @@ use super::{
     contents::Held,
     divergence::Divergence,
     divergence_text::correct_ledger,
-    facts::StateFacts,
+    facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     proposal::Proposal,
     recovery::{Choice, LeftOut, Recovery},
-    survey::{Alone, Kinship},
+    survey::{Alone, Discount, Kinship},
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -21,7 +21,7 @@ use crate::{
     keyspace::mvcc::{self, Cut, View},
     keyspace::rewrite::Rewrite,
     keyspace::schema::{MetaRecords, Store},
-    recovery::diagnose::AgainstError,
+    recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
     recovery::ledger::{LedgerLine, LedgerStatus},
     recovery::start_command::DEFAULT_QUOTA,
 };
@@ -62,13 +62,48 @@ pub(super) struct Checked {
     pub divergence: Option<Divergence>,
     /// The settings in the db of the state.
     pub meta: MetaRecords,
+    /// For each input that is the data dir of a stopped member: what etcd does on it.
+    pub starts: Vec<Option<ServerStart>>,
 }
 
 impl Checked {
+    /// Whether the member at `place`, which has these `facts`, may not start with the right data on its files as they are. For
+    /// a release that was not tested, nothing in the files speaks against it.
+    pub fn is_unsafe_to_start(&self, place: usize, facts: &Facts) -> bool {
+        let start = self.starts.get(place).and_then(Option::as_ref);
+        start.is_some_and(|it| it.outcome != StartOutcome::Starts)
+            && !facts.has(Code::UntestedRelease)
+    }
+
     /// Whether the check found no loss.
     pub fn is_whole(&self) -> bool {
         self.recovery.as_ref().is_none_or(Recovery::is_whole)
     }
+}
+
+/// Predicts the start of each member from its own files, and from the comparison with the others.
+fn starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
+    let contents = best.divergence.as_ref().map_or(&best.contents, |it| &it.contents);
+    let start = |place: usize| {
+        let findings = inputs.facts.get(place)?.findings();
+        let mut start = inputs.examined.get(place)?.start(inputs.given.release, findings)?;
+        if contents.groups.len() > 1 && contents.groups.iter().flatten().any(|it| *it == place) {
+            let why = "its data differs from that of other members";
+            match contents.right() {
+                Some(right) if right.contains(&place) => {}
+                Some(_) => start.unless(StartOutcome::WrongData, why),
+                None => start.unless(StartOutcome::Unknown, why),
+            }
+        }
+        let discount = best.survey.standings.get(place).and_then(|it| it.discount);
+        if matches!(discount, Some(Discount::RolledBack | Discount::Forgetful))
+            || best.apart.contains(&place)
+        {
+            start.unless(StartOutcome::Unknown, "it lacks writes that another input has");
+        }
+        Some(start)
+    };
+    (0..inputs.facts.len()).map(start).collect()
 }
 
 /// Checks `best`.
@@ -88,7 +123,9 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
             correct_ledger(divergence, choice.base, &mut choice.ledger);
         }
     }
-    let checked = Checked { salvage, obstacle, choices, apart, divergence, ..Checked::default() };
+    let starts = starts(inputs, best);
+    let checked =
+        Checked { salvage, obstacle, choices, apart, divergence, starts, ..Checked::default() };
     let chosen = best.chosen.as_ref().and_then(|one| {
         let facts = one.candidate.facts(inputs)?;
         Some((one, facts, facts.state.as_ref()?))

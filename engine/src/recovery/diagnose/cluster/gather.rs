@@ -87,6 +87,7 @@ pub(crate) fn recovered(
     let mut answer = judge_checked(&gathered, &checked, given, &logged);
     for (member, examined) in answer.members.iter_mut().zip(examined) {
         member.version = examined.version();
+        member.rebuilt = examined.opened.as_ref().and_then(Opened::rebuilt);
         member.kubernetes = examined.clock.has_objects();
         if given.with_neighbours {
             member.refused_by = examined.refusing_neighbours();

@@ -58,13 +58,28 @@ impl Gathered<'_> {
         })
     }
 
-    /// How many of these members, which can start, have damaged files.
+    /// The data dirs that count for these members, each with its index among the paths.
+    pub(super) fn dirs_of(&self, members: &[MemberId]) -> Vec<(usize, &Facts)> {
+        let is_counted =
+            |place: usize| self.survey.standings.get(place).is_some_and(|it| it.discount.is_none());
+        let mut dirs = Vec::from_iter(self.facts.iter().enumerate());
+        dirs.retain(|(place, dir)| {
+            is_counted(*place) && dir.member.is_some_and(|id| members.contains(&id))
+        });
+        dirs
+    }
+
+    /// How many of these members have damaged files.
     pub(super) fn damaged(&self, members: &[MemberId]) -> usize {
-        let counted =
-            self.facts.iter().zip(&self.survey.standings).filter(|(_, it)| it.discount.is_none());
-        let dirs = counted.filter(|(one, _)| one.member.is_some_and(|id| members.contains(&id)));
-        dirs.filter(|(one, _)| one.findings().iter().any(|it| it.severity == Severity::Damage))
-            .count()
+        let is_damaged =
+            |dir: &Facts| dir.findings().iter().any(|it| it.severity == Severity::Damage);
+        self.dirs_of(members).into_iter().filter(|(_, dir)| is_damaged(dir)).count()
+    }
+
+    /// Whether files must be moved away before one of these members is started.
+    pub(super) fn has_files_in_the_way(&self, members: &[MemberId]) -> bool {
+        let has_files = |dir: &Facts| dir.starts.as_ref().is_some_and(|files| !files.is_empty());
+        self.dirs_of(members).into_iter().any(|(_, dir)| has_files(dir))
     }
 
     /// Whether a server is using the files of any path.

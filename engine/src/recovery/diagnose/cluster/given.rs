@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{facts::Facts, launch::Launch, task::Task};
-use crate::{input::member::Options, recovery::ledger::LedgerLine};
+use crate::{
+    input::member::Options, keyspace::schema::servers::Server, recovery::ledger::LedgerLine,
+};
 
 /// What no file shows.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +20,8 @@ pub(crate) struct Given {
     pub salvage: bool,
     /// Whether the answer names the neighbouring releases that refuse a data dir.
     pub with_neighbours: bool,
+    /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
+    pub release: Option<Server>,
     /// The inputs that could not be read, and may hold more than the others.
     pub unread: Vec<usize>,
     /// Whether the caller will write the state, rather than describe it.

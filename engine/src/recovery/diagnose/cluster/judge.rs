@@ -641,7 +641,9 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
                 }
                 // Its files are sound, but it must not start.
                 (Some(verdict), _)
-                    if checked.apart.contains(&place) || suspects.contains(&place) =>
+                    if checked.apart.contains(&place)
+                        || suspects.contains(&place)
+                        || checked.is_unsafe_to_start(place, one) =>
                 {
                     verdict.max(Verdict::Recoverable).as_str()
                 }
@@ -654,6 +656,8 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             version: None,
             kubernetes: false,
             refused_by: Vec::new(),
+            start: checked.starts.get(place).cloned().flatten(),
+            rebuilt: None,
             role: match standing.role {
                 _ if one.is_file => "snapshot",
                 Role::Voter => "voter",
@@ -685,9 +689,19 @@ fn differences(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnsw
         None => (gathered.contents, gathered.contents.right().unwrap_or_default()),
     };
     let of_files = gathered.files.iter().filter_map(|file| file.differing.as_ref());
+    // Programs expect a first revision for two data dirs, unless the comparison of their logs has paired them too.
+    let is_listed = |pair: &&Differing| {
+        let is_file = |place: usize| gathered.facts.get(place).is_some_and(|it| it.is_file);
+        let mut of_logs = gathered.contents.differences.iter();
+        pair.difference.first_revision.is_some()
+            || is_file(pair.one)
+            || is_file(pair.other)
+            || of_logs.any(|it| (it.one, it.other) == (pair.one, pair.other))
+    };
     contents
         .differences
         .iter()
+        .filter(is_listed)
         .chain(of_files.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
         .map(|Differing { one, other, difference }| {
             let (wrong, with) = if right.contains(other) { (one, other) } else { (other, one) };

@@ -6,12 +6,23 @@ use crate::{
     input::member::Opened,
     input::replay::{Base, Line},
     keyspace::schema::servers::{Obstacle, Server},
-    recovery::diagnose::Verdict,
+    recovery::diagnose::{ServerStart, Verdict},
 };
 
 impl Examined {
     /// Corrects the facts if `release` does not start on the files. `None` is the release that wrote them last.
     pub(crate) fn hold_against(&mut self, release: Option<Server>) {
+        let newer = self.opened.as_ref().and_then(Opened::newer_release);
+        if let (Some(version), Ok(judged)) = (&newer, &mut self.facts.judged) {
+            let message = format!(
+                "etcd {version} wrote this data, and etcdsnap has not been tested with that release"
+            );
+            judged.findings.push(Finding::note(Code::UntestedRelease, Place::File, message));
+            finding::sort(&mut judged.findings);
+        }
+        if newer.is_some() && release.is_none() {
+            return;
+        }
         let Some(refusal) = self.refusal(release) else { return };
         let Ok(judged) = &mut self.facts.judged else { return };
         judged.verdict = judged.verdict.max(Verdict::Recoverable);
@@ -20,6 +31,24 @@ impl Examined {
         if !self.facts.running {
             self.facts.starts = None;
         }
+    }
+
+    /// What `release` does on the files of a stopped member, which have these `findings`. `None` is the release that wrote
+    /// them last.
+    pub(super) fn start(
+        &self,
+        release: Option<Server>,
+        findings: &[Finding],
+    ) -> Option<ServerStart> {
+        let opened = self.opened.as_ref().filter(|_| !self.facts.is_file && !self.facts.running)?;
+        if let (None, Some(version)) = (release, opened.newer_release()) {
+            return Some(ServerStart::untested(version));
+        }
+        let own = || {
+            let line = self.written_by().map(|line| line.to_string()).or_else(|| self.version());
+            Server::of_version(&line?)
+        };
+        Some(ServerStart::on_data_dir(opened, findings, release.or_else(own)?))
     }
 
     fn refusal(&self, release: Option<Server>) -> Option<Finding> {
@@ -50,7 +79,8 @@ impl Examined {
 
     /// Which of the releases before and after the one that wrote the files do not start on them.
     pub(super) fn refusing_neighbours(&self) -> Vec<Refusal> {
-        let Some(own) = self.written_by() else { return Vec::new() };
+        let is_newer = self.opened.as_ref().and_then(Opened::newer_release).is_some();
+        let Some(own) = self.written_by().filter(|_| !is_newer) else { return Vec::new() };
         let near = self.starts().into_iter().filter(|(line, _)| is_near(*line, own));
         near.filter_map(|(line, start)| {
             Some(Refusal { version: line.to_string(), why: start.err()?.to_string() })

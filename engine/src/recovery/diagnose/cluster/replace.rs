@@ -127,11 +127,15 @@ pub(super) fn start(
     let ids = || stopped.iter().copied();
     ids().next()?;
     let names: Vec<String> = ids().map(|id| roster.display_name(id)).collect();
-    let is_damaged = gathered.damaged(&good.voters) > 0;
+    let is_damaged =
+        gathered.damaged(&good.voters) > 0 || gathered.has_files_in_the_way(&good.voters);
     let all = match voters {
-        1 if is_damaged => "the only voter can start".to_owned(),
+        1 if is_damaged => "the only voter has all its data".to_owned(),
         _ if is_damaged => {
-            format!("{} of {voters} voters can start, which is a majority", good.voters.len())
+            format!(
+                "{} of {voters} voters have all their data, which is a majority",
+                good.voters.len()
+            )
         }
         1 => "the only voter is intact".to_owned(),
         _ => format!("{} of {voters} voters are intact, which is a majority", good.voters.len()),

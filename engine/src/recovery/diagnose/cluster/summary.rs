@@ -6,11 +6,11 @@ use super::{
     facts::Facts,
     gathered::Gathered,
     recovery::Recovery,
-    survey::{Kinship, Role},
+    survey::{Kinship, Quorum, Role},
 };
 use crate::{
     base::finding::{Code, counted, listed},
-    recovery::diagnose::Verdict,
+    recovery::diagnose::{ServerStart, StartOutcome, Verdict},
     recovery::ledger::{LedgerStatus, Origin},
 };
 
@@ -24,9 +24,9 @@ pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     let outvoted = gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
     let is_unread = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
     let only_voter = gathered.survey.quorum.as_ref().filter(|it| it.conf.voters.len() == 1);
-    // The verdict on a single path is that on its files.
-
+    let is_unsafe = |place: usize| checked.is_unsafe_to_start(place, &gathered.facts[place]);
     let cannot_start = outvoted
+        || gathered.survey.chosen.is_some_and(is_unsafe)
         || is_unread
         || gathered
             .facts
@@ -57,18 +57,20 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let votes = quorum.map(|quorum| {
         let damaged = gathered.damaged(&quorum.intact);
         match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
-            (1, _, true) => "the only voter can start".to_owned(),
             (1, _, false) if quorum.here.is_empty() => "the only voter is not here".to_owned(),
-            (1, _, false) => "the only voter cannot start".to_owned(),
+            (1, ..) => start_of_only_voter(gathered, checked, quorum),
+            (voters, intact, true) if gathered.has_files_in_the_way(&quorum.intact) => {
+                format!("{intact} of {voters} voters can start after damaged files are moved away")
+            }
             (voters, intact, true) if damaged > 0 => {
-                format!("{intact} of {voters} voters can start, {damaged} of them damaged")
+                format!("{intact} of {voters} voters have all their data, {damaged} of them with damaged files")
             }
             (voters, intact, true) => format!("{intact} of {voters} voters are intact"),
             (_, _, false) if !displaced(gathered).is_empty() => {
                 "the members have different cluster ids".to_owned()
             }
             (voters, intact, false) if quorum.here.len() >= quorum.conf.majority() => {
-                format!("no majority can start, {intact} of {voters} voters")
+                format!("no majority has usable files, {intact} of {voters} voters")
             }
             (voters, intact, false) => format!("no majority is here, {intact} of {voters} voters"),
         }
@@ -129,6 +131,43 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         .flatten()
         .collect::<Vec<_>>()
         .join("; ")
+}
+
+/// Says what etcd does on the files of a cluster's only voter, as they are.
+fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum) -> String {
+    let counted = gathered.dirs_of(&quorum.here).first().map(|(place, _)| *place);
+    let is_own =
+        |dir: &Facts| !dir.is_file && dir.member.is_some_and(|id| quorum.here.contains(&id));
+    let place = counted.or_else(|| gathered.facts.iter().position(is_own));
+    let start = place.and_then(|place| checked.starts.get(place)?.as_ref());
+    let is_untested = place.is_some_and(|place| gathered.facts[place].has(Code::UntestedRelease));
+    let has_files_in_the_way = quorum.majority && gathered.has_files_in_the_way(&quorum.intact);
+    let words = match (start.map(|start| start.outcome), start) {
+        (Some(StartOutcome::Fails), _) if has_files_in_the_way => {
+            "the only voter does not start until its damaged files are moved away"
+        }
+        _ if has_files_in_the_way => "move the damaged files away before you start the only voter",
+        (Some(StartOutcome::Fails), _) => "the only voter cannot start",
+        (Some(StartOutcome::WrongData), _) => "the only voter would serve wrong data",
+        (Some(StartOutcome::Unsupported), _) => {
+            "that release of etcd would be an unsupported downgrade"
+        }
+        (Some(StartOutcome::Starts), _) if quorum.majority => "the only voter can start",
+        (_, Some(start)) if is_untested && quorum.majority => {
+            return format!(
+                "no damage was found, but etcdsnap has not been tested with etcd {}",
+                start.version
+            );
+        }
+        (_, Some(ServerStart { why: Some(why), .. })) => {
+            return format!(
+                "it is unknown whether the only voter starts with the right data: {why}"
+            );
+        }
+        (_, None) if quorum.majority => "the only voter has all its data",
+        _ => "do not start the only voter on these files",
+    };
+    words.to_owned()
 }
 
 /// The first stray file or other backup with writes that the state lacks, unless an input's own files have such writes too.

@@ -1,0 +1,160 @@
+//! Tells the files on disk from the data that was built from them.
+//!
+//! [`Opened::bytes`] is the built data: the db with the WAL applied, or a db that the WAL alone has produced. Checks, verdicts
+//! and page maps must describe [`Opened::db_on_disk`] instead. [`Rebuilt`] says where the two differ in more than the WAL's
+//! last entries.
+
+use std::{fmt, path::PathBuf};
+
+use serde::{Serialize, Serializer, ser::SerializeStruct as _};
+
+use super::{DbState, Opened};
+use crate::{
+    base::{limits::Limits, sha256::Digest, source::Source},
+    formats::bolt::meta::Meta,
+    input::replay::Base,
+    keyspace::snapshot::{Image, Trailer},
+};
+
+/// How the db or snapshot file on disk relates to the built data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DbOnDisk<'a> {
+    /// The data is the file itself.
+    Unchanged,
+    /// The data is the file with WAL entries or deltas applied in memory. The pages of the file were found intact before.
+    Continued(&'a BaseFile),
+    /// The data does not come from this file, which has these bytes. There are none if it is missing.
+    Replaced(&'a [u8]),
+}
+
+/// A db or snapshot file before anything was applied to it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BaseFile {
+    /// Its active meta page.
+    pub meta: Meta,
+    /// Its SHA-256 checksum, if it has one. Nothing is applied to a file whose checksum is wrong.
+    pub sha256: Option<Digest>,
+}
+
+impl BaseFile {
+    /// Describes `image`, or returns `None` if it is no database.
+    pub(super) fn of(image: &Image<'_>) -> Option<Self> {
+        let meta = *image.db(Limits::default()).ok()?.meta();
+        let sha256 = match image.trailer() {
+            Trailer::Present(digest) => Some(digest),
+            Trailer::Absent | Trailer::Odd { .. } => None,
+        };
+        Some(Self { meta, sha256 })
+    }
+}
+
+/// How much of a db was compared with what its WAL wrote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WalComparison {
+    /// All records.
+    Whole,
+    /// Only the records that the remaining entries wrote.
+    Newest,
+    /// Only the records that the entries before the damage of the WAL wrote.
+    Oldest,
+}
+
+/// Says that a member's db file could not be used, and which files the data comes from instead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rebuilt {
+    /// The db file that could not be used.
+    pub db: PathBuf,
+    /// What is wrong with it.
+    pub db_state: DbState,
+    /// The files and directories that the data comes from.
+    pub from: Vec<PathBuf>,
+    /// Raft indexes of the first and the last WAL entry that were applied, if any.
+    pub entries: Option<(u64, u64)>,
+}
+
+impl Opened {
+    /// The db or snapshot file as it is on disk.
+    pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
+        if self.report().is_some_and(|report| report.base != Base::Db) {
+            return DbOnDisk::Replaced(self.unused.as_ref().map_or(&[], Source::bytes));
+        }
+        self.base_file.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)
+    }
+
+    /// The file that this data begins with, for data that continues it.
+    pub(super) fn base_file(&self) -> Option<BaseFile> {
+        self.base_file.or_else(|| BaseFile::of(&self.image()))
+    }
+
+    /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.
+    pub fn rebuilt(&self) -> Option<Rebuilt> {
+        let (report, files) = (self.report()?, self.files()?);
+        let from = match report.base {
+            Base::Db => return None,
+            Base::Empty => vec![files.wal_dir.clone()],
+            Base::Received(_) => vec![self.located.db.clone(), files.wal_dir.clone()],
+        };
+        self.rebuilt_from(from, self.applied_entries())
+    }
+
+    /// Says that this member's data was rebuilt `from` other files, or returns `None` if its db file is usable.
+    pub(crate) fn rebuilt_from(
+        &self,
+        from: Vec<PathBuf>,
+        entries: Option<(u64, u64)>,
+    ) -> Option<Rebuilt> {
+        let db_state = self.db_state().filter(|state| *state != DbState::Sound)?;
+        Some(Rebuilt { db: self.files()?.db.clone(), db_state, from, entries })
+    }
+
+    /// Raft indexes of the first and the last WAL entry that were applied, if any.
+    pub(crate) fn applied_entries(&self) -> Option<(u64, u64)> {
+        let report = self.report().filter(|report| report.applied > 0)?;
+        Some((report.consistent_index.saturating_add(1), report.applied_to()))
+    }
+}
+
+impl DbState {
+    /// A stable name for scripts.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sound => "intact",
+            Self::Missing => "missing",
+            Self::Blank => "blank",
+            Self::Unreadable => "unreadable",
+            Self::Damaged => "damaged",
+        }
+    }
+}
+
+impl fmt::Display for Rebuilt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let from =
+            Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy())).join(" and ");
+        let db = self.db.display();
+        let state = match self.db_state {
+            DbState::Blank => "without content",
+            state => state.as_str(),
+        };
+        write!(f, "{db} is {state}, so the data was rebuilt in memory from {from}")?;
+        match self.entries {
+            Some((first, last)) if first == last => write!(f, " (WAL entry {first})"),
+            Some((first, last)) => write!(f, " (WAL entries {first} to {last})"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Serialize for Rebuilt {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let from = Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy()));
+        let mut json = serializer.serialize_struct("Rebuilt", 5)?;
+        json.serialize_field("db", &self.db.to_string_lossy())?;
+        json.serialize_field("dbState", self.db_state.as_str())?;
+        json.serialize_field("from", &from)?;
+        json.serialize_field("entries", &self.entries)?;
+        json.serialize_field("message", &self.to_string())?;
+        json.end()
+    }
+}

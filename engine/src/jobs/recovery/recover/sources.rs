@@ -1,0 +1,54 @@
+//! Describes the inputs that recovered data was built from: the checks that they passed, and the db that it replaces.
+
+use std::path::PathBuf;
+
+use crate::{
+    input::member::{Opened, Rebuilt},
+    jobs::recovery::restore::InputChecks,
+    recovery::diagnose::cluster::{Examined, Recovered},
+};
+
+/// The checks that ran on the inputs of the recovered data.
+pub(super) fn checks(examined: &[Examined], recovered: &Recovered) -> InputChecks {
+    let Some(recovery) = &recovered.answer.recovery else { return InputChecks::default() };
+    let mut checks = match base(examined, recovered) {
+        Some(base) if !recovery.is_joined() => InputChecks::of(base, false),
+        _ => InputChecks::of_parts(),
+    };
+    if recovery.entries_applied > 0 || recovery.records_from_logs > 0 {
+        checks.add_wal();
+    }
+    if examined.len() > 1 {
+        checks.add_other_inputs();
+    }
+    checks
+}
+
+/// Set if one of the members that the recovered data comes from has a db that cannot be used.
+pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Rebuilt> {
+    let recovery = recovered.answer.recovery.as_ref()?;
+    let mut used = vec![&recovery.base];
+    used.extend(&recovery.logs);
+    used.extend(recovery.taken.iter().map(|taken| &taken.path));
+    if used.len() == 1 && !recovery.is_joined() {
+        return base(examined, recovered)?.rebuilt();
+    }
+    let mut inputs: Vec<&Examined> = examined.iter().collect();
+    inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
+    let is_lender =
+        |input: &Examined| recovery.logs.contains(&input.facts.path.display().to_string());
+    inputs.sort_by_key(|input| is_lender(input));
+    let source = |input: &&Examined| match &input.facts.wal_dir {
+        Some(wal_dir) if is_lender(input) => wal_dir.clone(),
+        _ => input.facts.path.clone(),
+    };
+    let from: Vec<PathBuf> = inputs.iter().map(source).collect();
+    let last_wal = recovered.built.as_ref().filter(|_| recovery.logs.len() == 1);
+    let entries = last_wal.and_then(Opened::applied_entries);
+    inputs.iter().find_map(|input| input.opened.as_ref()?.rebuilt_from(from.clone(), entries))
+}
+
+/// The input whose db the recovered data begins with.
+fn base<'e>(examined: &'e [Examined], recovered: &Recovered) -> Option<&'e Opened> {
+    examined.get(recovered.base)?.opened.as_ref()
+}
