@@ -17,6 +17,7 @@ pub mod partial_logs;
 pub mod power_cut;
 pub mod rebuilt;
 pub mod starting;
+pub mod statements;
 pub mod troubles;
 pub mod typed;
 pub mod ward;
@@ -42,4 +43,5 @@ pub fn trials(suite: &mut Suite) {
     advised::trials(suite);
     diverged::trials(suite);
     typed::trials(suite);
+    statements::trials(suite);
 }

@@ -42,15 +42,20 @@ pub fn trials(suite: &mut Suite) {
 
 fn judge(dir: &Path, mode: &str) -> Result<()> {
     let script = repository().join("testdata/lives/outages.py");
-    // A line may be the system's, which the `PATH` of a test does not have.
+    link_peers(dir)?;
+    Desk::new(dir).ok(&format!(
+        "python3 -B '{}' peers \"$PROGRAM\" {mode} --lives lives --keep nights",
+        script.display()
+    ))?;
+    Ok(())
+}
+
+/// Links every line into `dir/peers`. A line may be the system's, which the `PATH` of a test does not have.
+pub fn link_peers(dir: &Path) -> Result<()> {
     fs::create_dir(dir.join("peers"))?;
     for line in Line::ALL {
         let folder = programs(line)?.etcd.parent().context("the folder of etcd")?;
         symlink(folder.canonicalize()?, dir.join("peers").join(line.folder()))?;
     }
-    Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" {mode} --lives lives --keep nights",
-        script.display()
-    ))?;
     Ok(())
 }

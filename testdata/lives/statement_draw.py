@@ -1,0 +1,68 @@
+"""Chooses the input of a draw, and lays out a damaged copy of it."""
+
+import os
+import random
+import subprocess
+from pathlib import Path
+
+from outage_files import copy
+from outage_life import Programs
+from statement_damage import damage_compressed, damage_data_dir, damage_snapshot
+from statement_etcd import Behaviour, Servers
+from statement_files import SHA256_BYTES, Wal
+from statement_members import RELEASES, SHAPES, STOPS, recorded
+
+SNAPSHOT_FORMS = ("snapshot", "snapshot without SHA-256", "compressed snapshot")
+
+
+def life_of(seed: int) -> tuple[str, str]:
+    """The release and the shape. Any twelve seeds in a row have all of them."""
+    return RELEASES[seed % len(RELEASES)], SHAPES[seed % len(SHAPES)]
+
+
+class Draw:
+    def __init__(
+        self, programs: Programs, members: Path, seed: int, work: Path
+    ) -> None:
+        self.programs, self.seed, self.work = programs, seed, work
+        self.release, shape = life_of(seed)
+        source = members / f"{self.release}-{shape}"
+        life = recorded(programs, self.release, shape, source)
+        self.servers = Servers(programs, life, work)
+        self.behaviours: dict[str, Behaviour] = {}
+        self.rng = rng = random.Random(seed)
+        self.form = rng.choices([*STOPS, *SNAPSHOT_FORMS], [5, 7, 1, 1, 1])[0]
+        self.is_data_dir = self.form in STOPS
+        self.has_complete_wal = False
+        self.older = source / "older.db"
+        self.intact = source / (self.form if self.is_data_dir else "snapshot.db")
+        self.written = life.written[self.intact.name]
+        self.input = work / ("data" if self.is_data_dir else "input.db")
+        copy(self.intact, self.input)
+
+        if self.is_data_dir:
+            self.damage = damage_data_dir(rng, self.input)
+            wal = Wal(self.intact)
+            self.has_complete_wal = wal.is_complete and self.damage.part != "wal"
+            self.form += f", {'complete' if wal.is_complete else 'purged'} WAL"
+            self.form += ", no raft snapshots" if shape == "young" else ""
+        elif self.form == "compressed snapshot":
+            plain, self.input = self.input, work / "input.db.zst"
+            convert = [str(programs.etcdsnap), "convert", str(plain), str(self.input)]
+            subprocess.run(convert, capture_output=True, check=True)
+            self.damage = damage_compressed(rng, self.input, plain)
+            plain.unlink()
+        else:
+            if self.form == "snapshot without SHA-256":
+                os.truncate(self.input, self.input.stat().st_size - SHA256_BYTES)
+            self.damage = damage_snapshot(rng, self.input)
+
+    def __str__(self) -> str:
+        return f"seed {self.seed} [{self.release} {self.form}] {self.damage}"
+
+    def behaviour(self, release: str) -> Behaviour:
+        """What this release does with the damaged input."""
+        if release not in self.behaviours:
+            seen = self.servers.behaviour(release, self.input, self.written)
+            self.behaviours[release] = seen
+        return self.behaviours[release]
