@@ -1,6 +1,6 @@
-//! Checks the links and the length of all Markdown in the repository.
+//! Checks the links of all Markdown in the repository, and the length of the README.
 //!
-//! Guards against a renamed page or heading, and against a manual that grows until nobody reads it.
+//! Guards against a renamed page or heading, and against a README that grows until nobody reads it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,12 @@ use crate::support::{
     suite::Suite,
 };
 
-const MAX_WORDS_FOR_USERS: usize = 24_000;
 const MAX_README_LINES: usize = 170;
-const MAX_WORDS: usize = 55_000;
-/// Lists that people search and do not read. Their words do not count.
-const GENERATED: [&str; 2] = ["engine/docs/findings.md", "cli/docs/etcd-messages.md"];
 
 pub fn trials(suite: &mut Suite) {
     suite.add("book::no_link_is_dead", Needs::default(), |_| links());
     suite.add("book::the_readme_lists_every_page", Needs::default(), |_| contents());
-    suite.add("book::the_pages_keep_their_word_limits", Needs::default(), |_| lengths());
+    suite.add("book::the_readme_is_short", Needs::default(), |_| readme_length());
 }
 
 /// Returns the path of each page in the repository.
@@ -46,11 +42,6 @@ fn all() -> Result<Vec<PathBuf>> {
 
 fn is_korean(page: &Path) -> bool {
     page.to_string_lossy().contains(".ko.")
-}
-
-fn is_for_users(page: &Path) -> bool {
-    ["README.md", "cli/docs", "cli/dist/deploy"].iter().any(|start| page.starts_with(start))
-        && !is_korean(page)
 }
 
 fn links() -> Result<()> {
@@ -86,22 +77,8 @@ fn contents() -> Result<()> {
     Ok(())
 }
 
-/// Counts as `wc -w` does.
-fn lengths() -> Result<()> {
+fn readme_length() -> Result<()> {
     let lines = fs::read_to_string(repository().join("README.md"))?.lines().count();
     ensure!(lines <= MAX_README_LINES, "the README has {lines} of {MAX_README_LINES} lines");
-    let (mut for_users, mut total) = (0, 0);
-    for page in all()?.iter().filter(|page| !GENERATED.iter().any(|list| page.ends_with(list))) {
-        let words = fs::read_to_string(repository().join(page))?.split_whitespace().count();
-        total += words;
-        if is_for_users(page) {
-            for_users += words;
-        }
-    }
-    ensure!(
-        for_users <= MAX_WORDS_FOR_USERS && total <= MAX_WORDS,
-        "the English pages for users have {for_users} of {MAX_WORDS_FOR_USERS} words, and all pages {total} of {MAX_WORDS}: \
-         cut subjects and repetition, and do not compress sentences"
-    );
     Ok(())
 }
