@@ -77,7 +77,10 @@ fn meta_headers(dir: &Path) -> Result<()> {
             let bbolt = peers::bbolt_check(&path);
             ensure!(bbolt.is_err() == stops, "{label}: {bbolt:?}");
             for line in CHECKING {
-                let status = peers::status(line, &path);
+                // etcdutl can print its answer and exit before the panic in the goroutine of its check ends the process.
+                let mut tries = (0..if stops { 10 } else { 1 }).map(|_| peers::status(line, &path));
+                let status =
+                    tries.find(Result::is_err).unwrap_or_else(|| peers::status(line, &path));
                 ensure!(status.is_err() == stops, "{label}: {line}: {status:?}");
             }
             peers::status(Line::V34, &path).with_context(|| label.clone())?;
