@@ -144,7 +144,7 @@ catalogue! {
     ConsistentIndex("consistent-index", Records, [Warning],
         "The record of the last applied log entry is 0, which no server writes. The keys are readable, but a server could apply old log entries a second time.",
         "Restore from this file instead of starting a server on it, and find out what wrote it.", [Restore]),
-    /// Members have diverged: they hold different data after the same raft entries.
+    /// Members hold different data after the same raft entries.
     ContentDiffers("content-differs", Cluster, [Damage],
         "Members that have applied the same entries must have the same revision, keys and values, but these do not. At least one of them has wrong data, although it passes a health check.",
         "Save the data of each member that differs from a quorum, and replace that member.", [Diff, DiagnoseAll]),

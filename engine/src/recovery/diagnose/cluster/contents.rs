@@ -101,10 +101,8 @@ impl Content<'_> {
     pub(super) fn lacks_revisions_of(&self, newer: &Content<'_>) -> Result<Difference, Error> {
         let (own, other) = (self.space.current_revision(), newer.space.current_revision());
         let lacking = Held::behind(&newer.space, own)?;
-        // A compaction may have removed an earlier difference.
-        let is_compacted = newer.space.compact_revision() > own;
         Ok(Difference {
-            first_revision: (!is_compacted).then_some(own.saturating_add(1)),
+            first_revision: Some(own.saturating_add(1)),
             compared_to: other,
             keys_at: other,
             keys: lacking.keys,

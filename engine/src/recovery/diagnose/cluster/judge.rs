@@ -689,19 +689,9 @@ fn differences(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnsw
         None => (gathered.contents, gathered.contents.right().unwrap_or_default()),
     };
     let of_files = gathered.files.iter().filter_map(|file| file.differing.as_ref());
-    // Programs expect a first revision for two data dirs, unless the comparison of their logs has paired them too.
-    let is_listed = |pair: &&Differing| {
-        let is_file = |place: usize| gathered.facts.get(place).is_some_and(|it| it.is_file);
-        let mut of_logs = gathered.contents.differences.iter();
-        pair.difference.first_revision.is_some()
-            || is_file(pair.one)
-            || is_file(pair.other)
-            || of_logs.any(|it| (it.one, it.other) == (pair.one, pair.other))
-    };
     contents
         .differences
         .iter()
-        .filter(is_listed)
         .chain(of_files.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
         .map(|Differing { one, other, difference }| {
             let (wrong, with) = if right.contains(other) { (one, other) } else { (other, one) };
