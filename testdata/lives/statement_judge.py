@@ -34,7 +34,7 @@ PARTS = dict.fromkeys(
 ) | {"wal": ("wal",), "snap": ("snap",), "against-wal": ("db", "wal")}
 NAMES_DAMAGE = (
     r"damage|corrupt|cannot be (opened|read)|unreadable|unusable|truncated|zeroed"
-    r"|\[db-[a-z]+\]|\bdb\b.* is (missing|empty|cut|without content)|\bno db\b|\bmissing db\b"
+    r"|\[db-[a-z]+\]|\bdb\b.* is (missing|empty|cut)|\bno db\b|\bmissing db\b"
 )
 CALLS_INTACT = {
     "db": r"\b(db|pages)\b(, [a-z ]+)* (is|are) (intact|ok)\b|every byte is as it was",
@@ -190,7 +190,7 @@ class Judge:
         drawn = html_section(answer, "map")
         if not (pages := re.search(r'data-pages="(\d+)"', drawn)):
             return
-        shows_damage = says(r"<title>(damaged|beyond the end)|mark damage", drawn)
+        shows_damage = says(r"<title>(damaged|unreachable|beyond the end)|mark damage", drawn)
         if self.damage.breaks_db and not shows_damage:
             self.fault("page map is not of the disk", answer, "no page is damaged")
         elif self.damage.part != "db":

@@ -36,7 +36,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let exit = if info.is_sound() { Exit::Sound } else { Exit::Damage };
     let text = match context.global.format {
         Format::Json => output::json_about(&info, [&state])?,
-        format => render(format, &info)?,
+        format => render(format, &info, state.rebuilt.is_some())?,
     };
     Ok(Answer::new(text, exit))
 }
@@ -53,16 +53,12 @@ fn started_by(servers: &[Server]) -> String {
         (StartOutcome::Unsupported, "do not use "),
     ] {
         let servers = Vec::from_iter(servers.iter().filter(|server| server.outcome == outcome));
-        let mut groups = Vec::new();
         for group in servers.chunk_by(|one, other| one.why == other.why) {
             let versions = Vec::from_iter(group.iter().map(|server| server.version)).join(", ");
-            groups.push(match group.first().and_then(|server| server.why.as_ref()) {
-                Some(why) => format!("{versions} ({})", escape(why)),
-                None => versions,
+            parts.push(match group.first().and_then(|server| server.why.as_ref()) {
+                Some(why) => format!("{lead}{versions} ({})", escape(why)),
+                None => format!("{lead}{versions}"),
             });
-        }
-        if !groups.is_empty() {
-            parts.push(format!("{lead}{}", groups.join(", ")));
         }
     }
     parts.join("; ")
@@ -92,10 +88,14 @@ fn started(info: &Info) -> String {
     }
 }
 
-fn render(format: Format, info: &Info) -> Result<String> {
+fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
     let word = if info.manifest.is_some() { "compressed to" } else { "of" };
-    let size =
-        format!("{} {word} {}", output::bytes(info.total_size), output::bytes(info.file_size));
+    let (db_size, file_size) = (output::bytes(info.total_size), output::bytes(info.file_size));
+    let (size, txid) = if is_rebuilt {
+        (format!("{db_size} of rebuilt data"), "-".to_owned())
+    } else {
+        (format!("{db_size} {word} {file_size}"), info.txid.to_string())
+    };
     let compact_revision = match (info.compact_revision, format) {
         (..0, Format::Simple | Format::Table) => "never compacted".to_owned(),
         (revision, _) => revision.to_string(),
@@ -109,7 +109,7 @@ fn render(format: Format, info: &Info) -> Result<String> {
         ("Keys", info.total_key.to_string()),
         ("Size", size),
         ("Page size", info.page_size.to_string()),
-        ("Txid", info.txid.to_string()),
+        ("Txid", txid),
         ("Trailer", info.trailer.to_owned()),
         ("Consistent index", or_dash(info.consistent_index)),
         ("Term", or_dash(info.term)),

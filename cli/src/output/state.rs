@@ -58,9 +58,12 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
     if let LogEnd::Torn(at) = &report.end
         && report.unsynced == 0
     {
-        lines.push(format!(
-            "note: the last WAL record, at {at}, was torn by the crash; it was never acknowledged"
-        ));
+        let what = if state.may_be_cut {
+            "is incomplete; the file is shorter than etcd makes it, so later writes may be missing"
+        } else {
+            "was torn by the crash; it was never acknowledged"
+        };
+        lines.push(format!("note: the last WAL record, at {at}, {what}"));
     }
     if !report.resalted.is_empty() {
         const NAMED: usize = 20;

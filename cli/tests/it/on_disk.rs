@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     crashed::codes,
-    facts::case,
+    facts::{case, unpack},
     recover::{said, shown},
 };
 
@@ -145,4 +145,50 @@ fn data_of_a_newer_release_is_not_judged_by_an_older_one() {
     assert_eq!(said(dir.path(), "hashkv data", 0)["hash"], 3_446_459_228_u32);
     let asked = said(dir.path(), "doctor data --for-etcd 3.7", 0);
     assert_eq!(asked["members"][0]["start"]["outcome"], "fails");
+}
+
+#[test]
+fn a_wal_that_was_cut_is_not_called_a_harmless_crash() {
+    let dir = unpack("crashed-36");
+    let segment =
+        fs::read_dir(dir.path().join("data/member/wal")).unwrap().map(|it| it.unwrap().path());
+    let segment =
+        segment.filter(|path| path.extension().is_some_and(|it| it == "wal")).max().unwrap();
+    fs::File::options().write(true).open(segment).unwrap().set_len(2_400_000).unwrap();
+    for line in ["restore data --data-dir new", "save data new.db"] {
+        let text = shown(dir.path(), line, 0);
+        assert!(
+            text.contains("[torn-wal]") && !text.contains("by the crash; it was never"),
+            "{text}"
+        );
+    }
+    let found = said(dir.path(), "doctor data", 0);
+    assert_eq!(found["members"][0]["start"]["outcome"], "unknown");
+    assert!(
+        found["nextStep"].as_str().unwrap().starts_with("check that the WAL is complete"),
+        "{found}"
+    );
+}
+
+#[test]
+fn a_flag_that_leaves_a_file_out_gives_no_promise_of_a_start() {
+    let dir = demo_files();
+    let dir = &dir.path().join("practice");
+    let db = dir.join("data/member/snap/db");
+    let mut bytes = fs::read(&db).unwrap();
+    let value = br#""change":181,"#;
+    for at in 0..bytes.len() - value.len() {
+        if bytes[at..].starts_with(value) {
+            bytes[at + value.len() - 2] = b'7';
+        }
+    }
+    fs::write(db, bytes).unwrap();
+    assert_eq!(outcomes(&said(dir, "info data", 0))[2], "wrong-data");
+    for flag in ["--no-wal", "--from-wal"] {
+        assert_eq!(outcomes(&said(dir, &format!("info data {flag}"), 0))[2], "unknown");
+    }
+    assert_eq!(statuses(&said(dir, "verify data --from-wal", 0))["against-wal"], "skipped");
+    let written = said(dir, "recover data --data-dir new --dry-run", 0);
+    assert_eq!(written["checked"], json!(["structure", "wal-checksums"]));
+    assert_eq!(written["rebuilt"]["dbState"], "damaged");
 }

@@ -203,7 +203,9 @@ fn render(format: Format, report: &Report) -> Result<String> {
                 output::coloured("sound", Tone::Good)
             } else {
                 let found = counted(damage.count() as u64, "finding", "findings");
-                format!("{}, {found}", output::coloured("DAMAGED", Tone::Bad))
+                let failed = Vec::from_iter(checks.iter().filter(|it| !it.sound).map(|it| it.name));
+                let place = if failed == ["wal"] { " in the WAL, none in the db" } else { "" };
+                format!("{}, {found}{place}", output::coloured("DAMAGED", Tone::Bad))
             };
             let mut text = format!("{shown}: {verdict}\n");
             let width = checks.iter().map(|check| check.name.len()).fold(9, usize::max);

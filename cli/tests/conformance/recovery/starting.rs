@@ -74,7 +74,7 @@ fn life(plot: &str, line: Line, dir: &Path) -> Result<()> {
 
 /// Restores the backup of three members for one: under a new id, and under the id that it had.
 fn restores(tool: Line, dir: &Path) -> Result<()> {
-    let (mut dirs, mut starts) = (0, 0);
+    let (mut dirs, mut starts, mut downgrades) = (0, 0, 0);
     for from in Line::swept(&[Line::V36]) {
         let files = unpacked("calm3", from, dir)?;
         let backup = files.iter().find(|path| path.ends_with("backup.db")).context("no backup")?;
@@ -91,11 +91,20 @@ fn restores(tool: Line, dir: &Path) -> Result<()> {
             for release in Line::ALL {
                 starts += usize::from(held(std::slice::from_ref(&flags.data_dir), release, dir)?);
             }
+            downgrades += usize::from(is_downgrade(&flags.data_dir, tool)?);
         }
     }
     eprintln!("starting: {dirs} dirs, {starts} starts, 0 pairs");
-    ensure!(starts >= dirs, "a restored dir suits no release");
+    ensure!(starts + downgrades >= dirs, "a restored dir suits no release");
     Ok(())
+}
+
+/// Whether `doctor` says that `release` would be an unsupported downgrade, as after a restore with the tool of an older release.
+fn is_downgrade(dir: &Path, release: Line) -> Result<bool> {
+    let words = ours::words(&["doctor", "-w", "json", "--for-etcd", release.release()], dir, &[]);
+    let ran = ours::etcdsnap(&words)?;
+    let said: Value = serde_json::from_slice(&ran.stdout).with_context(|| ran.to_string())?;
+    Ok(said["members"][0]["start"]["outcome"] == "unsupported")
 }
 
 /// Returns whether `doctor` calls the dirs healthy. If so, checks that with servers on copies.

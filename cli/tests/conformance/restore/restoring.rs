@@ -91,7 +91,7 @@ pub fn trials(suite: &mut Suite) {
                 let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
                 let ran = done(ours::restore(&set.db(), &flags, &[])?)?;
                 let said = (ran.stdout_text() + &ran.stderr_text()).to_lowercase();
-                ensure!(said.contains("digest") || said.contains("trailer"), "not said: {ran}");
+                ensure!(said.contains("has no sha-256 checksum"), "not said: {ran}");
                 boot::single_member_serves(Line::V36, &flags, &Expected::from(&*set))
             }
         },

@@ -134,7 +134,7 @@ impl fmt::Display for Rebuilt {
             Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy())).join(" and ");
         let db = self.db.display();
         let state = match self.db_state {
-            DbState::Blank => "without content",
+            DbState::Blank => "empty or zeroed",
             state => state.as_str(),
         };
         write!(f, "{db} is {state}, so the data was rebuilt in memory from {from}")?;

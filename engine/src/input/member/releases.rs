@@ -63,7 +63,7 @@ impl Opened {
         self.meta_on_disk().and_then(newer_release).or_else(of_data)
     }
 
-    fn has_damaged_wal(&self) -> bool {
+    pub(crate) fn has_damaged_wal(&self) -> bool {
         self.report().is_some_and(|report| report.broken.is_some())
             || self.wal().is_some_and(|wal| matches!(wal.end, Some(LogEnd::Damaged(..))))
     }

@@ -12,7 +12,7 @@ use crate::{
     input::clock::{Bounds, Clock, Start},
     input::container::Manifest,
     input::datadir::{Kind, RaftIdentity},
-    input::member::{Options, Unpack},
+    input::member::{DbOnDisk, DbState, Options, Unpack},
     jobs::{Answered, Input, ask_about_few, reading::json},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
@@ -80,7 +80,7 @@ pub struct Info {
     pub total_key: u64,
     /// High water mark × page size, in bytes.
     pub total_size: u64,
-    /// File size in bytes.
+    /// File size in bytes; 0 if the db is missing.
     pub file_size: u64,
     /// Whether a snapshot's digest follows the database: `present`, `absent` or `odd`.
     pub trailer: &'static str,
@@ -170,6 +170,8 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
     let committed = input.committed();
     let v2 = input.v2();
     let file = input.outline().map_or(db.meta(), |outline| &outline.meta);
+    let has_checksum_on_disk =
+        matches!(input.db_on_disk(), DbOnDisk::Continued(file) if file.sha256.is_some());
     Ok(Info {
         kind: input.kind(),
         path: input.located().path.clone(),
@@ -197,11 +199,12 @@ fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<I
         written_by: input.report().map(|report| report.line.to_string()),
         total_key,
         total_size: file.size_bytes(),
-        file_size: input.file_size(),
+        file_size: if input.db_state() == Some(DbState::Missing) { 0 } else { input.file_size() },
         trailer: match input.image().trailer() {
             Trailer::Present(_) => "present",
             // An outline has no digest of its own.
             Trailer::Absent if input.is_snapshot() => "present",
+            Trailer::Absent if has_checksum_on_disk => "present",
             Trailer::Absent => "absent",
             Trailer::Odd { .. } => "odd",
         },
@@ -230,7 +233,7 @@ fn servers(
     if let Some(unpacked) = input.unpacked() {
         findings.extend_from_slice(&unpacked.checked.findings);
     }
-    let is_data_dir = input.located().member.is_some() && input.wal().is_some();
+    let is_data_dir = input.located().member.is_some();
     let each = servers::Server::ALL.map(|server| {
         let ServerStart { outcome, why, .. } = if is_data_dir {
             ServerStart::on_data_dir(input, &findings, server)

@@ -18,6 +18,7 @@ use crate::{
     input::replay::{self, Base},
     jobs::Input,
     keyspace::snapshot::Depth,
+    recovery::diagnose::cut_wal_warning,
 };
 
 /// An answer about the state of an input, and how much of that state is known to be committed.
@@ -49,6 +50,8 @@ pub struct StateRead {
     pub rebuilt: Option<Rebuilt>,
     /// Entries that the state lacks because the WAL is damaged before its end.
     pub lacking: Option<Lacking>,
+    /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete copy.
+    pub may_be_cut: bool,
     /// If the state comes from a log that a restore created, without the restored data: the number of later requests that
     /// delete keys or have conditions, which may have changed nothing.
     pub without_restored: Option<u64>,
@@ -80,6 +83,7 @@ impl StateRead {
             report: input.report().cloned(),
             rebuilt: input.rebuilt(),
             lacking: input.lacking(),
+            may_be_cut: cut_wal_warning(input).is_some(),
             without_restored: without_restored(input),
             db_alone: input.located().member.is_some() && input.files().is_none(),
             archive_damage: input

@@ -29,7 +29,7 @@ use crate::{
         Input, Planned, Removed, StateRead,
         reading::json,
         recovery::several_inputs::name_newest,
-        writing::{existing_above, findings_in_db_file, restore_plan, sources},
+        writing::{existing_above, findings_on_disk, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
@@ -184,7 +184,7 @@ pub(super) fn restore_adjusted(
         adjust(input, &mut plan);
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
         restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
-        restored.findings.extend(findings_in_db_file(input));
+        restored.findings.extend(findings_on_disk(input));
         restored.findings.extend(restored.state.findings().into_iter().chain(strays));
         Ok(restored)
     })

@@ -18,7 +18,7 @@ use crate::{
         clock::Clock,
         member::{self, Base, DbOnDisk},
     },
-    jobs::{Input, Words, backup::verify::remaining_checks},
+    jobs::{Input, Words, backup::verify::remaining_checks, reading::input::refused},
     keyspace::mvcc::{
         KeySpace,
         stats::{Grouping, Options, Readable, Usage, readable, usage},
@@ -170,11 +170,11 @@ pub(super) fn gather<'a>(
     words: &dyn Words,
 ) -> Result<Facts<'a>, Error> {
     let files = files(input, progress)?;
-    let (store, refused) = match input.file_db() {
+    let (store, refusal) = match input.file_db() {
         Ok(db) => (Some(Store::new(db)), None),
         Err(error) => (None, Some(error)),
     };
-    let of_db = match refused {
+    let of_db = match refusal {
         None => verified.unwrap_or_default(),
         // The page reports such damage; it is no reason to fail.
         Some(error) => unopened(Some(Finding::unreadable(words.sentence(&error)))),
@@ -238,12 +238,16 @@ fn place_on_disk(
     let is_data = input.located().member.is_none()
         || matches!(input.db_on_disk(), DbOnDisk::Unchanged)
         || input.report().is_none_or(|report| report.base == Base::Db && report.applied == 0);
-    let file = if is_data { None } else { Some(input.db_file(reading.access)?) };
+    let failed = |error| refused(&input.located().db, error);
+    let file = if is_data { None } else { Some(input.db_file(reading.access).map_err(failed)?) };
+    let check_file =
+        || file.iter().try_for_each(|file| file.check().map_err(|it| failed(input.moved(it))));
     let store = match &file {
         Some(file) => Image::of_member(file.bytes()).db(Limits::default()).ok().map(Store::new),
         None => data.map(|data| data.store),
     };
     let Some(store) = store else {
+        check_file()?;
         return Ok((None, findings.into_iter().map(|finding| (finding, None)).collect()));
     };
     let map = match data {
@@ -259,9 +263,7 @@ fn place_on_disk(
         (finding, page.filter(|page| *page < meta.high_water_mark).map(|page| page.0))
     });
     let placed = placed.collect();
-    if let Some(file) = &file {
-        file.check()?;
-    }
+    check_file()?;
     Ok((Some(FilePages { meta, map }), placed))
 }
 

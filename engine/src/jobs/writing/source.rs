@@ -10,6 +10,7 @@ use crate::{
     input::member,
     jobs::Input,
     keyspace::snapshot::{self, Image, Verification, verify_spilling},
+    recovery::diagnose::cut_wal_warning,
 };
 
 /// Returns the paths that a job reads: `path`, a separate WAL dir, and the files with its keys.
@@ -52,13 +53,14 @@ fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
 /// has replaced.
 pub fn findings(input: &Input, verification: Verification) -> Vec<Finding> {
     let mut findings = verification.findings;
-    findings.extend(findings_in_db_file(input));
+    findings.extend(findings_on_disk(input));
     findings
 }
 
-/// The damage and the warnings in a member's db file that the data with its WAL applied does not have.
-pub fn findings_in_db_file(input: &Input) -> impl Iterator<Item = Finding> {
-    input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned()
+/// The damage and the warnings in a member's files that the data with its WAL applied does not show.
+pub fn findings_on_disk(input: &Input) -> impl Iterator<Item = Finding> {
+    let in_db = input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned();
+    in_db.chain(cut_wal_warning(input))
 }
 
 fn is_no_note(finding: &Finding) -> bool {

@@ -3,7 +3,7 @@
 
 use super::{
     Against, AgainstError, logical_damage,
-    member::{db_finding, wal_findings},
+    member::{cut_wal_warning, db_finding, wal_findings},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
@@ -40,7 +40,15 @@ pub(crate) fn check_files(
         !checks.is_usable() || opened.report().is_some_and(|it| it.base == Base::Empty);
     let mut found = RaftFindings::of(opened);
     if let Some(detail) = wal_detail(opened, &found.wal) {
-        checks.add("wal", detail, std::mem::take(&mut found.wal));
+        if found.wal.iter().all(|it| it.severity == Severity::Note)
+            && found.mismatch.iter().any(|it| it.code == Code::WalBehind)
+        {
+            checks.add("wal", detail + "; the db says that there were more entries", Vec::new());
+            checks.set_status("wal", CheckStatus::Warning);
+            checks.add_findings(std::mem::take(&mut found.wal));
+        } else {
+            checks.add("wal", detail, std::mem::take(&mut found.wal));
+        }
         check_raft_snapshots(opened, found.raft_snapshots, &mut checks);
     }
     if is_db_unused {
@@ -52,6 +60,8 @@ pub(crate) fn check_files(
     if found.mismatch.is_empty() {
         if let Some(against) = against {
             checks.add(AGAINST_WAL, against_detail(opened, &against).to_owned(), against.findings);
+        } else if is_db_left_out(opened) {
+            checks.skip(AGAINST_WAL, "not compared: the data was built from the WAL alone");
         }
     } else {
         found.mismatch.extend(against.into_iter().flat_map(|against| against.findings));
@@ -62,6 +72,12 @@ pub(crate) fn check_files(
         checks.add(AGAINST_WAL, detail.to_owned(), found.mismatch);
     }
     Ok(checks)
+}
+
+/// Whether the caller has asked for data without the member's db, although that looks intact.
+pub(super) fn is_db_left_out(opened: &Opened) -> bool {
+    opened.db_state() == Some(DbState::Sound)
+        && opened.report().is_some_and(|it| it.base == Base::Empty)
 }
 
 /// Turns the verification of the built data into that of the db or snapshot file.
@@ -167,11 +183,13 @@ impl RaftFindings {
         let lacks_raft_snapshot =
             opened.report().is_some() && lacking_raft_snapshot(opened).is_some();
         let mut found = Self::default();
+        let shows_lost_end = shows_lost_end(opened);
         for finding in wal_findings(opened) {
             let list = match finding.code {
                 Code::SnapfileDamaged | Code::V2Unreadable => &mut found.raft_snapshots,
                 Code::WalPurged if lacks_raft_snapshot => &mut found.raft_snapshots,
                 Code::WalPurged if opened.report().is_none() => &mut found.mismatch,
+                Code::WalBehind if !shows_lost_end => &mut found.mismatch,
                 Code::SnapshotAhead
                 | Code::SnapDbMissing
                 | Code::ForeignWal
@@ -184,6 +202,11 @@ impl RaftFindings {
         }
         found
     }
+}
+
+/// Whether the WAL itself shows that its end is missing. Otherwise a db that is ahead of it may have a wrong index.
+fn shows_lost_end(opened: &Opened) -> bool {
+    cut_wal_warning(opened).is_some() || opened.wal().is_some_and(|wal| wal.commit > wal.last_index)
 }
 
 /// The index of the newest raft snapshot that the WAL records, if there is no intact file for it.

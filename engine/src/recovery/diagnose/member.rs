@@ -355,9 +355,7 @@ fn log(opened: &Opened, found: &mut Found) {
             let message = format!("the WAL is damaged at {at}: {damage}; {servers}");
             found.damage(Verdict::RecoverableWithLoss, Code::WalDamaged, message);
         }
-        (None, Some(LogEnd::Torn(at))) => torn(opened, at, found),
-        (None, Some(LogEnd::Clean(at))) if at.offset >= SEGMENT_BYTES => full(opened, at, found),
-        (None, Some(LogEnd::Clean(at))) => ended(opened, at, found),
+        (None, Some(LogEnd::Torn(_) | LogEnd::Clean(_))) => end_of_wal(opened, found),
         (None, None) => {}
     }
     snapfiles(opened, found);
@@ -420,6 +418,29 @@ fn log(opened: &Opened, found: &mut Found) {
         // Another finding already reports missing entries.
         Some(Err(_)) | None => {}
     }
+}
+
+/// Adds a finding about the end of a WAL without damage.
+fn end_of_wal(opened: &Opened, found: &mut Found) {
+    match opened.wal().and_then(|wal| wal.end.as_ref()) {
+        Some(LogEnd::Torn(at)) => torn(opened, at, found),
+        Some(LogEnd::Clean(at)) if at.offset >= SEGMENT_BYTES => full(opened, at, found),
+        Some(LogEnd::Clean(at)) => ended(opened, at, found),
+        Some(LogEnd::Damaged(..)) | None => {}
+    }
+}
+
+/// The warning if the sizes of the WAL's files show that its end may be missing, as in an incomplete copy.
+pub(crate) fn cut_wal_warning(opened: &Opened) -> Option<Finding> {
+    if opened.has_damaged_wal() {
+        return None;
+    }
+    let mut found = Found { findings: Vec::new(), verdict: Verdict::Healthy, ways: Vec::new() };
+    end_of_wal(opened, &mut found);
+    found.findings.into_iter().find(|finding| {
+        finding.severity == Severity::Warning
+            && matches!(finding.code, Code::TornWal | Code::NextSegmentMissing)
+    })
 }
 
 /// Adds a finding about a log whose last segment is full.
@@ -577,7 +598,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
                 "no server starts on these files: the raft snapshot at entry {index} needs a db that contains this entry"
             ),
             (Base::Empty, _) => format!(
-                "etcd cannot rebuild the db from the WAL, because it begins at the raft snapshot at entry {index}"
+                "etcd cannot rebuild the db from the WAL, because a server only applies the entries after the raft snapshot at entry {index}"
             ),
             _ => format!(
                 "no server starts on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry"

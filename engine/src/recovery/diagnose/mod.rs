@@ -34,6 +34,7 @@ pub use deprecated::Outcome;
 pub(crate) use file_checks::{AGAINST_WAL, check_files, unopened, wal_detail};
 pub(crate) use leftovers::stray_warnings;
 pub(crate) use logical_damage::logical_damage;
+pub(crate) use member::cut_wal_warning;
 pub use member::{Evidence, diagnose, log_findings};
 pub(crate) use records::fingerprint;
 pub use server_start::{ServerStart, StartOutcome};

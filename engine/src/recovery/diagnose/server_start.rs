@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::in_the_way::is_renamed;
+use super::{file_checks::is_db_left_out, in_the_way::is_renamed};
 use crate::{
     base::finding::{Code, Finding, Place, Purpose, Severity},
     formats::bolt,
@@ -142,7 +142,7 @@ fn downgrade(meta: &MetaRecords, server: Server) -> Option<Hindrance> {
 
 /// Finds what is wrong with the WAL and the raft snapshots, or with how they fit the db.
 fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
-    let wal = opened.wal()?;
+    let Some(wal) = opened.wal() else { return unknown("the WAL was not read") };
     if wal.segments == 0 {
         return unknown("there is no WAL, so etcd would start as a new member");
     }
@@ -173,6 +173,9 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
             Some(BootError::LogBehind { .. }) => "the end of the WAL is missing",
             _ => "the WAL cannot be applied to the db",
         });
+    }
+    if is_db_left_out(opened) {
+        return unknown("the db was not compared with the WAL");
     }
     None
 }

@@ -387,6 +387,9 @@ impl Found {
         let mut restored = restore::restore_input(state, &plan, options, &known, progress)
             .map_err(|error| state.root_cause(error))?;
         restored.entries_replayed = recovery.entries_applied;
+        if recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some()) {
+            restored.state.applied = Some(recovery.entries_applied);
+        }
         restored.state.rebuilt.clone_from(&self.rebuilt);
         restored.warn_of_wal_dir(self.wal_dir.as_deref());
         let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);

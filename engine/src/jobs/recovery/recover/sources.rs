@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::{
-    input::member::{Opened, Rebuilt},
+    input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
     recovery::diagnose::cluster::{Examined, Recovered},
 };
@@ -11,12 +11,15 @@ use crate::{
 /// The checks that ran on the inputs of the recovered data.
 pub(super) fn checks(examined: &[Examined], recovered: &Recovered) -> InputChecks {
     let Some(recovery) = &recovered.answer.recovery else { return InputChecks::default() };
-    let mut checks = match base(examined, recovered) {
+    let mut checks = match from_wal_alone(recovered).or_else(|| base(examined, recovered)) {
         Some(base) if !recovery.is_joined() => InputChecks::of(base, false),
         _ => InputChecks::of_parts(),
     };
-    if recovery.entries_applied > 0 || recovery.records_from_logs > 0 {
+    if recovery.entries_applied > 0 {
         checks.add_wal();
+    }
+    for input in examined.iter().filter_map(|input| input.opened.as_ref()) {
+        checks.note_wal_of(input);
     }
     if examined.len() > 1 {
         checks.add_other_inputs();
@@ -31,7 +34,14 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Re
     used.extend(&recovery.logs);
     used.extend(recovery.taken.iter().map(|taken| &taken.path));
     if used.len() == 1 && !recovery.is_joined() {
-        return base(examined, recovered)?.rebuilt();
+        let of_examined = base(examined, recovered)?.rebuilt();
+        return of_examined.or_else(|| {
+            // Only the comparison with the WAL has shown that the db is damaged.
+            let built = from_wal_alone(recovered)?;
+            let files = built.files()?;
+            let (db, from) = (files.db.clone(), vec![files.wal_dir.clone()]);
+            Some(Rebuilt { db, db_state: DbState::Damaged, from, entries: built.applied_entries() })
+        });
     }
     let mut inputs: Vec<&Examined> = examined.iter().collect();
     inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
@@ -46,6 +56,11 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Re
     let last_wal = recovered.built.as_ref().filter(|_| recovery.logs.len() == 1);
     let entries = last_wal.and_then(Opened::applied_entries);
     inputs.iter().find_map(|input| input.opened.as_ref()?.rebuilt_from(from.clone(), entries))
+}
+
+/// The recovered data, if a WAL has produced it without any db.
+fn from_wal_alone(recovered: &Recovered) -> Option<&Opened> {
+    recovered.built.as_ref().filter(|built| built.report().is_some_and(|it| it.base == Base::Empty))
 }
 
 /// The input whose db the recovered data begins with.

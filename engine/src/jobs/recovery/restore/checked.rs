@@ -41,6 +41,10 @@ pub(crate) struct InputChecks {
     source: Source,
     /// Whether the data was compared with other inputs, which may have some of its records.
     has_other_inputs: bool,
+    /// Whether a WAL has records whose checksums fail. They were not applied.
+    has_damaged_wal: bool,
+    /// Whether the db has a WAL of its own, which may have written some of its records.
+    has_own_wal: bool,
 }
 
 /// Where the restored values come from.
@@ -62,6 +66,9 @@ impl InputChecks {
     pub fn of(input: &Opened, skips_sha256: bool) -> Self {
         let mut checks = Self::default();
         checks.ran.insert(InputCheck::Structure);
+        checks.note_wal_of(input);
+        checks.has_own_wal = input.located().member.is_some()
+            && input.wal().is_some_and(|wal| wal.last_index.is_some());
         match input.db_on_disk() {
             DbOnDisk::Replaced(_) if input.report().is_some_and(|it| it.base == Base::Empty) => {
                 checks.source = Source::Wal;
@@ -107,6 +114,11 @@ impl InputChecks {
         self.ran.insert(InputCheck::WalChecksums);
     }
 
+    /// Records whether the WAL of `input` is damaged.
+    pub fn note_wal_of(&mut self, input: &Opened) {
+        self.has_damaged_wal |= input.has_damaged_wal();
+    }
+
     /// Records that the data was compared with other inputs.
     pub fn add_other_inputs(&mut self) {
         self.has_other_inputs = true;
@@ -138,6 +150,9 @@ impl InputChecks {
             }
             (InputCheck::Structure, _) => "the structure of the db",
             (InputCheck::DeltaChecksums, _) => "the checksums of the deltas",
+            (InputCheck::WalChecksums, _) if self.has_damaged_wal => {
+                "the checksums of the WAL entries that were applied"
+            }
             (InputCheck::WalChecksums, _) => "the WAL's checksums",
             (InputCheck::AgainstWal, _) => "all records against the WAL",
             (InputCheck::NewestAgainstWal, _) => "the newest records against the WAL",
@@ -157,7 +172,7 @@ impl InputChecks {
             _ if self.has_other_inputs || self.source == Source::Parts => {
                 "A changed value can go unnoticed if no other file has an intact copy of it"
             }
-            _ if has(InputCheck::NewestAgainstWal) || has(InputCheck::OldestAgainstWal) => {
+            _ if self.has_own_wal => {
                 "A changed value can go unnoticed if the WAL has no intact copy of it"
             }
             _ if has(InputCheck::ChunkChecksums) => {

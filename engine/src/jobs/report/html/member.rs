@@ -11,6 +11,7 @@ use crate::{
     input::member::WalFacts,
     jobs::{Input, report::DbFacts},
     keyspace::schema::{members::Member, meta::ConfState},
+    recovery::diagnose::cut_wal_warning,
 };
 
 /// Maximum number of members to show.
@@ -84,6 +85,7 @@ fn log(input: &Input, db: &DbFacts<'_>) -> Markup {
         @if let Some(why) = input.not_replayed() { p.lead { span.no { "Not applied: " } (strange(why.to_string().as_bytes())) } }
         @match input.report().map(|report| &report.end).or(wal.end.as_ref()) {
             Some(LogEnd::Torn(at)) if input.report().is_some_and(|report| report.unsynced > 0) => p.lead { "There is a sector of zeros at " (strange(at.to_string().as_bytes())) ", and the entries after it were left out. After a power cut, nobody was told of them." },
+            Some(LogEnd::Torn(at)) if cut_wal_warning(input).is_some() => p.lead { "It ends within a record, at " (strange(at.to_string().as_bytes())) ". The file is shorter than etcd makes it, so later writes may be missing." },
             Some(LogEnd::Torn(at)) => p.lead { "It ends in a record that a crash cut short, at " (strange(at.to_string().as_bytes())) "; nobody was told of it." },
             Some(LogEnd::Damaged(at, damage)) => p.lead { span.no { "Damaged" } " at " (strange(at.to_string().as_bytes())) ": " (strange(damage.to_string().as_bytes())) },
             _ => {},

@@ -169,6 +169,10 @@ pub(super) fn start(
         |id: &MemberId| startable(gathered, *id).is_some_and(|one| one.has(Code::DiskFull));
     let has_aside =
         |id: MemberId| startable(gathered, id).is_some_and(|one| one.starts != Some(Vec::new()));
+    let has_short_wal = |id: MemberId| {
+        let mut findings = startable(gathered, id).into_iter().flat_map(Facts::findings);
+        findings.any(|it| it.code == Code::TornWal && it.severity == Severity::Warning)
+    };
     let before = match (
         ids().find(is_full).and_then(|id| startable(gathered, id)),
         ids().any(has_aside),
@@ -187,6 +191,9 @@ pub(super) fn start(
         }
         (None, true) => "move the damaged files away, then ",
         (None, false) if nodes.are_containers => "turn ETCD_DISASTER_RECOVERY off, then ",
+        (None, false) if voters == 1 && ids().any(has_short_wal) => {
+            "check that the WAL is complete, then "
+        }
         (None, false) => "",
     };
     let mut waits = match nodes.launch {
