@@ -390,22 +390,31 @@ fn keys(
 }
 
 /// Finds a record up to the compacted revision `mark` that is stored under another revision than the log gave it. No key differs
-/// then, but HashKV does.
+/// then, but HashKV can.
 fn moved_record(
     ours: &KeySpace<'_>,
     theirs: &KeySpace<'_>,
     mark: i64,
 ) -> Result<Option<Changed>, mvcc::Error> {
     let (Some(ours), Some(theirs)) = (ours.bucket(), theirs.bucket()) else { return Ok(None) };
-    for (stored, logged) in ours.items().zip(theirs.items()) {
-        let (stored, logged) = (stored?, logged?);
-        let Record { key, kv } = Record::decode(&logged)?;
-        if key.revision.main > mark || stored.value != logged.value {
+    let (mut ours, mut theirs) = (ours.items(), theirs.items());
+    let (mut stored, mut logged) = (ours.next().transpose()?, theirs.next().transpose()?);
+    while let (Some(one), Some(other)) = (&stored, &logged) {
+        let Record { key, kv } = Record::decode(other)?;
+        if key.revision.main > mark {
             break;
         }
-        // All deletions of a key have the same value, and a compaction need not have removed the same ones.
-        if stored.key != logged.key && kv.version > 0 {
+        // The value of a put has its revision. All deletions of a key have the same value.
+        let order = one.key.cmp(other.key);
+        if order.is_ne() && one.value == other.value && kv.version > 0 {
             return Ok(Some(Changed { count: 1, first: vec![name(kv.key, key.revision.main)] }));
+        }
+        // A compaction need not have removed the same records from both.
+        if order.is_le() {
+            stored = ours.next().transpose()?;
+        }
+        if order.is_ge() {
+            logged = theirs.next().transpose()?;
         }
     }
     Ok(None)
