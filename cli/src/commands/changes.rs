@@ -176,9 +176,17 @@ fn without_values(format: Format, values: Values) -> bool {
     if format == Format::Json { values.no_values } else { !values.values }
 }
 
-/// Marks a change that comes from an entry not known to be committed.
-fn mark(change: &Change) -> &'static str {
-    if change.uncommitted { " (not known to be committed)" } else { "" }
+/// Describes a jump in the version of a key; `None` if there is none.
+pub fn missing_versions(count: u64) -> Option<String> {
+    let versions = counted(count, "version is", "versions are");
+    (count > 0).then(|| format!("at least {versions} missing before this one"))
+}
+
+/// Marks a change that comes from an entry not known to be committed, or follows missing versions.
+fn mark(change: &Change) -> String {
+    let uncommitted = change.uncommitted.then(|| "not known to be committed".to_owned());
+    let marks = uncommitted.into_iter().chain(missing_versions(change.missing_versions));
+    marks.map(|mark| format!(" ({mark})")).collect()
 }
 
 fn at(change: &Change) -> String {
@@ -222,6 +230,9 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
     if change.uncommitted {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
+    if change.missing_versions > 0 {
+        pairs.push(("MissingVersions", change.missing_versions.to_string()));
+    }
     if let Some(put) = &change.record {
         pairs.extend([
             ("CreateRevision", put.create_revision.to_string()),
@@ -260,7 +271,10 @@ fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {
             + if change.uncommitted { " ?" } else { "" },
         shown_key(&key.0, values.hex),
         of(&|put| put.create_revision.to_string()),
-        of(&|put| put.version.to_string()),
+        of(&|put| match change.missing_versions {
+            0 => put.version.to_string(),
+            missing => format!("{} ({missing} missing)", put.version),
+        }),
         of(&|put| format!("{:x}", put.lease)),
         of(&|put| put.value_bytes.to_string()),
     ];

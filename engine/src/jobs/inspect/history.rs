@@ -11,7 +11,12 @@ use crate::{
         clock::Clock,
         member::{self, Changes},
     },
-    jobs::{Answered, Change, KeyName, ask, at::Since, not_negative},
+    jobs::{
+        Answered, Change, KeyName, ask,
+        at::Since,
+        not_negative,
+        reading::versions::{KeyVersion, missing_from_db},
+    },
     keyspace::mvcc,
 };
 
@@ -68,13 +73,22 @@ pub fn history(
         let (shown, committed) = ((false, !options.no_values), input.committed());
         let clock = Clock::read(input, progress)?;
         let since = Since::of(options.since, input, &space, &clock);
-        let found = found.iter().filter(|record| record.key.revision.main >= since.first);
-        let changes = found.map(|record| Change::of(record, shown, committed, &clock));
+        let (mut changes, mut previous) = (Vec::new(), None);
+        for record in &found {
+            let missing_versions = missing_from_db(previous, record, space.compact_revision());
+            previous = (!record.key.tombstone).then(|| KeyVersion::of(record));
+            if record.key.revision.main >= since.first {
+                changes.push(Change {
+                    missing_versions,
+                    ..Change::of(record, shown, committed, &clock)
+                });
+            }
+        }
         let history = History {
             key: KeyName(options.key.clone()),
             revision,
             compact_revision: space.compact_revision(),
-            changes: changes.collect(),
+            changes,
         };
         Ok((history, since))
     })

@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use hashbrown::HashMap;
+use rayon::prelude::*;
+
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -9,9 +12,16 @@ use crate::{
         clock::Clock,
         member::{self, Changes},
     },
-    jobs::{Answered, Change, Long, Sink, StateRead, ask, at::Since, reading::sink::full},
+    jobs::{
+        Answered, Change, Long, Sink, StateRead, ask,
+        at::Since,
+        reading::{
+            sink::full,
+            versions::{KeyVersion, missing_from_db, missing_versions},
+        },
+    },
     keyspace::mvcc::{
-        has_prefix,
+        Record, has_prefix,
         log::{Span, changes},
     },
 };
@@ -79,29 +89,41 @@ pub fn log<T: Send, S: Sink<T>>(
         // The later of two beginnings counts, and an archive was only read from there.
         let span =
             Span { from: from.filter(|from| options.since.is_none() || *from >= since.first), to };
+        let mut last_of = HashMap::new();
         changes(
             &space,
             &span,
             progress,
             |records| {
-                let mut made = Vec::new();
+                let is_wanted = |record: &Record<'_>| has_prefix(record.kv.key, &options.prefix);
+                records.filter(|record| record.as_ref().map_or(true, is_wanted)).collect()
+            },
+            |records: Vec<Record<'_>>| {
+                let mut listed = Vec::with_capacity(records.len());
                 for record in records {
-                    let record = record?;
-                    if record.key.revision.main >= since.first
-                        && has_prefix(record.kv.key, &options.prefix)
-                    {
-                        let shown = (true, !options.no_values);
-                        let change = Change::of(&record, shown, committed, &clock);
-                        made.push(render(Change {
-                            committed: Some(committed),
-                            input_findings: findings.clone(),
-                            ..change
-                        }));
+                    let previous = match record.key.tombstone {
+                        true => last_of.remove(record.kv.key),
+                        false => last_of.insert(record.kv.key, KeyVersion::of(&record)),
+                    };
+                    let missing = match span.from {
+                        Some(from) => missing_versions(previous, &record, from),
+                        None => missing_from_db(previous, &record, head.compact_revision),
+                    };
+                    if record.key.revision.main >= since.first {
+                        listed.push((record, missing));
                     }
                 }
-                Ok(made)
+                let convert = |(record, missing_versions): &(Record<'_>, u64)| {
+                    render(Change {
+                        missing_versions: *missing_versions,
+                        committed: Some(committed),
+                        input_findings: findings.clone(),
+                        ..Change::of(record, (true, !options.no_values), committed, &clock)
+                    })
+                };
+                let made: Vec<T> = listed.par_iter().map(convert).collect();
+                made.into_iter().try_for_each(|made| sink.push(made)).map_err(full)
             },
-            |made| made.into_iter().try_for_each(|made| sink.push(made)).map_err(full),
         )?;
         Ok((Long { head, sink }, since))
     })

@@ -40,6 +40,9 @@ pub struct Change {
     /// Whether the change comes from an entry that is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
+    /// Minimum number of versions of the key that are missing directly before this one, although no compaction removed them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub missing_versions: u64,
     /// How much of the whole state is known to be committed. Only a log has this, because it has no other place for it.
     #[serde(flatten)]
     pub committed: Option<Committed>,
@@ -120,10 +123,16 @@ impl Change {
             raft_index: made_by.map(|entry| entry.index),
             proposer: made_by.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
+            missing_versions: 0,
             committed: None,
             input_findings: Vec::new(),
         }
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// Writes the fields of a missing record as `null`, so that every change has the same fields.

@@ -11,4 +11,5 @@ pub(super) mod sink;
 #[cfg(feature = "kube")]
 pub(super) mod text;
 pub(super) mod timesketch;
+pub(super) mod versions;
 pub(super) mod wording;
