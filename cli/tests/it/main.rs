@@ -34,6 +34,7 @@ mod joining;
 mod judged;
 mod kube;
 mod kube_changes;
+mod kube_clients;
 mod kube_report;
 mod kubeadm;
 mod layering;

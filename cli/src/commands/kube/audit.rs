@@ -35,6 +35,12 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
         let objects = counted(found.expired, "object", "objects");
         context.warn(&format!("note: {objects} expired; there is no event for that"));
     }
+    if found.removed > 0 {
+        let objects = counted(found.removed, "object was", "objects were");
+        context.warn(&format!(
+            "left out: {objects} deleted or expired, and the files do not show which; `etcdsnap kube history` lists them"
+        ));
+    }
     if found.timeless > 0 {
         let changes = counted(found.timeless, "change", "changes");
         context.warn(&format!("left out: {changes}, of whose time nothing is known"));

@@ -13,7 +13,7 @@ use crate::{
         Format, When,
         kube::{History, Input},
     },
-    commands::traced,
+    commands::{changes::missing_versions, traced},
     exit::{Answer, Exit},
     output::{self, LongText, Piece, for_terminal, short_interval},
 };
@@ -149,7 +149,8 @@ fn verb(version: &Version) -> &'static str {
         Verb::Create => "created",
         Verb::Update => "changed",
         Verb::Delete => "deleted",
-        _ => "expired",
+        Verb::Expire => "expired",
+        _ => "deleted or expired",
     }
 }
 
@@ -169,6 +170,9 @@ fn simple(version: &Version) -> String {
         if version.uncommitted { " (not known to be committed)" } else { "" }
     );
     let indent = "    ";
+    if let Some(missing) = missing_versions(version.missing_versions) {
+        text += &format!("{indent}{missing}\n");
+    }
     // The fields of new objects are shown only if the user named the objects. Otherwise there would be too many.
     if version.is_named || version.verb != Verb::Create {
         let changed = version.fields.as_deref().unwrap_or_default();
@@ -184,8 +188,9 @@ fn simple(version: &Version) -> String {
         text += &format!("{indent}{NOT_COMPARED}\n");
     }
     if !version.owned.is_empty() {
-        text +=
-            &format!("{indent}The versions before are compacted. What each client last wrote:\n");
+        let why =
+            if version.missing_versions > 0 { "" } else { "The versions before are compacted. " };
+        text += &format!("{indent}{why}What each client last wrote:\n");
     }
     version.owned.iter().for_each(|owned| text += &fields::owned(owned, indent));
     text
@@ -203,6 +208,9 @@ fn pairs(version: &Version) -> String {
     if version.uncommitted {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
+    if version.missing_versions > 0 {
+        pairs.push(("MissingVersions", version.missing_versions.to_string()));
+    }
     let changed = version.fields.as_deref().unwrap_or_default();
     output::fields(&pairs) + &fields::pairs(changed) + "\n"
 }
@@ -216,6 +224,7 @@ fn cells(version: &Version) -> Vec<String> {
         verb(version).to_owned() + mark,
         object(version),
         version.author.as_ref().map(fields::client).unwrap_or_default(),
-        objects::some(&paths.collect::<Vec<_>>(), SHOWN),
+        missing_versions(version.missing_versions)
+            .unwrap_or_else(|| objects::some(&paths.collect::<Vec<_>>(), SHOWN)),
     ]
 }

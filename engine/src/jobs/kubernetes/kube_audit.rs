@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     kube as objects,
-    kube_changes::{Change, Verb, walk},
+    kube_changes::{Change, Verb, Verbs, walk},
     kube_compared::{Compared, changed_values},
     kube_read::configuration,
     kube_store::{Store, ask_store},
@@ -31,7 +31,7 @@ use crate::{
     jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
     kubernetes::kube::{
         Object, ObjectKey,
-        changes::{Author, author, authors},
+        changes::{Author, authors, creator, is_delete_request, may_have_created, writer},
         encryption::Configuration,
     },
 };
@@ -122,6 +122,8 @@ pub struct Audit<S> {
     pub events: Long<Head, S>,
     /// Number of objects that expired. They have no event, because no client deleted them.
     pub expired: u64,
+    /// Number of objects that were deleted or expired. They have no event, because the files do not show which.
+    pub removed: u64,
     /// Number of changes without an event, because their time is unknown.
     pub timeless: u64,
     /// Reasons why objects could not be read, each with the number of events that lack an object.
@@ -168,7 +170,8 @@ pub fn audit<T: Send, S: Sink<T>>(
         };
         let since = Since::of(options.since, input, space, &reader.clock);
         let mut sink = begin(&head);
-        let (expired, timeless) = (AtomicU64::new(0), AtomicU64::new(0));
+        let verbs = Verbs::new(store);
+        let [expired, removed, timeless] = [0; 3].map(AtomicU64::new);
         let mut unreadable = BTreeMap::new();
         walk(
             (space, view),
@@ -177,9 +180,10 @@ pub fn audit<T: Send, S: Sink<T>>(
             progress,
             |key| !key.is_internal() && options.objects.is_within(key),
             |change| {
-                let verb = change.verb(&reader.clock);
-                if verb == Verb::Expire {
-                    expired.fetch_add(1, Ordering::Relaxed);
+                let verb = verbs.of(change, &reader.clock);
+                if matches!(verb, Verb::Expire | Verb::Remove) {
+                    let count = if verb == Verb::Expire { &expired } else { &removed };
+                    count.fetch_add(1, Ordering::Relaxed);
                     return None;
                 }
                 // Programs that read audit logs reject events without a time.
@@ -195,9 +199,9 @@ pub fn audit<T: Send, S: Sink<T>>(
                 events.into_iter().try_for_each(|event| sink.push(event)).map_err(full)
             },
         )?;
-        let (expired, timeless) = (expired.into_inner(), timeless.into_inner());
+        let [expired, removed, timeless] = [expired, removed, timeless].map(AtomicU64::into_inner);
         let events = Long { head, sink };
-        Ok(((Audit { events, expired, timeless, unreadable }, since), changed))
+        Ok(((Audit { events, expired, removed, timeless, unreadable }, since), changed))
     })
     .map(Answered::remarked)
     .map(Since::noted)
@@ -224,16 +228,18 @@ impl Reader<'_> {
         };
         let verb = match verb {
             Verb::Create => "create",
-            // Only a delete request sets `deletionTimestamp`. The object is removed once its finalizers are done and
-            // its grace period is over.
-            Verb::Update if !is_ending(before.as_ref()) && is_ending(object.as_ref()) => "delete",
+            // The object is removed once its finalizers are done and its grace period is over.
+            Verb::Update if object.as_ref().is_some_and(|it| is_deletion(before.as_ref(), it)) => {
+                "delete"
+            }
             Verb::Update => "update",
-            Verb::Delete | Verb::Expire => "delete",
+            Verb::Delete | Verb::Expire | Verb::Remove => "delete",
         };
-        let author = object.as_ref().and_then(|object| {
-            author(before.as_ref().map(Object::json), object.json()).filter(|_| verb != "delete")
-        });
         let written = self.clock.written(revision);
+        let author = object.as_ref().filter(|_| verb != "delete").and_then(|object| {
+            let not_before = written.not_before.map(|bound| bound.time);
+            writer(change.earlier(before.as_ref()), object.json(), not_before)
+        });
         let of = Of {
             key: &change.key,
             object: object.as_ref().or(before.as_ref()),
@@ -245,7 +251,11 @@ impl Reader<'_> {
         if self.committed.lacks(revision) {
             event.annotations.insert("etcdsnap/uncommitted", "true".to_owned());
         }
-        let is_first = change.before.is_none() && change.record.kv.version > 1;
+        if change.missing > 0 {
+            event.annotations.insert("etcdsnap/missing-versions", change.missing.to_string());
+        }
+        let is_first =
+            change.before.is_none() && change.record.kv.version > 1 && change.missing == 0;
         let known = object.as_ref().filter(|_| is_first);
         let mut events = known
             .map_or_else(Vec::new, |object| earlier(change, object, author.as_ref(), self.since));
@@ -384,10 +394,9 @@ fn earlier(
         Some(event)
     };
     let mut others = authors(None, object.json());
-    others.retain(|author| Some(author) != last);
-    // The creator's entry has the creation time only if that client did not write the object again.
-    let creator = others.iter().position(|author| author.time == created);
-    let creator = creator.map(|place| others.remove(place));
+    // An entry from the second of the creation may describe the creation or an update.
+    others.retain(|author| Some(author) != last && !may_have_created(author, object.json()));
+    let creator = creator(object.json(), change.record.kv.version);
     let revision = Some(change.record.kv.create_revision);
     let first = event(created, revision, &created_id, "create", creator);
     let later = others.into_iter().filter_map(|author| {
@@ -410,10 +419,17 @@ fn uuid(digest: &[u8]) -> String {
     [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
 }
 
-/// Returns whether the object is being deleted but still exists.
-fn is_ending(object: Option<&Object>) -> bool {
-    let metadata = object.and_then(Object::metadata);
-    metadata.is_some_and(|metadata| metadata.contains_key("deletionTimestamp"))
+/// Returns whether a delete request wrote this version. Without the previous version, it is assumed for an object that is being
+/// deleted, unless a client wrote the object after that request.
+fn is_deletion(before: Option<&Object>, object: &Object) -> bool {
+    if let Some(before) = before {
+        return is_delete_request(before.json(), object.json());
+    }
+    let Some(end) = object.text_at("/metadata/deletionTimestamp") else { return false };
+    let grace = object.json().pointer("/metadata/deletionGracePeriodSeconds");
+    let grace = Duration::from_secs(grace.and_then(Value::as_u64).unwrap_or_default());
+    let requested = Time::parse(end).map(|end| end.minus(grace));
+    authors(None, object.json()).iter().all(|author| Time::parse(&author.time) <= requested)
 }
 
 /// Returns the path of the request. It contains the object's storage version, although the client may have used another

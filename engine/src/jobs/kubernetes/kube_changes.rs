@@ -1,29 +1,28 @@
 //! Reads all changes of objects that the history still has, in the order of revisions, each with the object's previous
 //! version.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::OnceLock};
 
 use rayon::prelude::*;
 use serde::Serialize;
 
-use super::kube_read::Stored;
+use super::{kube_leases::Leases, kube_read::Stored, kube_store::Store};
 use crate::{
     base::progress::Progress,
     error::Error,
     input::clock::Clock,
+    jobs::reading::versions::{KeyVersion, missing_from_db},
     keyspace::mvcc::{
         KeySpace, Record, View,
         log::{Span, changes},
     },
-    kubernetes::kube::{self, Object, ObjectKey, Prefixes, encryption::Configuration},
+    kubernetes::kube::{
+        self, Object, ObjectKey, Prefixes, changes::Earlier, encryption::Configuration,
+    },
 };
 
 /// Bytes of values that are decoded in parallel before the caller gets the results. A larger value is decoded alone.
 const AT_ONCE: usize = 32 << 20;
-
-/// Minimum lifetime of an expired object. Events live for an hour by default, and no cluster is expected to use a
-/// shorter `--event-ttl` than this.
-const SHORTEST_LIFE: Duration = Duration::from_secs(300);
 
 /// How an object changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -38,6 +37,38 @@ pub enum Verb {
     Delete,
     /// The object expired with its lease, as Events do. No client deleted it.
     Expire,
+    /// The object was deleted or expired. The files do not show which.
+    Remove,
+}
+
+/// Determines the verbs of changes.
+pub(super) struct Verbs<'a> {
+    store: &'a Store<'a>,
+    /// Few answers need these, and they cost a pass over the records.
+    leases: OnceLock<Option<Leases>>,
+}
+
+impl<'a> Verbs<'a> {
+    pub(super) fn new(store: &'a Store<'a>) -> Self {
+        Self { store, leases: OnceLock::new() }
+    }
+
+    pub(super) fn of(&self, change: &Change<'_>, clock: &Clock) -> Verb {
+        if !change.record.key.tombstone {
+            return if change.record.kv.version == 1 { Verb::Create } else { Verb::Update };
+        }
+        if let Some(entry) = clock.made_by(change.revision()) {
+            return if entry.revokes { Verb::Expire } else { Verb::Delete };
+        }
+        match change.before.map(|before| before.kv.lease) {
+            None if change.key.is_event() => Verb::Remove,
+            None | Some(0) => Verb::Delete,
+            Some(lease) => {
+                let leases = self.leases.get_or_init(|| Leases::read(self.store)).as_ref();
+                leases.map_or(Verb::Remove, |leases| leases.cause(change.revision(), lease))
+            }
+        }
+    }
 }
 
 /// A change of an object.
@@ -46,8 +77,10 @@ pub(crate) struct Change<'a> {
     pub(crate) key: ObjectKey<'a>,
     /// The record that etcd stored. That of a deletion only has a key.
     pub(crate) record: Record<'a>,
-    /// The previous version. `None` if the object did not exist, or if that version is compacted.
+    /// The previous version. `None` if the object did not exist, or if that version is compacted or missing.
     pub(crate) before: Option<Record<'a>>,
+    /// Minimum number of versions before this one that the db lacks, although no compaction removed them.
+    pub(crate) missing: u64,
 }
 
 impl<'a> Change<'a> {
@@ -55,26 +88,14 @@ impl<'a> Change<'a> {
         self.record.key.revision.main
     }
 
-    /// Returns how the object changed. If the log does not show why an object with a lease was removed, it counts as
-    /// expired, unless it was too new.
-    pub(crate) fn verb(&self, clock: &Clock) -> Verb {
-        match (self.record.key.tombstone, self.record.kv.version) {
-            (true, _) => match clock.made_by(self.revision()) {
-                Some(entry) if entry.revokes => Verb::Expire,
-                None if self.may_expire(clock) => Verb::Expire,
-                _ => Verb::Delete,
-            },
-            (false, 1) => Verb::Create,
-            (false, _) => Verb::Update,
+    /// Returns what is known about the earlier versions. `before` is the previous one, if it can be read.
+    pub(crate) fn earlier<'v>(&self, before: Option<&'v Object>) -> Earlier<'v> {
+        match (before, self.record.kv.version) {
+            (_, 1) => Earlier::Nothing,
+            (Some(before), _) => Earlier::Version(before.json()),
+            (None, _) if self.missing > 0 => Earlier::Writes(0),
+            (None, writes) => Earlier::Writes(writes),
         }
-    }
-
-    fn may_expire(&self, clock: &Clock) -> bool {
-        let Some(before) = self.before.filter(|before| before.kv.lease != 0) else { return false };
-        let written = clock.written(before.kv.mod_revision).not_before;
-        let ended = clock.written(self.revision()).not_after;
-        let age = written.zip(ended).map(|(written, ended)| ended.time.since(written.time));
-        age.is_none_or(|age| age >= SHORTEST_LIFE)
     }
 
     /// Decodes the object that this change stored; `None` for a deletion.
@@ -150,9 +171,12 @@ pub(crate) fn walk<'a, T: Send>(
                     true => last_of.remove(record.kv.key),
                     false => last_of.insert(record.kv.key, record),
                 };
-                all.extend(
-                    Some(Change { key, record, before }).filter(|it| it.revision() >= first),
-                );
+                let previous = before.as_ref().map(KeyVersion::of);
+                let missing = missing_from_db(previous, &record, space.compact_revision());
+                if record.key.revision.main >= first {
+                    let before = before.filter(|_| missing == 0);
+                    all.push(Change { key, record, before, missing });
+                }
             }
             let mut rest = all.as_slice();
             while !rest.is_empty() {

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{
     kube::{self as objects, known_resources},
-    kube_changes::{Change, walk},
+    kube_changes::{Change, Verbs, walk},
     kube_compared::changed_values,
     kube_read::configuration,
     kube_store::{Store, ask_store},
@@ -24,7 +24,7 @@ use crate::{
     jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
     kubernetes::kube::{
         self, Object, ObjectKey,
-        changes::{Author, Changes, FieldChange, Owned, Shown, author, compare, owned},
+        changes::{Author, Changes, FieldChange, Owned, Shown, compare, owned, writer},
         encryption::Configuration,
         view::{Asked, Resource, Resources},
     },
@@ -78,14 +78,17 @@ pub struct Version {
     /// The earliest and the latest possible time of the change.
     #[serde(flatten)]
     pub written: Bounds,
-    /// The client that made the change, as far as the object's `managedFields` show.
+    /// The client that made the change, if the object's `managedFields` prove it.
     pub author: Option<Author>,
-    /// The fields that changed; `None` if the previous version is compacted or cannot be read.
+    /// The fields that changed; `None` if the previous version is compacted, missing or cannot be read.
     pub fields: Option<Vec<FieldChange>>,
     /// Number of changed fields that `fields` leaves out.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_fields: u64,
-    /// The fields that each client last wrote, if the previous versions are compacted.
+    /// Minimum number of versions that are missing directly before this one, although no compaction removed them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub missing_versions: u64,
+    /// The fields that each client last wrote, if the previous version is compacted or missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub owned: Vec<Owned>,
     /// The reason why the object could not be read.
@@ -188,6 +191,7 @@ pub fn history<T: Send, S: Sink<T>>(
         };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
+            verbs: Verbs::new(store),
             committed: input.committed(),
             by: by.as_ref(),
             shown: options.shown,
@@ -230,6 +234,7 @@ pub fn history<T: Send, S: Sink<T>>(
 
 struct Reader<'a> {
     clock: Clock,
+    verbs: Verbs<'a>,
     committed: Committed,
     by: Option<&'a Configuration>,
     shown: Shown,
@@ -241,12 +246,13 @@ impl Reader<'_> {
         let revision = change.revision();
         let mut version = Version {
             object: (&change.key).into(),
-            verb: change.verb(&self.clock),
+            verb: self.verbs.of(change, &self.clock),
             revision,
             written: self.clock.written(revision),
             author: None,
             fields: None,
             more_fields: 0,
+            missing_versions: change.missing,
             owned: Vec::new(),
             unreadable: None,
             previous_unreadable: None,
@@ -274,7 +280,8 @@ impl Reader<'_> {
         version: &mut Version,
     ) {
         let is_secret = change.key.is_secret() || object.kind() == "Secret";
-        version.author = author(before.as_ref().map(Object::json), object.json());
+        let not_before = version.written.not_before.map(|bound| bound.time);
+        version.author = writer(change.earlier(before.as_ref()), object.json(), not_before);
         if before.is_none() && version.verb != Verb::Create {
             version.owned = owned(object.json(), self.shown, is_secret);
             return;

@@ -221,7 +221,7 @@ fn writers(
         store.space.compact_revision().saturating_add(1),
         progress,
         |key| options.objects.is_within(key),
-        |change| Some((writer(change, keys)?, change.key, change.record.kv.value.len())),
+        |change| Some((writer(change, None, keys)?, change.key, change.record.kv.value.len())),
         |(manager, key, bytes)| {
             let (sums, resources) = counter(&mut all, manager);
             sums.writes += 1;

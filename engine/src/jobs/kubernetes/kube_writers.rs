@@ -3,10 +3,13 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use super::{kube::decode, kube_changes::Change};
-use crate::kubernetes::kube::{
-    self, Fields, Object,
-    changes::{author, authors},
-    encryption::Configuration,
+use crate::{
+    base::time::Time,
+    kubernetes::kube::{
+        self, Fields,
+        changes::{self, authors},
+        encryption::Configuration,
+    },
 };
 
 /// Maximum number of managers to count separately. Real clusters have a few dozen; a forged file may have any number.
@@ -19,6 +22,7 @@ const OTHERS: &str = "(others)";
 /// The entries of `managedFields` without their sets of fields, which are most of an object.
 static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
     Fields::only([
+        "metadata.creationTimestamp",
         "metadata.managedFields.manager",
         "metadata.managedFields.operation",
         "metadata.managedFields.subresource",
@@ -26,14 +30,19 @@ static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
     ])
 });
 
-/// Returns the manager that made a change, or in parentheses why it has no name. A deletion has none.
-pub(crate) fn writer(change: &Change<'_>, keys: Option<&Configuration>) -> Option<String> {
+/// Returns the manager that made a change, or in parentheses why it has no name. A deletion has none. The change was
+/// made at `not_before` or later.
+pub(crate) fn writer(
+    change: &Change<'_>,
+    not_before: Option<Time>,
+    keys: Option<&Configuration>,
+) -> Option<String> {
     if change.record.key.tombstone {
         return None;
     }
-    let found = match manager(change, keys, Some(&ENTRIES)) {
+    let found = match manager(change, not_before, keys, Some(&ENTRIES)) {
         // Only the changed fields tell who wrote twice within a second.
-        Ok(None) if change.before.is_some() => manager(change, keys, None),
+        Ok(None) if change.before.is_some() => manager(change, not_before, keys, None),
         found => found,
     };
     Some(match found {
@@ -46,6 +55,7 @@ pub(crate) fn writer(change: &Change<'_>, keys: Option<&Configuration>) -> Optio
 /// Returns the manager that `fields` show. It is empty for an object without managers.
 fn manager(
     change: &Change<'_>,
+    not_before: Option<Time>,
     keys: Option<&Configuration>,
     fields: Option<&Fields>,
 ) -> Result<Option<String>, kube::Error> {
@@ -54,7 +64,8 @@ fn manager(
         return Ok(Some(String::new()));
     }
     let before = change.before.map(|it| decode(&change.stored(&it), keys, fields)).transpose()?;
-    Ok(author(before.as_ref().map(Object::json), after.json()).map(|author| author.manager))
+    let author = changes::writer(change.earlier(before.as_ref()), after.json(), not_before);
+    Ok(author.map(|author| author.manager))
 }
 
 /// Returns the counter of a manager. Beyond [`MANAGERS`], all new ones share one.

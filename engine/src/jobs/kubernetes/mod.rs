@@ -11,6 +11,7 @@ pub mod kube_deleted;
 pub mod kube_diff;
 pub mod kube_encryption;
 pub mod kube_history;
+mod kube_leases;
 pub(super) mod kube_read;
 pub(super) mod kube_store;
 pub mod kube_top;

@@ -123,7 +123,10 @@ impl KubeFacts {
                 axis.first,
                 progress,
                 |_| true,
-                |change| Some((*change, writer(change, keys))),
+                |change| {
+                    let not_before = clock.written(change.revision()).not_before;
+                    Some((*change, writer(change, not_before.map(|bound| bound.time), keys)))
+                },
                 |(change, manager)| {
                     history.take(&change, manager, &axis);
                     Ok(())
@@ -193,7 +196,7 @@ impl<'a> Gathering<'a> {
                 *stretch = stretch.saturating_add(1);
             }
         } else if object.is_event() {
-            // Events expire by themselves, so they are counted separately.
+            // Most Events expire by themselves, so they are counted separately.
             self.events = self.events.saturating_add(1);
         } else {
             self.deletions = self.deletions.saturating_add(1);

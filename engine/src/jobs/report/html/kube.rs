@@ -180,7 +180,7 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
             h2 { "Deleted lately" }
             p.lead {
                 (several(*deletions, "deletion", "deletions")) " in the history of this file"
-                @if *events > 0 { ", and " (several(*events, "event", "events")) ", which expire by themselves" }
+                @if *events > 0 { ", and " (several(*events, "event", "events")) " deleted or expired" }
                 ". " @if !deleted.is_empty() { "These objects do not exist now; the last deleted one is the first." }
             }
             @if !deleted.is_empty() {

@@ -13,6 +13,9 @@ use super::{
     shown::Shown,
 };
 
+/// Managers that the API server makes up, for fields whose writer it does not know or has forgotten.
+const NOT_CLIENTS: [&str; 2] = ["before-first-apply", "ancient-changes"];
+
 /// A client that wrote an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Author {
@@ -38,7 +41,11 @@ pub struct Owned {
 }
 
 impl Author {
-    fn of(entry: &Value) -> Self {
+    pub(super) fn is_client(&self) -> bool {
+        !NOT_CLIENTS.contains(&self.manager.as_str())
+    }
+
+    pub(super) fn of(entry: &Value) -> Self {
         let text = |name| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         Self {
             manager: text("manager"),
@@ -49,9 +56,14 @@ impl Author {
     }
 }
 
-fn entries(object: &Value) -> &[Value] {
+pub(super) fn entries(object: &Value) -> &[Value] {
     let entries = object.get("metadata").and_then(|metadata| metadata.get("managedFields"));
     entries.and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// Returns the set of fields of each entry.
+fn field_sets(object: &Value) -> impl Iterator<Item = &Value> {
+    entries(object).iter().filter_map(|entry| entry.get("fieldsV1"))
 }
 
 /// Returns the clients that wrote an object since `before`, the latest one last. Without `before`, returns all clients
@@ -60,19 +72,24 @@ pub fn authors(before: Option<&Value>, after: &Value) -> Vec<Author> {
     let known: Vec<Author> =
         before.map(entries).unwrap_or_default().iter().map(Author::of).collect();
     let mut later: Vec<Author> = entries(after).iter().map(Author::of).collect();
-    later.retain(|author| !known.contains(author));
+    later.retain(|author| author.is_client() && !known.contains(author));
     later.sort_by(|one, other| one.time.cmp(&other.time));
     let newest = known.iter().map(|author| &author.time).max();
     let (Some(before), Some(newest), true) = (before, newest, later.is_empty()) else {
         return later;
     };
-    // The last client may have written again within the same second. In that case, it owns a changed field.
+    // The last client may have written again within the same second, and the entry of a subresource may have no time.
+    // In both cases, the client owns a changed field.
     let budget = Budget::default();
-    let again = entries(after).iter().filter(|entry| {
-        entry.get("time").and_then(Value::as_str).unwrap_or_default() == newest
-            && owns_change(entry.get("fieldsV1"), before, after, &budget)
+    let all: Vec<&Value> = field_sets(before).chain(field_sets(after)).collect();
+    let again = entries(after).iter().filter_map(|entry| {
+        let author = Author::of(entry);
+        let has_no_time = author.time.is_empty() && !author.subresource.is_empty();
+        let may_be_last = author.is_client() && (author.time == *newest || has_no_time);
+        (may_be_last && owns_change(entry.get("fieldsV1"), &all, before, after, &budget))
+            .then_some(author)
     });
-    again.map(Author::of).collect()
+    again.collect()
 }
 
 /// Returns the client that changed `before` to `after`, or `None` if `managedFields` do not show it. Without `before`,
@@ -89,12 +106,13 @@ pub fn owned(object: &Value, shown: Shown, is_secret: bool) -> Vec<Owned> {
     let mut trimmed = object.clone();
     shown.trim(&mut trimmed);
     let hides = is_secret && !shown.secrets;
+    let sets: Vec<&Value> = field_sets(object).collect();
     let of = |entry: &Value| Owned {
         author: Author::of(entry),
-        fields: owned_fields(entry.get("fieldsV1"), &trimmed, hides),
+        fields: owned_fields(entry.get("fieldsV1"), &sets, &trimmed, hides),
     };
     let mut all: Vec<Owned> = entries(object).iter().map(of).collect();
-    all.retain(|owned| !owned.fields.is_empty());
+    all.retain(|owned| owned.author.is_client() && !owned.fields.is_empty());
     all.sort_by(|one, other| other.author.time.cmp(&one.author.time));
     all
 }
@@ -135,6 +153,26 @@ mod tests {
         assert_eq!(name(Some(&before), &after), None);
         // Either may be the last.
         assert_eq!(name(None, &object(json!({}), entries(2, 2))), None);
+    }
+
+    #[test]
+    fn owning_a_parent_is_not_owning_its_fields() {
+        let (whole, parent) = (json!({"f:data": {".": {}, "f:a": {}}}), json!({"f:data": {}}));
+        let before = object(json!({"a": 1, "b": 1}), vec![entry("ann", 1, whole)]);
+        for left in [json!({}), json!({"b": 1})] {
+            let after = object(left, vec![entry("ann", 1, parent.clone())]);
+            assert_eq!(name(Some(&before), &after), None);
+            assert_eq!(owned(&after, Shown::default(), false), []);
+        }
+    }
+
+    #[test]
+    fn a_manager_that_the_api_server_made_up_is_no_client() {
+        let (a, b) = (json!({"f:data": {"f:a": {}}}), json!({"f:data": {"f:b": {}}}));
+        let before = object(json!({"a": 1}), vec![]);
+        let entries = vec![entry("ann", 1, b), entry("before-first-apply", 2, a)];
+        let after = object(json!({"a": 1, "b": 1}), entries);
+        assert_eq!(name(Some(&before), &after).as_deref(), Some("ann"));
     }
 
     #[test]

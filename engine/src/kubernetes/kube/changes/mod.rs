@@ -8,9 +8,11 @@ mod compare;
 mod owner;
 mod path;
 mod shown;
+mod writer;
 
 pub use author::{Author, Owned, author, authors, owned};
 pub use compare::{Changes, FieldChange, compare};
 pub use shown::{LEFT_OUT, Shown};
+pub(crate) use writer::{Earlier, creator, is_delete_request, may_have_created, writer};
 #[cfg(feature = "search")]
 pub(crate) use {path::push_field, shown::is_hidden};

@@ -17,7 +17,17 @@ use super::{
 /// Maximum size of the listed paths and values of one client, in bytes.
 const MOST: usize = 1 << 20;
 
-/// Remaining number of list items that may be searched for those that a set names. Real objects need far fewer.
+/// Endings of the names of objects that Kubernetes replaces as a whole (`+structType=atomic` and `+mapType=atomic`).
+const ATOMIC: [&str; 6] = [
+    "selector",
+    "Selector",
+    "Ref",
+    "involvedObject",
+    "regarding",
+    "requiredDuringSchedulingIgnoredDuringExecution",
+];
+
+/// Remaining number of list items and sets that may be searched for a name. Real objects need far fewer.
 pub(super) struct Budget(Cell<usize>);
 
 impl Default for Budget {
@@ -27,14 +37,20 @@ impl Default for Budget {
 }
 
 impl Budget {
+    fn spend(&self, amount: usize) -> bool {
+        let left = self.0.get().checked_sub(amount);
+        left.inspect(|left| self.0.set(*left)).is_some()
+    }
+
     fn find<'v>(
         &self,
         items: Option<&'v Value>,
         is_it: impl Fn(&Value) -> bool,
     ) -> Option<&'v Value> {
         let items = items?.as_array()?;
-        let left = self.0.get().checked_sub(items.len())?;
-        self.0.set(left);
+        if !self.spend(items.len()) {
+            return None;
+        }
         items.iter().find(|item| is_it(item))
     }
 }
@@ -87,9 +103,35 @@ fn within(set: &Value) -> Option<&Map<String, Value>> {
     set.as_object().filter(|set| set.keys().any(|name| name != "."))
 }
 
-/// Returns whether `fields` contain a field whose value in `after` differs from that in `before`.
+/// Returns the sets below a name in each of `sets`.
+fn sets_below<'s>(sets: &[&'s Value], name: &str, budget: &Budget) -> Vec<&'s Value> {
+    if !budget.spend(sets.len()) {
+        return Vec::new();
+    }
+    sets.iter().filter_map(|set| set.get(name)).collect()
+}
+
+/// Returns whether a name without members stands for all of `value`. It can also stand for a parent whose fields were
+/// removed, or were written by others. `all` has the sets of all clients below this name.
+fn owns_whole(step: &Step<'_>, value: &Value, all: &[&Value]) -> bool {
+    let is_atomic = match (value, step) {
+        (Value::Array(items), _) => !items.is_empty(),
+        (Value::Object(fields), Step::Field(name)) => {
+            !fields.is_empty() && ATOMIC.iter().any(|end| name.ends_with(end))
+        }
+        // An owner reference is atomic.
+        (Value::Object(_), Step::Item(keys)) => keys.contains_key("uid"),
+        (Value::Object(_), _) => false,
+        _ => return true,
+    };
+    is_atomic && all.iter().all(|set| within(set).is_none())
+}
+
+/// Returns whether `fields` contain a field whose value in `after` differs from that in `before`. `all` has the sets of
+/// all clients in both versions.
 pub(super) fn owns_change(
     fields: Option<&Value>,
+    all: &[&Value],
     before: &Value,
     after: &Value,
     budget: &Budget,
@@ -101,20 +143,24 @@ pub(super) fn owns_change(
         let Some(after) = step.of(Some(after), budget).filter(|after| before != Some(after)) else {
             return false;
         };
-        within(set).is_none()
-            || owns_change(Some(set), before.unwrap_or(&Value::Null), after, budget)
+        let all = sets_below(all, name, budget);
+        match within(set) {
+            Some(_) => owns_change(Some(set), &all, before.unwrap_or(&Value::Null), after, budget),
+            None => !all.is_empty() && owns_whole(&step, after, &all),
+        }
     })
 }
 
-/// Lists the fields of a set, with their values in `object`.
+/// Lists the fields of a set, with their values in `object`. `all` has the sets of all clients.
 pub(super) fn owned_fields(
     fields: Option<&Value>,
+    all: &[&Value],
     object: &Value,
     hides: bool,
 ) -> Vec<FieldChange> {
     let mut walk = Walk { path: String::new(), hides, bytes: 0, found: Vec::new() };
     if let Some(fields) = fields.and_then(Value::as_object) {
-        walk.fields(fields, object, None, &Budget::default());
+        walk.fields(fields, all, object, None, &Budget::default());
     }
     walk.found
 }
@@ -132,6 +178,7 @@ impl Walk {
     fn fields(
         &mut self,
         fields: &Map<String, Value>,
+        all: &[&Value],
         value: &Value,
         keys: Option<&Map<String, Value>>,
         budget: &Budget,
@@ -147,9 +194,11 @@ impl Walk {
             let end = self.path.len();
             step.push(&mut self.path);
             let keys = if let Step::Item(keys) = &step { Some(keys) } else { None };
+            let all = sets_below(all, name, budget);
             match within(set) {
-                Some(set) => self.fields(set, found, keys, budget),
-                None => self.add(found),
+                Some(set) => self.fields(set, &all, found, keys, budget),
+                None if !all.is_empty() && owns_whole(&step, found, &all) => self.add(found),
+                None => {}
             }
             self.path.truncate(end);
         }
