@@ -43,7 +43,8 @@ class ControlPlane:
             process = subprocess.Popen(command, cwd=self.work, stdout=log, stderr=log)
         self.processes.append(process)
 
-    def start(self, endpoints: str) -> None:
+    def start(self, endpoints: str, *flags: str) -> None:
+        """The flags are the API server's, and override the usual ones."""
         self.spawn(
             "kube-apiserver",
             f"--etcd-servers={endpoints}",
@@ -59,6 +60,7 @@ class ControlPlane:
             "--token-auth-file=tokens",
             "--etcd-compaction-interval=6s",
             "--event-ttl=20s",
+            *flags,
         )
         wait_for("the API server", lambda: self.has("/readyz") and self.has(CORE))
         # A new controller manager would wait for the lease of the last one.

@@ -1,6 +1,7 @@
-//! What `salvage`, `carve` and `redact` make of real files.
+//! What `salvage`, `carve` and `redact` make of real files, and what the commands say about real incidents.
 
 pub mod carved;
+pub mod incidents;
 pub mod precision;
 pub mod redacted;
 pub mod remains;
@@ -13,4 +14,5 @@ pub fn trials(suite: &mut Suite) {
     salvaged::trials(suite);
     carved::trials(suite);
     precision::trials(suite);
+    incidents::trials(suite);
 }

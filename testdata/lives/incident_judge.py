@@ -1,0 +1,265 @@
+"""Compares what `wal`, `log`, `history` and `get` say with the record of an incident."""
+
+import base64
+import json
+import random
+import shlex
+import subprocess
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from incident_evidence import Evidence
+from incident_truth import OVERRULED, WRITES, Change, Entry, Truth
+
+Json = dict[str, Any]
+UNKNOWN, UNCOMMITTED = "unknown", "possibly-uncommitted"
+# The list of the changes that have no proven revision.
+UNPROVEN = "unproven"
+SAMPLES = 3
+
+
+@dataclass(frozen=True)
+class Fault:
+    kind: str
+    command: str
+    detail: str
+
+
+class Judge:
+    """It asks one program about one form of the evidence."""
+
+    def __init__(
+        self, program: Path, folder: Path, truth: Truth, evidence: Evidence
+    ) -> None:
+        self.program, self.path = program, folder / evidence.name
+        self.truth, self.evidence = truth, evidence
+        self.entries = [truth.entries[it] for it in evidence.entries]
+        # Of the entries with one index, the last one has replaced the others.
+        self.by_index = {it.index: it for it in self.entries}
+        self.versions = truth.versions()
+        self.rng = random.Random(f"{folder.name} {evidence.name}")
+        self.faults: list[Fault] = []
+        self.tally = Counter[str]()
+        self.command = ""
+
+    def fault(self, kind: str, detail: object) -> None:
+        self.faults.append(Fault(kind, self.command, str(detail)[:600]))
+
+    def run(self, command: str, *words: str) -> subprocess.CompletedProcess[str]:
+        salvage = ["--salvage"] if self.evidence.is_damaged and command != "wal" else []
+        line = [str(self.program), *command.split(), str(self.path), *words, *salvage]
+        self.command = shlex.join(line)
+        ran = subprocess.run(
+            line, capture_output=True, text=True, errors="replace", check=False
+        )
+        self.tally["commands"] += 1
+        may_refuse = "--rev" in words and "do not prove" in ran.stderr
+        if ran.returncode not in ((0, 1, 2) if may_refuse else (0, 1)):
+            self.fault("no answer", f"exit {ran.returncode}: {ran.stderr}")
+        elif salvage and not ran.returncode:
+            self.fault("exit 0 on damaged evidence", ran.stderr)
+        return ran
+
+    def ask(self, command: str, *words: str) -> list[Json]:
+        """The lines of JSON of a command that must answer."""
+        ran = self.run(command, *words)
+        lines = list(map(json.loads, ran.stdout.splitlines()))
+        is_intact = self.evidence.has_db and not self.evidence.is_damaged
+        is_refusal = not lines or "error" in lines[0]
+        if ran.returncode == 1 and (is_refusal or is_intact):
+            self.fault("no answer", ran.stderr or ran.stdout)
+        return [] if is_refusal else lines
+
+    def may_be_uncommitted(self, entry: Entry) -> bool:
+        return entry.index > self.evidence.commit
+
+    def check_outcome(self, entry: Entry, outcome: str) -> bool:
+        """Returns whether an outcome is claimed."""
+        if outcome == UNKNOWN:
+            return False
+        if outcome == UNCOMMITTED and self.may_be_uncommitted(entry):
+            return False
+        if outcome != entry.outcome and (entry.outcome or outcome == OVERRULED):
+            detail = f"entry {entry.index} of term {entry.term} is said to be {outcome}"
+            self.fault("wrong outcome", f"{detail}; truth: {entry.outcome}")
+        return True
+
+    def check_user(self, entry: Entry, row: Json) -> None:
+        if row.get("user") and row["user"] != entry.user:
+            self.fault("wrong user", f"entry {entry.index}: {row['user']}")
+
+    def judge_wal(self) -> None:
+        lines = self.ask("wal", "-w", "json")
+        lines = [it for it in lines if it.get("type") == "entry"]
+        listed = [(it["term"], it["index"]) for it in lines]
+        if listed != list(self.evidence.entries):
+            self.fault("wrong entries", f"{len(listed)} of {len(self.entries)} listed")
+            return
+        form = self.evidence.name
+        for line, entry in zip(lines, self.entries):
+            outcome, revision = line.get("outcome") or UNKNOWN, line.get("revision")
+            has_outcome = self.check_outcome(entry, outcome)
+            is_tentative = outcome == UNCOMMITTED and entry.outcome == OVERRULED
+            if revision not in (None, entry.revision) and not is_tentative:
+                detail = f"entry {entry.index} is said to make revision {revision}"
+                self.fault("wrong revision", f"{detail}; truth: {entry.revision}")
+            self.check_user(entry, line)
+            if entry.kind in WRITES:
+                self.tally[f"outcomes {form} all"] += 1
+                self.tally[f"outcomes {form} known"] += has_outcome
+            if entry.revision:
+                self.tally[f"revisions {form} all"] += 1
+                self.tally[f"revisions {form} known"] += revision is not None
+
+    def is_tentative(self, row: Json) -> bool:
+        """Whether a row is marked as uncommitted, and the cluster did overrule it."""
+        last = self.entries[-1] if self.entries else None
+        is_marked = row.get("uncommitted") or row.get("outcome") == UNCOMMITTED
+        return bool(is_marked and last and last.outcome == OVERRULED)
+
+    def check_change(self, key: str, row: Json) -> Change | None:
+        changes = self.truth.changes.get(row["revision"], [])
+        fitting = [it for it in changes if it.key == key and fits(row, it)]
+        self.tally["changes compared"] += 1
+        if not fitting:
+            self.fault("wrong change", f"{key}: {brief(row)}; truth: {changes}")
+            return None
+        entry = self.by_index.get(row.get("raftIndex") or 0)
+        if entry and entry.revision != row["revision"]:
+            self.fault("wrong raft index", f"{brief(row)}; truth: {entry.revision}")
+        elif entry:
+            self.check_outcome(entry, row.get("outcome", UNKNOWN))
+            self.check_user(entry, row)
+        return fitting[0]
+
+    def check_unproven(self, key: str, row: Json) -> list[Change]:
+        """Returns the changes that this row stands for."""
+        entry = self.by_index[row["raftIndex"]]
+        self.check_outcome(entry, row["outcome"])
+        self.check_user(entry, row)
+        self.tally["changes without a revision compared"] += 1
+        changes = [it for it in entry.changes if it.key == key and fits(row, it)]
+        if row["outcome"] != UNKNOWN and not changes:
+            self.fault("wrong change", f"{key}: {brief(row)}; truth: {entry.changes}")
+        return changes
+
+    def check_rows(self, rows: list[Json], key: str = "") -> set[Change]:
+        """Returns the true changes among the rows of `log` or `history`."""
+        shown, proven = set(), []
+        for row in rows:
+            if self.is_tentative(row) or "type" not in row:
+                continue
+            if row.get("revision") is None:
+                shown.update(self.check_unproven(row.get("key", key), row))
+            elif change := self.check_change(row.get("key", key), row):
+                if change in shown:
+                    self.fault("change listed twice", brief(row))
+                shown.add(change)
+                proven.append((change, row))
+        revisions = [change.revision for change, _ in proven]
+        if revisions != sorted(revisions):
+            self.fault("wrong order", revisions)
+        self.check_jumps(proven, shown)
+        return shown
+
+    def check_jumps(self, rows: list[tuple[Change, Json]], shown: set[Change]) -> None:
+        """A row must say so if versions before it are missing, and only then."""
+        latest: dict[str, int] = {}
+        for change, row in rows:
+            after = latest.get(change.key, 0)
+            latest[change.key] = change.revision
+            versions = self.versions[change.key]
+            between = [it for it in versions if after < it.revision < change.revision]
+            said = f"{change.key} at {change.revision}"
+            if row.get("missingVersions", 0) > len(between):
+                self.fault("wrong gap", f"{said}; truth: {len(between)} are missing")
+            is_jump = between and row.get("version") and after >= change.create_revision
+            if is_jump and not row.get("missingVersions") and not shown & set(between):
+                self.fault("hides a gap", f"{said}: {len(between)} are missing")
+
+    def puts_in_wal(self) -> list[Change]:
+        """With `--past`, each must be listed, with or without its revision."""
+        committed = (it for it in self.entries if not self.may_be_uncommitted(it))
+        return [it for entry in committed for it in entry.changes if it.value]
+
+    def check_omissions(self, shown: set[Change], key: str = "") -> None:
+        revisions = {(it.revision, it.key) for it in shown}
+        for change in self.puts_in_wal():
+            if (
+                key in ("", change.key)
+                and (change.revision, change.key) not in revisions
+            ):
+                self.fault("omits a put", f"{change.key} at {change.revision}")
+
+    def judge_log(self) -> None:
+        if rows := self.ask("log", "--past", "-w", "json"):
+            rows += [it for row in rows for it in row.get(UNPROVEN, [])]
+            self.check_omissions(self.check_rows(rows))
+
+    def judge_history(self, key: str) -> None:
+        for answer in self.ask("history", key, "--past", "-w", "json"):
+            rows = answer["changes"] + answer.get(UNPROVEN, [])
+            self.check_omissions(self.check_rows(rows, key), key)
+
+    def state_at(self, key: str, revision: int) -> Change | None:
+        earlier = [it for it in self.versions[key] if it.revision <= revision]
+        return earlier[-1] if earlier and earlier[-1].value is not None else None
+
+    def moments(self, prefix: str, count: int) -> list[tuple[str, int]]:
+        """Keys, each with a revision at or near one of its changes in the WAL."""
+        puts = [it for it in self.puts_in_wal() if it.key.startswith(prefix)]
+        last = puts[-1].revision
+        return [
+            (it.key, min(it.revision + self.rng.choice([-1, 0, 0, 3, 10]), last))
+            for it in self.rng.sample(puts, count)
+        ]
+
+    def judge_get(self, key: str, revision: int) -> None:
+        """The command may refuse, but must not show another version or deny the key.
+
+        From damaged evidence, it only says what it could read.
+        """
+        ran = self.run("get", key, "--past", "--rev", str(revision), "-w", "json")
+        kvs = json.loads(ran.stdout or "{}").get("kvs", [])
+        self.tally["old states all"] += 1
+        if not ran.stdout or (self.evidence.is_damaged and not kvs):
+            return
+        self.tally["old states known"] += 1
+        true = self.state_at(key, revision)
+        values = [base64.b64decode(it.get("value", "")) for it in kvs]
+        is_right = values == ([true.value] if true else [])
+        if not is_right or (
+            true and kvs[0].get("mod_revision") not in (None, 0, true.revision)
+        ):
+            self.fault(
+                "wrong old state", f"{brief(kvs[0]) if kvs else None}; truth: {true}"
+            )
+
+    def judge_keys(self, prefix: str) -> None:
+        self.judge_wal()
+        if not self.evidence.has_db:
+            return
+        self.judge_log()
+        for key, revision in self.moments(prefix, SAMPLES):
+            self.judge_history(key)
+            self.judge_get(key, revision)
+
+
+def fits(row: Json, change: Change) -> bool:
+    """Whether all that a row states is true of the change."""
+    if change.value is None or row["type"] != "put":
+        return change.value is None and row["type"] != "put"
+    stated = {
+        "valueBase64": base64.b64encode(change.value).decode(),
+        "version": change.version,
+        "createRevision": change.create_revision,
+    }
+    has_lease = int(row.get("lease") or "0", 16) in (0, change.lease)
+    return has_lease and all(row.get(k) in (None, v) for k, v in stated.items())
+
+
+def brief(row: Json) -> Json:
+    long = ("not", "keyBase64", "fields", "owned", "proposer")
+    return {k: str(v)[:40] for k, v in row.items() if not k.startswith(long)}

@@ -1,0 +1,125 @@
+"""Draws requests for a plain etcd, of which many fail or are refused."""
+
+import random
+from typing import Any
+
+from incident_truth import ALARM, COMPACTION, DELETE_RANGE, PUT
+from servers import encoded
+from watcher import LEASE_GRANT, LEASE_REVOKE, TXN
+
+Body = dict[str, Any]
+# The field of InternalRaftRequest for each path of the gateway.
+KINDS = {
+    "kv/put": PUT,
+    "kv/deleterange": DELETE_RANGE,
+    "kv/txn": TXN,
+    "kv/compaction": COMPACTION,
+    "lease/grant": LEASE_GRANT,
+    "lease/revoke": LEASE_REVOKE,
+    "maintenance/alarm": ALARM,
+    "auth/enable": 1000,
+    "auth/disable": 1011,
+    "auth/user/add": 1100,
+    "auth/user/grant": 1104,
+    "auth/role/add": 1200,
+    "auth/role/grant": 1203,
+    "auth/role/revoke": 1204,
+}
+FOLDERS = "abc"
+
+
+def folder_range(folder: str) -> Body:
+    return {"key": encoded(f"/{folder}/"), "range_end": encoded(f"/{folder}0")}
+
+
+class Requests:
+    """The recorder keeps `kvs` and `revision` current, and adds the leases."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.rng, self.revision = rng, 1
+        self.kvs: dict[str, dict[str, str]] = {}
+        # Those that have ended stay for a while, so that puts are refused.
+        self.leases = [404]
+
+    def key(self) -> str:
+        return encoded(f"/{self.rng.choice(FOLDERS)}/{self.rng.randrange(6)}")
+
+    def value(self) -> str:
+        """Repeated values keep a record from identifying its request."""
+        rare = f"value-{self.rng.randrange(10**9)}"
+        return encoded(self.rng.choice(["on", "on", "off", "", rare, rare, rare * 20]))
+
+    def put(self, key: str) -> Body:
+        body: Body = {"key": key, "value": self.value()}
+        draw = self.rng.random()
+        if draw < 0.15:
+            body["lease"] = self.rng.choice(self.leases[-3:])
+        elif draw < 0.19:
+            body["ignore_lease"] = True
+        elif draw < 0.23:
+            body = {"key": key, "ignore_value": True}
+        return body
+
+    def deletion(self) -> Body:
+        if self.rng.random() < 0.25:
+            return folder_range(self.rng.choice(FOLDERS))
+        return {"key": self.key()}
+
+    def comparison(self, key: str) -> Body:
+        kv = self.kvs.get(key, {})
+        target, name = self.rng.choice(
+            [("MOD", "mod_revision")] * 8
+            + [("CREATE", "create_revision"), ("VERSION", "version")] * 2
+            + [("VALUE", "value"), ("LEASE", "lease")]
+        )
+        wanted: int | str = int(kv.get(name, 0)) if name != "value" else self.value()
+        if isinstance(wanted, int) and self.rng.random() < 0.35:
+            # A guess looks like the revision of a write that failed shortly before.
+            near = self.rng.choice([wanted, self.revision]) + self.rng.randint(-2, 2)
+            wanted = self.rng.choice([0, max(near, 0), max(near, 0)])
+        result = self.rng.choice(["EQUAL"] * 9 + ["NOT_EQUAL", "LESS", "GREATER"])
+        body = {"key": key, "target": target, "result": result, name: wanted}
+        if self.rng.random() < 0.05:
+            body |= folder_range(self.rng.choice(FOLDERS))
+        return body
+
+    def operation(self, depth: int) -> Body:
+        draw = self.rng.random()
+        if draw < 0.25 and depth < 2:
+            return {"request_txn": self.transaction(depth + 1)}
+        if draw < 0.7:
+            return {"request_put": self.put(self.key())}
+        if draw < 0.87:
+            return {"request_delete_range": self.deletion()}
+        # No read names a revision. Only the member that answers would refuse a compacted
+        # one, and the others would apply the transaction.
+        return {"request_range": {"key": self.key()}}
+
+    def transaction(self, depth: int = 0) -> Body:
+        keys = [self.key() for _ in range(self.rng.choice([0, 1, 1, 1, 2]))]
+        return {
+            "compare": [self.comparison(key) for key in keys],
+            "success": [self.operation(depth) for _ in range(self.rng.randint(1, 3))],
+            "failure": [self.operation(depth) for _ in range(self.rng.randint(0, 2))],
+        }
+
+    def swap(self) -> Body:
+        """A transaction of the form that Kubernetes uses."""
+        key = self.key()
+        put, delete = (
+            {"request_put": self.put(key)},
+            {"request_delete_range": {"key": key}},
+        )
+        return {
+            "compare": [self.comparison(key)],
+            "success": [put if self.rng.random() < 0.8 else delete],
+            "failure": [{"request_range": {"key": key}}],
+        }
+
+    def write(self) -> tuple[str, Body]:
+        draw = self.rng.random()
+        if draw < 0.25:
+            return "kv/put", self.put(self.key())
+        if draw < 0.33:
+            return "kv/deleterange", self.deletion()
+        return "kv/txn", self.swap() if draw < 0.7 else self.transaction()
