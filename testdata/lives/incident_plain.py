@@ -19,11 +19,12 @@ from incident_truth import (
     Unrecorded,
     Watch,
 )
-from outage_files import Log
+from outage_files import DB, Log
 from outage_life import Programs, lone_member
 from servers import PASSWORD, Member, Refused, encoded, wait_for
+from statement_files import Db
 from statement_members import RELEASES
-from watcher import ALL_KEYS
+from watcher import ALL_KEYS, fields
 
 USERS = ("alice", "bob")
 # After any other error, the request may still take effect.
@@ -109,7 +110,8 @@ class Recorder:
         answer = self.member.call("kv/range", **ALL_KEYS)
         self.requests.revision = int(answer["header"]["revision"])
         self.requests.kvs = {kv["key"]: kv for kv in answer.get("kvs", [])}
-        self.send(*self.requests.write(), self.user())
+        user = self.user()
+        self.send(*self.requests.write(user), user)
 
     def grant(self, ttl: int, leases: list[int]) -> None:
         lease = self.rng.randrange(1000, 10**9)
@@ -285,4 +287,17 @@ class Recorder:
         truth = Truth(member.dir, self.watch, self.answers)
         if len(truth.entries) == len(truth.log):
             raise Unrecorded("the leader stepped down before it appended an entry")
-        return Incident(truth, evidence + keep(member, self.to / "killed"))
+        evidence += keep(member, self.to / "killed")
+        for name in "cut-off-complete", "killed-complete":
+            check_records(self.to / name / DB, truth)
+        return Incident(truth, evidence)
+
+
+def check_records(db: Path, truth: Truth) -> None:
+    """The examined member must have done what the others told the client."""
+    for record in map(fields, Db(db).content()[b"key"].values()):
+        changes = truth.changes.get(record.get(3, 0), [])
+        put = (record[1].decode(), record.get(5, b""))
+        # A deletion has no revision in its record.
+        if 3 in record and put not in ((it.key, it.value) for it in changes):
+            raise Unrecorded(f"{db} has diverged at revision {record[3]}")

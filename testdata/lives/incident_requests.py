@@ -36,7 +36,7 @@ class Requests:
     """The recorder keeps `kvs` and `revision` current, and adds the leases."""
 
     def __init__(self, rng: random.Random) -> None:
-        self.rng, self.revision = rng, 1
+        self.rng, self.revision, self.is_root = rng, 1, True
         self.kvs: dict[str, dict[str, str]] = {}
         # Those that have ended stay for a while, so that puts are refused.
         self.leases = [404]
@@ -91,8 +91,10 @@ class Requests:
             return {"request_put": self.put(self.key())}
         if draw < 0.87:
             return {"request_delete_range": self.deletion()}
-        # No read names a revision. Only the member that answers would refuse a compacted
-        # one, and the others would apply the transaction.
+        # No read may be refused. Only the member that answers runs the reads, so the
+        # others would apply the transaction, and the members would diverge.
+        if not self.is_root:
+            return {"request_put": self.put(self.key())}
         return {"request_range": {"key": self.key()}}
 
     def transaction(self, depth: int = 0) -> Body:
@@ -116,7 +118,8 @@ class Requests:
             "failure": [{"request_range": {"key": key}}],
         }
 
-    def write(self) -> tuple[str, Body]:
+    def write(self, user: str = "root") -> tuple[str, Body]:
+        self.is_root = user == "root"
         draw = self.rng.random()
         if draw < 0.25:
             return "kv/put", self.put(self.key())
