@@ -4,6 +4,8 @@
 //! changes a field takes its ownership from all others. A client that only removes fields, or deletes the object,
 //! leaves no trace.
 
+use std::collections::HashSet;
+
 use serde::Serialize;
 use serde_json::Value;
 
@@ -45,6 +47,10 @@ impl Author {
         !NOT_CLIENTS.contains(&self.manager.as_str())
     }
 
+    fn client(&self) -> [&str; 3] {
+        [&self.manager, &self.operation, &self.subresource]
+    }
+
     pub(super) fn of(entry: &Value) -> Self {
         let text = |name| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         Self {
@@ -73,6 +79,9 @@ pub fn authors(before: Option<&Value>, after: &Value) -> Vec<Author> {
         before.map(entries).unwrap_or_default().iter().map(Author::of).collect();
     let mut later: Vec<Author> = entries(after).iter().map(Author::of).collect();
     later.retain(|author| author.is_client() && !known.contains(author));
+    // A request to `/scale` can copy the entry of the former owner of the replicas, without its time.
+    let clients: HashSet<_> = known.iter().map(Author::client).collect();
+    later.retain(|author| !author.time.is_empty() || !clients.contains(&author.client()));
     later.sort_by(|one, other| one.time.cmp(&other.time));
     let newest = known.iter().map(|author| &author.time).max();
     let (Some(before), Some(newest), true) = (before, newest, later.is_empty()) else {
@@ -164,6 +173,15 @@ mod tests {
             assert_eq!(name(Some(&before), &after), None);
             assert_eq!(owned(&after, Shown::default(), false), []);
         }
+    }
+
+    #[test]
+    fn a_copy_of_an_entry_without_its_time_is_no_write() {
+        let original = entry("ann", 1, json!({"f:data": {"f:a": {}}}));
+        let mut copy = original.clone();
+        copy["time"] = Value::Null;
+        let before = object(json!({"a": 1, "b": 1}), vec![original.clone()]);
+        assert_eq!(name(Some(&before), &object(json!({"a": 1}), vec![copy, original])), None);
     }
 
     #[test]

@@ -96,7 +96,9 @@ pub(crate) fn is_delete_request(before: &Value, after: &Value) -> bool {
 /// then has its own.
 fn one_entry_per_write(object: &Value, writes: i64) -> Option<Vec<Author>> {
     let all = authors(None, object);
-    (usize::try_from(writes) == Ok(all.len())).then_some(all)
+    // A request to `/scale` can add a second entry, which has neither a time nor a subresource.
+    let has_copy = all.iter().any(|author| author.time.is_empty() && author.subresource.is_empty());
+    (usize::try_from(writes) == Ok(all.len()) && !has_copy).then_some(all)
 }
 
 /// Returns the places in a set of the fields that have not changed since the creation.
