@@ -11,8 +11,8 @@ from incident_truth import Change
 from watcher import fields
 
 ABSENT = object()
-# A field, a quoted field, an item with a key, or an item at a place.
-STEP = re.compile(r'\.?([^.\[]+)|\[("[^"]*")\]|\[(\w+)=([^\]]*)\]|\[(\d+)\]')
+# A field, a quoted field, an item with a key or a value, or an item at a place.
+STEP = re.compile(r'\.?([^.\[]+)|\[("[^"]*")\]|\[(\w*)=([^\]]*)\]|\[(\d+)\]')
 
 
 class Name(NamedTuple):
@@ -126,6 +126,8 @@ def at_path(value: Any, path: str) -> Any:
             value = value.get(name or json.loads(quoted), ABSENT)
         elif isinstance(value, list) and key:
             value = next((it for it in value if str(it.get(key)) == wanted), ABSENT)
+        elif isinstance(value, list) and wanted:
+            value = wanted if wanted in value else ABSENT
         elif isinstance(value, list) and place and int(place) < len(value):
             value = value[int(place)]
         else:

@@ -135,11 +135,16 @@ class Judge:
         return fitting[0]
 
     def check_unproven(self, key: str, row: Json) -> list[Change]:
-        """Returns the changes that this row stands for."""
+        """Returns the changes that this row stands for.
+
+        A request's revision can be proven although its effect on this key is unknown.
+        """
         entry = self.by_index[row["raftIndex"]]
+        if row.get("revision") not in (None, entry.revision):
+            self.fault("wrong revision", f"{brief(row)}; truth: {entry.revision}")
         self.check_outcome(entry, row["outcome"])
         self.check_user(entry, row)
-        self.tally["changes without a revision compared"] += 1
+        self.tally["unproven changes compared"] += 1
         changes = [it for it in entry.changes if it.key == key and fits(row, it)]
         if row["outcome"] != UNKNOWN and not changes:
             self.fault("wrong change", f"{key}: {brief(row)}; truth: {entry.changes}")
@@ -151,7 +156,7 @@ class Judge:
         for row in rows:
             if self.is_tentative(row) or "type" not in row:
                 continue
-            if row.get("revision") is None:
+            if row.get("revision") is None or row.get("outcome") == UNKNOWN:
                 shown.update(self.check_unproven(row.get("key", key), row))
             elif change := self.check_change(row.get("key", key), row):
                 if change in shown:

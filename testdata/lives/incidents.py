@@ -21,8 +21,13 @@ from outage_life import Programs
 from servers import Refused
 
 ATTEMPTS, EXAMPLES = 4, 3
-# The least shares, over all seeds of a run on Kubernetes.
-GOALS = {"outcomes killed-purged": 0.95, "clients still named": 0.90}
+# The least shares over all seeds of a run. Without them, "unknown" would always pass.
+GOALS = {
+    "kubernetes": {"outcomes killed-purged": 0.95, "clients still named": 0.90},
+    "plain": {"outcomes killed-complete-no-db": 0.95},
+}
+# The shares of one recording vary with its timing, so a run of few seeds gets a margin.
+ENOUGH_SEEDS, MARGIN = 3, 0.10
 
 
 def record(programs: Programs, mode: str, seed: int, folder: Path) -> Incident:
@@ -163,7 +168,9 @@ def main() -> int:
             print_faults(faults, None if options.verbose else EXAMPLES)
             tally.update(counts)
             kinds.update(it.kind for it in faults)
-    kinds.update(print_tally(tally, GOALS if options.mode == "kubernetes" else {}))
+    margin = MARGIN if len(options.seeds) < ENOUGH_SEEDS else 0
+    goals = {name: share - margin for name, share in GOALS[options.mode].items()}
+    kinds.update(print_tally(tally, goals))
     for kind, count in kinds.most_common():
         print(f"{count:6} FAULT: {kind}")
     return 0 if tally["commands"] and not kinds else 1

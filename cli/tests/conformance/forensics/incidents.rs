@@ -2,6 +2,7 @@
 //!
 //! The judge is `testdata/lives/incidents.py`, which shares no code with the program.
 
+use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
@@ -17,20 +18,25 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&Line::ALL).and_tools(&["python3"]);
-    // A seed also chooses the release of etcd.
-    let (kubernetes, plain) = if is_long() { (1..8, 3..21) } else { (1..2, 3..5) };
-    for seed in kubernetes {
-        let name = format!("incidents::the_audit_log_confirms_seed_{seed}");
+    // A seed also chooses the release of etcd. The shares of outcomes count over all seeds of a test.
+    let (mut kubernetes, mut plain) = (vec![1..=1], vec![3..=3, 4..=4]);
+    if is_long() {
+        kubernetes.push(2..=7);
+        plain.extend([5..=12, 13..=20]);
+    }
+    for seeds in kubernetes {
+        let name = format!("incidents::the_audit_log_confirms_seeds_from_{}", seeds.start());
         suite.add(name, needs().and_kube(), move |dir| {
             link_peers(dir)?;
             link_kubernetes(dir)?;
-            judge(dir, "kubernetes", seed)
+            judge(dir, "kubernetes", seeds)
         });
     }
-    for seed in plain {
-        suite.add(format!("incidents::the_clients_confirm_seed_{seed}"), needs(), move |dir| {
+    for seeds in plain {
+        let name = format!("incidents::the_clients_confirm_seeds_from_{}", seeds.start());
+        suite.add(name, needs(), move |dir| {
             link_peers(dir)?;
-            judge(dir, "plain", seed)
+            judge(dir, "plain", seeds)
         });
     }
 }
@@ -41,10 +47,11 @@ fn link_kubernetes(dir: &Path) -> Result<()> {
     Ok(symlink(folder.canonicalize()?, dir.join("peers").join(name))?)
 }
 
-fn judge(dir: &Path, mode: &str, seed: u32) -> Result<()> {
+fn judge(dir: &Path, mode: &str, seeds: RangeInclusive<u32>) -> Result<()> {
+    let seeds = seeds.map(|seed| seed.to_string()).collect::<Vec<_>>().join(" ");
     let script = repository().join("testdata/lives/incidents.py");
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" {mode} {seed} --keep incidents",
+        "python3 -B '{}' peers \"$PROGRAM\" {mode} {seeds} --keep incidents",
         script.display()
     ))?;
     Ok(())
