@@ -122,6 +122,10 @@ pub enum Hint {
     ManifestOrNodeFiles,
     /// Recover the folder, which compares all that it holds.
     RecoverFolder,
+    /// The WAL may still have changes from before the compaction: ask for the past.
+    Past,
+    /// List the versions of a key or object that the WAL still has.
+    PastVersions,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -210,6 +214,9 @@ pub enum Cause {
     /// A running server refused a request, or did not answer.
     #[error("{0}")]
     Server(std::io::Error),
+    /// What is left of a damaged input does not answer the question; the text says what it lacks.
+    #[error("{0} (the input is damaged, and at most a part of it can be read)")]
+    Incomplete(String),
 }
 
 impl Error {
@@ -363,7 +370,7 @@ impl Cause {
             Cause::KeySpace(error) => of_key_space(error),
             Cause::Open(error) => of_open(error),
             Cause::NotReplayed(error) if error.damage => ErrorKind::Damage,
-            Cause::Lacking(_) | Cause::V2Store(_) => ErrorKind::Damage,
+            Cause::Lacking(_) | Cause::V2Store(_) | Cause::Incomplete(_) => ErrorKind::Damage,
             Cause::Api(error) => of_api(error),
             Cause::Snapshot(error) => of_snapshot(error),
             Cause::Restore(error) => of_restore(error),

@@ -764,4 +764,8 @@ catalogue! {
     UntestedRelease("untested-release", Member, [Note],
         "The files were checked by the rules of the newest tested release. Whether the newer release starts on them is unknown, and it may store data that these rules do not cover.",
         "Start the member with its own release. Use a newer etcdsnap if there is one.", [Info]),
+    /// The answer comes from what is left of a damaged input.
+    Salvaged("salvaged", Member, [Damage, Warning],
+        "The damage is the cause, and each warning names something that the answer may lack or have wrong. A key, object or change that is absent may still have existed. The files were not changed.",
+        "Ask another member or a backup the same question. To get a cluster back, give doctor the data dirs and your backups.", [Verify, Diagnose]),
 }

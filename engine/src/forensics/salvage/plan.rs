@@ -65,6 +65,8 @@ pub struct Plan<'a> {
     pub(super) source: SourceFacts,
     pub(super) losses: PageLosses,
     tree_pages: u64,
+    /// Whether a history with holes keeps its own compaction mark.
+    pub(super) keeps_history: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -138,7 +140,12 @@ impl<'a> Plan<'a> {
         if all_explained {
             keys.trust.hidden = census.hidden(&keys, &losses.lost);
         }
-        Ok(Self { pages, keys, small, buckets, source, losses, tree_pages })
+        Ok(Self { pages, keys, small, buckets, source, losses, tree_pages, keeps_history: false })
+    }
+
+    /// The same plan for a db that no server starts on: all saved revisions stay readable, even if others are missing.
+    pub(crate) fn keeping_history(self) -> Self {
+        Self { keeps_history: true, ..self }
     }
 
     /// Estimates the output size in bytes from the pages that contain the records. The output is smaller if these

@@ -65,7 +65,8 @@ impl Plan<'_> {
                 .iter()
                 .any(|one| one.name == bucket::META && one.from == BucketFrom::Tree);
         let last = merged.last.map_or(0, |key| key.revision.main);
-        Some(last.max(self.compact_revision())).filter(|main| !is_kept && *main >= 1)
+        Some(last.max(self.compact_revision()))
+            .filter(|main| !is_kept && !self.keeps_history && *main >= 1)
     }
 
     pub(super) fn compact_revision(&self) -> i64 {

@@ -27,6 +27,9 @@ impl Committed {
 impl Opened {
     /// How much of the state is known to be committed.
     pub fn committed(&self) -> Committed {
+        if let Some(committed) = self.losses().and_then(|losses| losses.committed) {
+            return committed;
+        }
         if let Some(report) = self.report() {
             return Committed {
                 entries_uncommitted: report.entries_uncommitted(),

@@ -2,7 +2,7 @@
 //!
 //! [`Opened::bytes`] is the built data: the db with the WAL applied, or a db that the WAL alone has produced. Checks, verdicts
 //! and page maps must describe [`Opened::db_on_disk`] instead. [`Rebuilt`] says where the two differ in more than the WAL's
-//! last entries.
+//! last entries, and [`Losses`](super::Losses) what salvaged data lacks.
 
 use std::{fmt, path::PathBuf};
 
@@ -76,7 +76,7 @@ pub struct Rebuilt {
 impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
-        if self.report().is_some_and(|report| report.base != Base::Db) {
+        if self.losses.is_some() || self.report().is_some_and(|report| report.base != Base::Db) {
             return DbOnDisk::Replaced(self.unused.as_ref().map_or(&[], Source::bytes));
         }
         self.base_file.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)

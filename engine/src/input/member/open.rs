@@ -57,6 +57,10 @@ pub struct Options {
     pub depth: Depth,
     /// Accept bbolt files of any program, to show their pages and buckets.
     pub any_program: bool,
+    /// Let the jobs that only read keys, history or objects answer from what is left of a damaged input. They then check the
+    /// whole input first, and [`StateRead::losses`](crate::jobs::StateRead::losses) says what the answer lacks. [`open`] and the
+    /// jobs that check or write files ignore this.
+    pub salvage: bool,
     /// The moment to read; `None` for the job's revision, or else the newest. [`open`] follows it in a continuous archive.
     /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
@@ -74,8 +78,9 @@ pub struct Options {
     pub(crate) kept: Option<Arc<Mutex<Vec<Kept>>>>,
 }
 
-/// An input that stays open, with what jobs vary in their options: its path, `no_wal` and `wal_dir`, and `depth`.
-type Kept = ((PathBuf, bool, Option<PathBuf>), Depth, Arc<Opened>);
+/// An input that stays open, with what jobs vary in their options: its path, `no_wal`, `wal_dir` and `salvage`, and `depth`.
+/// A salvage also depends on whether the job lists changes.
+type Kept = ((PathBuf, bool, Option<PathBuf>, Option<bool>), Depth, Arc<Opened>);
 
 /// What a job needs of an archive.
 #[derive(Clone, Debug)]
@@ -120,6 +125,7 @@ impl Options {
             to: None,
             depth: Depth::All,
             any_program: false,
+            salvage: false,
             moment: None,
             doubts: Vec::new(),
             changes: None,
@@ -137,9 +143,14 @@ impl Options {
         Self { kept: Some(Arc::default()), ..self.clone() }
     }
 
+    /// The same for a job that must see the damage of an input, and never its salvaged data.
+    pub(crate) fn unsalvaged(&self) -> Self {
+        Self { salvage: false, ..self.clone() }
+    }
+
     /// The same access to files, without the options about a member's log.
     pub(crate) fn for_file(&self) -> Self {
-        Self { unpacking: self.unpacking.clone(), ..Self::new(self.access) }
+        Self { unpacking: self.unpacking.clone(), salvage: self.salvage, ..Self::new(self.access) }
     }
 
     /// The same for a job that needs this of an archive. A log is only applied to pages, and changes them.

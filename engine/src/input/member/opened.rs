@@ -5,7 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{Archived, Error, Lacking, NotReplayed, Sibling, WalComparison, on_disk::BaseFile};
+use super::{
+    Archived, Error, Lacking, Losses, NotReplayed, Sibling, WalComparison, on_disk::BaseFile,
+};
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
@@ -34,7 +36,7 @@ pub struct Opened {
     pub(super) located: Located,
     /// The resulting state.
     pub(super) source: Source,
-    /// The member's database file, if the state was created without it.
+    /// The member's database file, if the state was created without it, or the file that the state was salvaged from.
     pub(super) unused: Option<Source>,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
     pub(super) base_file: Option<BaseFile>,
@@ -71,6 +73,8 @@ pub struct Opened {
     pub(crate) doubts: Vec<Finding>,
     /// If this is a copy without the later revisions of an input: that input.
     pub(crate) whole: Option<Arc<Opened>>,
+    /// Set if `source` was salvaged from a damaged file.
+    pub(super) losses: Option<Losses>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -226,6 +230,7 @@ impl Opened {
             unpacking: Unpacking::default(),
             doubts: Vec::new(),
             whole: None,
+            losses: None,
         }
     }
 
@@ -371,6 +376,9 @@ impl Opened {
                 self.unused.as_ref().map_or(Ok(Source::from_bytes(Vec::new())), Source::try_clone)
             }
             Some(_) => self.open_beside(&self.located.db, access),
+            None if self.losses.is_some() => {
+                self.unused.as_ref().unwrap_or(&self.source).try_clone()
+            }
             None => self.source.try_clone(),
         };
         file.map_err(|source| self.moved(source))

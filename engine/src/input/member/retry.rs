@@ -51,11 +51,21 @@ pub(crate) fn open_shared(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Arc<Opened>, Error> {
-    let Some(kept) = &options.kept else { return open(path, options, progress).map(Arc::new) };
+    open_shared_by(path, options, |options| open(path, options, progress))
+}
+
+/// Like [`open_shared`], for an input that `open` gives.
+pub(crate) fn open_shared_by<E>(
+    path: &Path,
+    options: &Options,
+    open: impl FnOnce(&Options) -> Result<Opened, E>,
+) -> Result<Arc<Opened>, E> {
+    let Some(kept) = &options.kept else { return open(options).map(Arc::new) };
     // The pool may run another question while this one opens, so the lock must be free by then.
     let kept = || kept.lock().unwrap_or_else(PoisonError::into_inner);
     let has_log = options.wal_dir.is_some() || !archive::is_file(path);
-    let key = (path.to_owned(), options.no_wal && has_log, options.wal_dir.clone());
+    let salvage = options.salvage.then_some(options.changes.is_some());
+    let key = (path.to_owned(), options.no_wal && has_log, options.wal_dir.clone(), salvage);
     let wanted = options.unpack.wanted();
     let suits =
         |it: &Opened| it.outline().is_none_or(|has| wanted.is_some_and(|it| has.wanted.covers(it)));
@@ -77,7 +87,7 @@ pub(crate) fn open_shared(
         return Ok(opened);
     }
     kept().retain(|(own, ..)| *own != key);
-    let opened = Arc::new(open(path, wider.as_ref().unwrap_or(options), progress)?);
+    let opened = Arc::new(open(wider.as_ref().unwrap_or(options))?);
     kept().push((key, options.depth, Arc::clone(&opened)));
     Ok(opened)
 }

@@ -136,23 +136,24 @@ pub fn verify(
         return Ok(Answered::unread(path, Verified::of(path, verification)));
     }
     let wanted = Wanted { confirm: Confirm::PageSums, ..Wanted::default() };
-    let mut verified = ask(path, &options.reading.outlined(wanted), progress, |input| {
-        input.require_keys_here()?;
-        // Only unpacking has shown what the file is.
-        if input.archived.is_some() {
-            let mut verification = super::moments::verify(path, &options.reading, progress)?;
+    let mut verified =
+        ask(path, &options.reading.outlined(wanted).unsalvaged(), progress, |input| {
+            input.require_keys_here()?;
+            // Only unpacking has shown what the file is.
+            if input.archived.is_some() {
+                let mut verification = super::moments::verify(path, &options.reading, progress)?;
+                remarks(input, &mut verification);
+                return Ok(Verified::of(path, verification));
+            }
+            let mut verification = of_state(path, input, None, options, progress)?;
+            let unread = of_strays(input, &options.reading, &mut verification, progress)?;
+            // Only damage is then a certain answer.
+            if let Some(error) = unread.filter(|_| verification.is_sound()) {
+                return Err(error.into());
+            }
             remarks(input, &mut verification);
-            return Ok(Verified::of(path, verification));
-        }
-        let mut verification = of_state(path, input, None, options, progress)?;
-        let unread = of_strays(input, &options.reading, &mut verification, progress)?;
-        // Only damage is then a certain answer.
-        if let Some(error) = unread.filter(|_| verification.is_sound()) {
-            return Err(error.into());
-        }
-        remarks(input, &mut verification);
-        Ok(Verified::of(path, verification))
-    })?;
+            Ok(Verified::of(path, verification))
+        })?;
     // The answer has these findings.
     verified.state.archive_damage.clear();
     verified.state.remarks.clear();

@@ -102,7 +102,7 @@ pub fn carve<T, S: Sink<T>>(
     render: impl Fn(Carved) -> T,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Long<u64, S>>, Error> {
-    let reading = member::Options { no_wal: true, ..options.reading.clone() };
+    let reading = member::Options { no_wal: true, ..options.reading.unsalvaged() };
     ask(path, &reading, progress, |input| {
         let (mut sink, mut failed) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;

@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
-use super::input::{of_archive, refused};
+use super::{
+    input::{of_archive, refused},
+    salvage,
+};
 use crate::{
     base::{
         finding::{Finding, Severity},
@@ -14,10 +17,13 @@ use crate::{
     input::archive::{self, Archive},
     input::container::{Container, Facts},
     input::datadir::Kind,
-    input::member::{Committed, Lacking, Options, Rebuilt, may_be_continued, open_shared, still},
+    input::member::{
+        Committed, Lacking, Losses, Options, Rebuilt, may_be_continued, open_shared,
+        open_shared_by, still, until_still,
+    },
     input::replay::{self, Base},
     jobs::Input,
-    keyspace::snapshot::Depth,
+    keyspace::{mvcc, snapshot::Depth},
     recovery::diagnose::cut_wal_warning,
 };
 
@@ -48,6 +54,8 @@ pub struct StateRead {
     pub report: Option<replay::Report>,
     /// Set if the db file could not be used, and the state comes from other files.
     pub rebuilt: Option<Rebuilt>,
+    /// Set if the input is damaged, and [`Options::salvage`] has let the job read what is left of it.
+    pub losses: Option<Losses>,
     /// Entries that the state lacks because the WAL is damaged before its end.
     pub lacking: Option<Lacking>,
     /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete copy.
@@ -82,6 +90,7 @@ impl StateRead {
             running: input.is_running(),
             report: input.report().cloned(),
             rebuilt: input.rebuilt(),
+            losses: input.losses().cloned(),
             lacking: input.lacking(),
             may_be_cut: cut_wal_warning(input).is_some(),
             without_restored: without_restored(input),
@@ -120,6 +129,10 @@ impl StateRead {
         }
         if let Some(rebuilt) = &self.rebuilt {
             json.serialize_entry("rebuilt", rebuilt)?;
+        }
+        if let Some(losses) = &self.losses {
+            // A list, because a comparison has two inputs.
+            json.serialize_entry("losses", std::slice::from_ref(losses))?;
         }
         json.end()
     }
@@ -170,8 +183,37 @@ pub fn ask<T>(
     progress: &dyn Progress,
     question: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
+    if options.salvage {
+        return ask_salvaged(path, options, progress, &question);
+    }
     let answered = still(|| open_shared(path, options, progress).map(Input), question);
     let (input, answer) = answered.map_err(|error| refused(path, error))?;
+    finish(&input, options, answer)
+}
+
+/// Like [`ask`], but reads what is left of a damaged input.
+fn ask_salvaged<T>(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: &dyn Fn(&Input) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    let (input, answer) = until_still(|is_last| {
+        let opened =
+            open_shared_by(path, options, |options| salvage::open(path, options, progress));
+        let answered = opened.map(Input).and_then(|input| {
+            let answer = question(&input);
+            input.settle().map(|()| (input, answer))
+        });
+        (is_last || !answered.as_ref().is_err_and(Error::has_moved)).then_some(answered)
+    })?;
+    let answer = answer.map_err(|error| match error.cause() {
+        // The missing namespace or revision may be among the lost records.
+        Cause::Option(_) | Cause::KeySpace(mvcc::Error::Future { .. }) if input.has_holes() => {
+            Cause::Incomplete(error.to_string()).into()
+        }
+        _ => error,
+    });
     finish(&input, options, answer)
 }
 
@@ -188,6 +230,9 @@ pub fn ask_about_few<T>(
     question: impl Fn(&Input) -> Result<T, Error>,
     doubtful: impl Fn(&T) -> bool,
 ) -> Result<Answered<T>, Error> {
+    if options.salvage {
+        return ask(path, options, progress, question);
+    }
     let few = Options { depth: Depth::Small, ..options.clone() };
     let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
     let (input, answer) = answered.map_err(|error| refused(path, error))?;
@@ -214,6 +259,7 @@ pub(crate) fn ask_container<T>(
     question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
     if options.asks_for_log()
+        || options.salvage
         || !options.doubts.is_empty()
         || (options.chain.is_none() && may_be_continued(path))
         || options.chain.as_ref().is_some_and(|chain| !chain.deltas.is_empty())

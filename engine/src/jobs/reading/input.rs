@@ -129,8 +129,21 @@ impl Input {
     /// snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
         self.require_keys_here()?;
+        if self.losses().is_some() {
+            return Ok(self.database()?);
+        }
         let is_cut = self.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss);
         if let Some(why) = self.not_replayed().filter(|_| !is_cut) {
+            if let (Some(BootError::NoBase { start }), Some(DbState::Sound)) =
+                (why.boot(), self.db_state())
+            {
+                let message = format!(
+                    "the WAL alone cannot rebuild the state, because it begins after entry {start}"
+                );
+                return Err(Error::new(Cause::Option(message.into()))
+                    .at(&self.located().path)
+                    .hint(Hint::Past));
+            }
             return Err(Error::new(why.clone())
                 .at(&self.located().path)
                 .while_doing("the WAL could not be applied")

@@ -5,11 +5,13 @@ use crate::{
     base::finding::{Code, Finding, Severity},
     base::progress::Progress,
     error::Error,
-    forensics::salvage::{DamagedRecord, Doubtful, Report, damaged_records, doubtful},
+    forensics::salvage::{DamagedRecord, Doubt, Doubtful, Report, damaged_records, doubtful},
     formats::bolt::Db,
+    jobs::reading::salvage::Filled,
     keyspace::mvcc::{KeyIndex, KeySpace},
     keyspace::schema::Store,
     keyspace::snapshot::{Image, verify},
+    recovery::join::Mending,
 };
 
 /// A saved db after its verification.
@@ -54,5 +56,32 @@ impl Judged {
             findings,
             report,
         })
+    }
+
+    /// Adds the holes that the WAL has left in the `filled` db, and the keys that they leave in doubt.
+    pub(super) fn add_doubts(
+        &mut self,
+        filled: &Filled,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        let Mending { holes, unsettled, doubtful_keys, replayed_after, .. } = &filled.mending;
+        let told = holes.iter().chain(unsettled);
+        self.findings.extend(told.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
+        if holes.is_empty() {
+            return Ok(());
+        }
+        let db = Db::from_bytes(filled.db.bytes(), options.limits)?;
+        let space = KeySpace::open(&Store::new(db))?;
+        KeyIndex::build(space.bucket(), i64::MAX, progress)?.for_each_live(|record| {
+            let (key, revision) = (record.kv.key.into(), record.key.revision);
+            let doubt = match revision.main > *replayed_after {
+                true => Some(Doubt::Replayed),
+                false => doubtful_keys.binary_search(&key).is_ok().then_some(Doubt::LaterLost),
+            };
+            self.doubtful.extend(doubt.map(|doubt| Doubtful { key, revision, doubt }));
+        })?;
+        self.doubtful.sort_unstable();
+        Ok(())
     }
 }

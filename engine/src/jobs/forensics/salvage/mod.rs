@@ -1,15 +1,13 @@
 //! Saves the readable data of a damaged database into a db file, or into data dirs on which a server starts.
 //!
-//! Start reading at [`salvage()`]. `log` applies the member's WAL if it continues from the saved db, and `rebuilt`
-//! uses a complete WAL instead of the db. `filled` takes lost records from any other WAL. `place` handles the output location.
+//! Start reading at [`salvage()`]. The steps that it shares with the reading jobs are in `jobs/reading/salvage`. `log` describes
+//! how the member's WAL was used, `judged` verifies the result, and `place` handles the output location.
 
 mod answer;
-mod filled;
 mod judged;
 mod log;
 mod named;
 mod place;
-mod rebuilt;
 mod run;
 
 pub use answer::{KeyCounts, LogUse, Salvaged};

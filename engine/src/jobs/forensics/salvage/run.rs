@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use super::{
     Salvaged,
     answer::Made,
-    filled::Filled,
     judged::Judged,
-    log::{Apart, Connected, MemberLog, Saved},
+    log::{Saved, open_wal},
     place::{DbFile, Destination, Place},
-    rebuilt::rebuilt,
 };
 use crate::{
     base::finding::{Finding, Severity},
@@ -24,11 +22,11 @@ use crate::{
     input::{archive::Unpacking, member, replay::Commit},
     jobs::{
         Input, Planned,
+        reading::salvage::{FromWal, MemberLog, Salvage, Surveyed},
         recovery::restore::{Handover, Known, old_wal_dir},
         writing::{file_or_object, restore_error},
     },
     keyspace::schema::Store,
-    keyspace::snapshot::Trailer,
     recovery::restore::{self, Prepared},
 };
 
@@ -98,16 +96,6 @@ fn salvage_here(
     })
 }
 
-fn zeros(input: &Input) -> Zeros {
-    let image = input.image();
-    match image.trailer() {
-        _ if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) => Zeros::Holes,
-        Trailer::Present(digest) if digest == image.digest() => Zeros::Data,
-        Trailer::Present(_) => Zeros::Holes,
-        _ => Zeros::Unknown,
-    }
-}
-
 /// Parameters of a running salvage.
 struct Salvaging<'s> {
     input: &'s Input,
@@ -119,54 +107,56 @@ struct Salvaging<'s> {
 impl Salvaging<'_> {
     fn run(&self, place: &Place) -> Result<Salvaged, Error> {
         let Self { input, destination, options, progress } = *self;
-        let files = MemberLog::open(input, options)?;
-        let survey = Survey::read(self.input.image().database(), progress);
-        let survey = survey.map_err(|error| self.name(error))?;
-        let log = files.as_ref().map(|log| log.connect(&survey, options)).transpose()?;
-        let wanted = salvage::Options {
-            include_freed: options.include_freed,
-            log_follows: matches!(log, Some(Ok(_))),
-            entries_after: log.iter().flatten().map(Connected::entries_after).sum(),
-            zeros: zeros(input),
-            limits: options.limits,
+        let files = open_wal(input, options)?;
+        let wal = files.as_ref().map(|(files, raft)| MemberLog {
+            files,
+            raft,
+            commit: options.commit,
+            to: None,
+        });
+        let reading = member::Options {
+            wal_dir: options.wal_dir.clone(),
+            commit: options.commit,
+            unpacking: options.unpacking.clone(),
+            ..member::Options::new(options.access)
         };
-        let lacks_index = matches!(log, Some(Err(Apart::IndexLost)));
-        let (file, saved, report) = self.save(survey, wanted, place)?;
-        let lacking = files.as_ref().filter(|_| !report.keys_are_whole() && !options.include_freed);
-        let rebuilt = lacking
-            .map(|_| rebuilt(input, saved.bytes(), &report, options, progress))
-            .transpose()?
-            .flatten();
-        let rebuilt = rebuilt.as_ref().and_then(|it| Some((it, it.report()?)));
-        let filled = lacking
-            .filter(|_| rebuilt.is_none())
-            .map(|log| Filled::of(input, (&log.raft, lacks_index), options, progress))
-            .transpose()?
-            .flatten();
+        let (image, limits) = (input.image(), options.limits);
+        let steps = Salvage { input, image, wal, reading: &reading, limits, progress };
+        let Surveyed { plan, wanted, log } = steps.survey(options.include_freed)?;
+        let (file, saved, report) = self.save(&steps, plan, place)?;
+        let from_wal = match options.include_freed {
+            true => None,
+            false => steps.lost_records(saved.bytes(), &report, log.as_ref())?,
+        };
         let instead = |bytes: &[u8]| {
-            let survey = Survey::read(bytes, progress).map_err(|it| self.name(it))?;
-            self.save(survey, salvage::Options { zeros: Zeros::Data, ..wanted }, place)
+            let wanted = salvage::Options { zeros: Zeros::Data, ..wanted };
+            let plan = Survey::read(bytes, progress)
+                .and_then(|survey| Plan::new(survey, wanted, progress));
+            self.save(&steps, plan.map_err(|error| steps.name(error))?, place)
         };
-        let (file, saved, report) = match (rebuilt, &filled) {
-            (None, None) => {
-                (file, Saved::with_log(saved, log, &report, options, progress)?, report)
-            }
-            (Some((opened, replay)), _) => {
+        let (file, saved, report) = match &from_wal {
+            None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
+            Some(FromWal::Rebuilt { db, replay }) => {
                 drop((saved, file));
-                let (file, saved, whole) = instead(opened.bytes())?;
-                opened.check()?;
+                let (file, saved, whole) = instead(db.bytes())?;
+                db.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
-            (None, Some(filled)) => {
+            Some(FromWal::Filled(filled)) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(filled.db.bytes())?;
                 filled.db.check()?;
-                (file, filled.saved(saved), report.replaced_by(&whole))
+                (file, Saved::filled(saved, filled), report.replaced_by(&whole))
             }
         };
-        files.iter().try_for_each(MemberLog::check)?;
+        if let Some((_, raft)) = &files {
+            // A WAL that could not be read, or has changed, may only look short or damaged.
+            raft.check()?;
+        }
         let mut judged = Judged::new(&saved, report, options, progress)?;
-        filled.iter().try_for_each(|filled| filled.add_doubts(&mut judged, options, progress))?;
+        if let Some(FromWal::Filled(filled)) = &from_wal {
+            judged.add_doubts(filled, options, progress)?;
+        }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
             judged
@@ -183,34 +173,24 @@ impl Salvaging<'_> {
         Ok(Salvaged::new(output, judged, log, committed, made))
     }
 
-    /// Writes what can be saved of `survey` to a new file, and opens that for reading.
+    /// Writes what `plan` saves to a new file, and opens that for reading.
     fn save(
         &self,
-        survey: Survey<'_>,
-        wanted: salvage::Options,
+        steps: &Salvage<'_>,
+        plan: Plan<'_>,
         place: &Place,
     ) -> Result<(DbFile, Source, Report), Error> {
-        let Self { destination, options, progress, .. } = *self;
-        let plan = Plan::new(survey, wanted, progress).map_err(|error| self.name(error))?;
+        let Self { destination, options, .. } = *self;
         if !options.dry_run {
             place.planned(destination, plan.size_bytes()).check()?;
         }
         let file = DbFile::create(place, destination, options, plan.size_bytes())?;
-        let report = self.write(plan, &file)?;
+        let report = self.write(steps, plan, &file)?;
         let saved = file.read_back(destination, options.access)?;
         Ok((file, saved, report))
     }
 
-    /// Adds the input's path to an error of the salvage. If the input is another kind of file, says which.
-    fn name(&self, error: salvage::Error) -> Error {
-        match error {
-            salvage::Error::Interrupted(interrupted) => interrupted.into(),
-            salvage::Error::Bolt(error) => self.input.explain(error),
-            error => Error::new(error).at(&self.input.located().path),
-        }
-    }
-
-    fn write(&self, plan: Plan<'_>, file: &DbFile) -> Result<Report, Error> {
+    fn write(&self, steps: &Salvage<'_>, plan: Plan<'_>, file: &DbFile) -> Result<Report, Error> {
         let (txid, bytes) = (plan.txid(), plan.size_bytes());
         let bulk = Bulk::new(file.handle(), bytes);
         let bulk = bulk.map_err(IoError::at("write", self.destination.path()))?;
@@ -218,7 +198,7 @@ impl Salvaging<'_> {
             unsealed.seal(txid)?;
             Ok(report)
         });
-        let report = written.map_err(|error| self.name(error))?;
+        let report = written.map_err(|error| steps.name(error))?;
         self.input.settle()?;
         Ok(report)
     }

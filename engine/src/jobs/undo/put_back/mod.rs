@@ -116,7 +116,7 @@ pub fn take(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Taken>, Error> {
-    let reading = options.reading.at_revision(not_negative(options.revision)?);
+    let reading = options.reading.unsalvaged().at_revision(not_negative(options.revision)?);
     ask(path, &reading, progress, |input: &Input| {
         if let Some(taken) = logged::taken(input, options)? {
             return Ok(taken);

@@ -1,0 +1,114 @@
+//! An input whose db was replaced by what a salvage could read of it.
+//!
+//! This file only holds the result. The jobs run the salvage, in `jobs/reading/salvage`.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use serde::{Serialize, Serializer};
+
+use super::{
+    Committed, DbState, Opened,
+    opened::{Raft, State},
+};
+use crate::{
+    base::{finding::Finding, source::Source},
+    input::replay::Report,
+};
+
+/// What an answer from a damaged input lacks. The findings of that answer say the same in words.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Losses {
+    /// The damaged input.
+    #[serde(serialize_with = "lossy")]
+    pub path: PathBuf,
+    /// Whether the damage is proven to have cost no record. Otherwise any key or change that is absent may have existed.
+    pub complete: bool,
+    /// Number of pages that the db refers to but that cannot be read. A lost branch page can hide further ones.
+    pub lost_pages: u64,
+    /// The first and last revision of each range after the last compaction that has no record. The list is cut after
+    /// [`Limits::max_findings`](crate::limits::Limits::max_findings) ranges.
+    pub missing_revisions: Vec<(i64, i64)>,
+    /// Number of lost records that the WAL has supplied.
+    pub records_from_wal: u64,
+    /// Later revisions come from applying WAL entries to the incomplete db, so they may differ from those of the member.
+    pub replayed_after: Option<i64>,
+    /// Raft index of the last entry that the records up to `replayed_after` contain.
+    #[serde(skip)]
+    pub(crate) db_index: Option<u64>,
+    /// Set if the db contains WAL entries that its report does not count.
+    #[serde(skip)]
+    pub(crate) committed: Option<Committed>,
+}
+
+fn lossy<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&path.to_string_lossy())
+}
+
+/// A salvaged db.
+pub(crate) struct SalvagedDb {
+    pub source: Source,
+    /// The result of applying the WAL to it, if that was possible.
+    pub report: Option<Report>,
+    pub losses: Losses,
+    /// The damage and the losses in words.
+    pub findings: Vec<Finding>,
+}
+
+impl Opened {
+    /// Replaces the data with `db`, which was salvaged from the damaged `file`. The WAL stays open.
+    pub(crate) fn salvaged(mut self, file: Source, db: SalvagedDb) -> Self {
+        let SalvagedDb { source, report, losses, findings } = db;
+        self.remarks.extend(findings);
+        let raft = self.raft.map(|mut raft| {
+            if raft.db_check.state == DbState::Sound {
+                raft.db_check.state = DbState::Damaged;
+            }
+            let state = report.map_or(State::DbDamaged, |report| State::Replayed(Box::new(report)));
+            Raft { state, full_read: OnceLock::new(), ..raft }
+        });
+        Self {
+            source,
+            raft,
+            unused: Some(file),
+            base_file: None,
+            outline: None,
+            revisions: OnceLock::new(),
+            losses: Some(losses),
+            ..self
+        }
+    }
+
+    /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage) allows; otherwise `None`.
+    pub fn losses(&self) -> Option<&Losses> {
+        self.losses.as_ref()
+    }
+
+    /// Whether the data was salvaged and may lack records. The absence of a record or a key then proves nothing.
+    pub fn has_holes(&self) -> bool {
+        self.losses().is_some_and(|losses| !losses.complete)
+    }
+
+    /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes of the damaged file.
+    pub fn carvable_bytes(&self) -> &[u8] {
+        match self.replaced_db() {
+            Some(file) if self.losses.is_some() => file,
+            _ => self.bytes(),
+        }
+    }
+
+    /// Whether the consistent index of the member's db file could be read. Only then is it known whether the WAL reaches it.
+    pub(crate) fn has_db_index(&self) -> bool {
+        let meta = self.raft.as_ref().and_then(|raft| raft.db_check.meta.as_ref());
+        meta.is_some_and(|meta| meta.consistent_index.is_some())
+    }
+
+    /// Returns the bytes of the data, and closes all other files.
+    pub(crate) fn into_source(self) -> Source {
+        self.source
+    }
+}
