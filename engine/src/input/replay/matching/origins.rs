@@ -100,9 +100,13 @@ fn may_make(writes: &[Write], revision: &Revision<'_>) -> bool {
 }
 
 /// Checks whether an entry must have created a revision, because its condition on the key was true. If several entries have the
-/// same condition, it is only true for the first one.
-fn must_make(writes: &[Write], revision: &Revision<'_>) -> bool {
+/// same condition, it is only true for the first one. But a key can be absent many times, so a creation only counts if the entry
+/// of the revision before it is known.
+fn must_make(writes: &[Write], revision: &Revision<'_>, follows_known: bool) -> bool {
     let first = &revision.first;
+    if first.before == Some(0) && !follows_known {
+        return false;
+    }
     let met = |write: &Write| write.demands.is_some() && write.demands == first.before;
     writes.iter().any(|write| met(write) && write.explains(first))
 }
@@ -127,7 +131,10 @@ pub fn made<W: AsRef<[Write]>>(entries: &[W], revisions: &[Revision<'_>]) -> Vec
         let between = entries.get(next..=latest).unwrap_or_default();
         let earliest = between.iter().position(|writes| may_make(writes.as_ref(), revision));
         let earliest = next + earliest.unwrap_or_default();
-        let must = entries.get(earliest).is_some_and(|own| must_make(own.as_ref(), revision));
+        let follows_known = made.last().is_some_and(Option::is_some);
+        let must = entries
+            .get(earliest)
+            .is_some_and(|own| must_make(own.as_ref(), revision, follows_known));
         made.push((earliest == latest || must).then_some(earliest));
         next = earliest + 1;
     }
@@ -182,6 +189,17 @@ mod tests {
         assert_eq!(made(&[delete(7), delete(8)], &[deleted]), [Some(1)]);
         deleted.first.before = Some(7);
         assert_eq!(made(&[delete(7), delete(7), delete(8)], &[deleted]), [Some(0)]);
+    }
+
+    /// The first creation and the deletion after it are compacted.
+    #[test]
+    fn of_equal_creations_before_the_first_known_revision_none_is_chosen() {
+        let create = || vec![Write { what: What::Put(digest(b"a", 0, b"1")), demands: Some(0) }];
+        let mut created = revision("a", Some("1"));
+        created.first.before = Some(0);
+        assert_eq!(made(&[create(), create()], &[created]), [None]);
+        let revisions = [revision("z", Some("1")), created];
+        assert_eq!(made(&[put("z", "1"), create(), create()], &revisions), [Some(1), Some(0)]);
     }
 
     #[test]
