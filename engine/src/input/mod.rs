@@ -11,3 +11,4 @@ pub mod member;
 pub mod replay;
 pub mod shelf;
 pub mod v2store;
+pub(crate) mod wal_changes;

@@ -10,7 +10,16 @@ use super::{
     evidence::{Settled, Source, not_after, not_before},
     records::{Found, Records},
 };
-use crate::formats::pb::kvpb::PutRequest;
+
+/// The times in the value of a put.
+pub(crate) struct PutTimes<'a>(Found<'a>);
+
+impl<'a> PutTimes<'a> {
+    /// Reads the times. This decodes the value, so callers do it in parallel.
+    pub(crate) fn of(key: &'a [u8], value: &[u8], lease: i64) -> Self {
+        Self(Found::of_put(key, value, lease))
+    }
+}
 
 /// Collects evidence from the entries of a log, in their order.
 pub(crate) struct LogClock<'p> {
@@ -38,8 +47,8 @@ impl<'p> LogClock<'p> {
     }
 
     /// Adds a put that succeeded in the entry `index`. `created` is the first known entry that wrote the same object.
-    pub(crate) fn add_put(&mut self, index: u64, created: u64, put: &PutRequest) {
-        self.records.add_times(&Found::of_put(put, order(index), order(created)));
+    pub(crate) fn add_put(&mut self, index: u64, created: u64, put: &PutTimes<'_>) {
+        self.records.add_times(&put.0.in_entry(order(index), order(created)));
     }
 
     /// Calculates the times.

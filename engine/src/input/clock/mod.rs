@@ -6,7 +6,7 @@
 //!
 //! `docs/clock.md` explains the evidence. `requests` decodes the ids of requests and leases, `object` reads the times in
 //! Kubernetes objects, `replay::matching` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
-//! calculates them for log entries whose revisions are compacted, from the requests that `writes` finds successful.
+//! calculates them for log entries whose revisions are compacted, from the requests that `wal_changes` passes to it.
 
 mod entries;
 mod evidence;
@@ -17,10 +17,9 @@ mod object;
 mod read;
 mod records;
 mod requests;
-pub(crate) mod writes;
 
 pub use evidence::{Bound, Bounds, Source};
-pub(crate) use log::LogTimes;
+pub(crate) use log::{LogClock, LogTimes, PutTimes};
 pub(crate) use noted::note;
 pub use read::Clock;
 pub use requests::Start;

@@ -69,25 +69,17 @@ impl<'a> Found<'a> {
         Some(Self { main, create_revision, version, lease, key, stamps, node, wrote })
     }
 
-    /// Extracts the times of a put in the log entry `index`. `created` is the first known entry that wrote the same object.
-    pub(super) fn of_put(
-        put: &'a crate::formats::pb::kvpb::PutRequest,
-        index: i64,
-        created: i64,
-    ) -> Self {
-        let (stamps, node) = times(&put.key, &put.value);
-        let (key, lease) = (SipHasher13::new().hash(&put.key), put.lease);
+    /// Extracts the times of a put in a log. [`Found::in_entry`] adds its place.
+    pub(super) fn of_put(key: &'a [u8], value: &[u8], lease: i64) -> Self {
+        let (stamps, node) = times(key, value);
+        let key = SipHasher13::new().hash(key);
         // Nothing is known about the writes before the log, so this counts as the first version.
-        Self {
-            main: index,
-            create_revision: created,
-            version: 1,
-            lease,
-            key,
-            stamps,
-            node,
-            wrote: None,
-        }
+        Self { main: 0, create_revision: 0, version: 1, lease, key, stamps, node, wrote: None }
+    }
+
+    /// The same put in the log entry `index`. `created` is the first known entry that wrote the same object.
+    pub(super) fn in_entry(self, index: i64, created: i64) -> Self {
+        Self { main: index, create_revision: created, ..self }
     }
 }
 

@@ -50,6 +50,15 @@ pub(crate) struct Signed {
 }
 
 impl Signed {
+    /// Like [`Signed::of`], but only decodes the few entries that can be about a member.
+    pub(crate) fn of_entry(logged: &LoggedEntry<'_>) -> Self {
+        let (kind, data) = (logged.entry.r#type.unwrap_or_default(), logged.entry.data);
+        if logged.may_concern_cluster() {
+            return Self::of(&Decoded::new(kind, data));
+        }
+        Self { id: Sender::of(kind, data).map(|sender| RequestId(sender.id)), ..Self::default() }
+    }
+
     /// Reads an entry.
     pub(crate) fn of(entry: &Decoded) -> Self {
         let (id, member, publishes) = match entry {
@@ -175,11 +184,7 @@ impl Processes {
     pub(crate) fn of_log(log: &Log<'_>) -> Self {
         let behind = log.behind.iter().flat_map(|behind| &behind.entries);
         let entries: Vec<&LoggedEntry<'_>> = log.entries.iter().chain(behind).collect();
-        let signed = entries.par_iter().map(|logged| {
-            let entry = &logged.entry;
-            Signed::of(&Decoded::new(entry.r#type.unwrap_or_default(), entry.data))
-        });
-        let signed: Vec<Signed> = signed.collect();
+        let signed: Vec<Signed> = entries.into_par_iter().map(Signed::of_entry).collect();
         Self::new(Some(log), signed.into_iter(), Vec::new(), &[])
     }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The longest time to live that a server grants, in seconds.
-const MAX_TTL: i64 = 9_000_000_000;
+pub(crate) const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest time to live, in seconds: one and a half election timeouts, which is 2 with the default settings.
 const MIN_TTL: i64 = 2;
 

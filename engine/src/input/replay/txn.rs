@@ -14,6 +14,7 @@ use super::{
 use crate::{
     formats::pb::{
         kvpb::{PutRequest, RangeRequest},
+        requestpb::KeyWrite,
         txnpb::{Request, RequestOp, Txn, TxnId, TxnRequest},
     },
     keyspace::mvcc,
@@ -192,6 +193,15 @@ impl<'t> Chosen<'t> {
             }
         }
         Ok(Ok(()))
+    }
+
+    /// The puts and deletions to execute, in order.
+    pub(super) fn writes(&self) -> impl Iterator<Item = KeyWrite<'t>> {
+        self.walk().filter_map(|(_, op)| match op.request.as_ref()? {
+            Request::Put(put) => Some(KeyWrite::Put(put)),
+            Request::DeleteRange(delete) => Some(KeyWrite::Delete(delete)),
+            Request::Range(_) | Request::Txn(_) => None,
+        })
     }
 
     /// The operations to execute, in order, including those of nested transactions.

@@ -5,9 +5,9 @@ use std::path::Path;
 use crate::{
     base::progress::Progress,
     error::Error,
-    formats::pb::requestpb::KeyWrite,
-    input::clock::{Bounds, Processes, writes},
+    input::clock::Bounds,
     input::member::{Options, Unpack, WalFacts},
+    input::wal_changes::{Outcome, WalChanges},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
 };
@@ -38,41 +38,22 @@ pub fn deletion(
 ) -> Result<Option<Deletion>, Error> {
     let reading = Options { depth: Depth::Small, ..reading.needing(Unpack::Records) };
     let found = ask(path, &reading, progress, |input| {
-        let Some((report, files)) = input.report().zip(input.raft_files()) else { return Ok(None) };
-        let log = files.log();
-        let (entries, mut last) = (log.unbroken_to(report.applied_to()), None);
-        // Other keys have times that hold for this entry too.
-        let times = writes::read(
-            &entries,
-            &Processes::of_log(&log),
-            progress,
-            |_| true,
-            |key, ended| {
-                if let Some(index) =
-                    ended.deleted_by.filter(|_| ended.put.is_some() && which.has(&key))
-                {
-                    last = Some((index, key));
-                }
-            },
-        )?;
+        let Some(report) = input.report() else { return Ok(None) };
+        let wal = WalChanges::read(input, progress)?;
+        let last = wal.deleted_keys().iter().rev().find_map(|deleted| {
+            let index = deleted.deleted_by.filter(|index| *index <= report.applied_to())?;
+            (deleted.value.is_some() && which.has(deleted.key)).then_some((index, deleted.key))
+        });
         let Some((index, key)) = last else { return Ok(None) };
-        let request = entries
-            .iter()
-            .find(|logged| logged.entry.index == index)
-            .and_then(|logged| logged.request());
-        let prefix =
-            request.iter().flat_map(|request| request.writes()).find_map(|write| match write {
-                KeyWrite::Delete(range)
-                    if key.starts_with(&range.key) && is_prefix(&range.key, &range.range_end) =>
-                {
-                    Some(Which::Prefix(range.key.clone()))
-                }
-                _ => None,
-            });
+        let request =
+            wal.requests().rfind(|it| it.index == index && it.outcome != Outcome::Overruled);
+        let mut writes = request.iter().flat_map(|request| &request.writes);
+        let range = writes.find(|it| key.starts_with(it.key) && is_prefix(it.key, it.range_end));
+        let prefix = range.map(|range| Which::Prefix(range.key.to_vec()));
         let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
         Ok(Some(Deletion {
             index,
-            written: times.written(index),
+            written: wal.written(index),
             keys: prefix.unwrap_or_else(|| which.clone()),
             is_replayable,
         }))

@@ -18,7 +18,7 @@ use crate::{
     },
     input::replay::{
         Line, Refusal,
-        kv::{Keys, LeaseKeys},
+        kv::{KeyValues, Keys, LeaseKeys},
         txn::Reads,
     },
     keyspace::mvcc::Error,
@@ -86,6 +86,16 @@ impl Auth {
         Ok(!administers(request)
             && (!has_lease || self.may_administer(who).is_ok())
             && self.permits(Line::V3_7, Reads::Checked, request, no_keys)?.is_ok())
+    }
+
+    /// Whether a request that met these users and roles was permitted. Returns `None` if that depends on the release, on the
+    /// member that received it, or on the keys of a lease.
+    pub(crate) fn permits_in_every_release(&self, request: &InternalRaftRequest) -> Option<bool> {
+        let no_keys = KeyValues::empty().ok()?;
+        if self.permits(Line::V3_4, Reads::Dropped, request, &no_keys).ok()?.is_err() {
+            return Some(false);
+        }
+        self.has_permitted(request, &no_keys).ok()?.then_some(true)
     }
 
     fn may_administer(&self, who: &RequestHeader) -> Result<(), Refusal> {

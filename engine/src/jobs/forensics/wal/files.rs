@@ -18,7 +18,7 @@ pub(super) struct Files {
     path: PathBuf,
     segments: Vec<(SegmentName, Source)>,
     /// Whether the path is a file, not a directory.
-    is_file: bool,
+    pub(super) is_file: bool,
     /// Whether the member has no db.
     pub(super) is_alone: bool,
 }

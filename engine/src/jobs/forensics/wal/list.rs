@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use rayon::prelude::*;
 
-use super::{Line, Mark, MarkType, Record, TYPES, files::Files};
+use super::{Line, Mark, MarkType, Record, TYPES, files::Files, keys::written_keys, member};
 use crate::{
     base::{finding::counted, progress::Silent, source::Access},
     error::{Cause, Error},
-    formats::wal::{self, Behind, Log, LogEnd, LoggedEntry, Segment, Stretch},
+    formats::wal::{self, Behind, Gap, Log, LogEnd, LoggedEntry, Segment, Stretch},
     input::archive::Unpacking,
-    input::clock::{LogTimes, Processes, writes},
-    jobs::{Long, Sink, reading::sink::full},
+    input::wal_changes::WalChanges,
+    jobs::{Input, Long, Sink, reading::sink::full},
 };
 
 /// Limits of a batch that is rendered in parallel: number of records and their size in bytes. Its lines stay in memory
@@ -30,6 +30,8 @@ pub struct Options {
     pub from: Option<u64>,
     /// The last raft index to include.
     pub to: Option<u64>,
+    /// Include only this many records: the last of those that the other options select.
+    pub tail: Option<usize>,
     /// Include only these types of records or requests, which must be in [`TYPES`]. Empty for all.
     pub types: Vec<String>,
     /// Include only entries that touch a key with this prefix.
@@ -46,12 +48,14 @@ pub struct Options {
 pub struct Head {
     /// If there is no db next to the WAL: a sentence about the kinds of entries in it.
     pub alone: Option<String>,
-    /// A sentence about the damage, and how servers react to it.
+    /// A sentence about the damage, and how servers react to it, or about a WAL that ends before its db.
     pub damage: Option<String>,
+    /// Whether the db beside the WAL cannot be its result. Outcomes that would rest on that db are then unknown.
+    pub contradicts_db: bool,
 }
 
 /// Lists the records of a data dir, a member dir, a WAL dir or a segment file. Records after damage are listed too, and
-/// marked. Calls `begin` to create a sink, and `render`, from several threads at once, to convert each line for it.
+/// marked. The outcomes in a WAL without its beginning need the db of a data dir or member dir. Calls `begin` to create a sink, and `render`, from several threads at once, to convert each line for it.
 ///
 /// # Errors
 /// If there are no segments, the file is not a WAL segment, a file cannot be read or changes during the read, a type is
@@ -91,126 +95,141 @@ pub fn wal_with<T: Send, S: Sink<T>>(
         files.check()?;
         return Err(error);
     }
-    let (newest, processes) = (log.effective(), Processes::of_log(&log));
-    // The keys of API servers begin with a slash.
-    let times = writes::read(&newest, &processes, &Silent, |key| key.starts_with(b"/"), |_, _| {})?;
-    let mut lister =
-        Lister { options, segments: &segments, newest, processes, times, render, sink: begin() };
-    lister.list(&log).map_err(full)?;
+    let opened = if files.is_file { None } else { member::open(path, unpacking, options, &log) };
+    let (input, rejoined) =
+        (opened.map(Input::from), log.behind.is_some().then(|| log.clone().rejoined()));
+    let changes = match &input {
+        Some(input) => WalChanges::read(input, &Silent)?,
+        None => WalChanges::without_db(rejoined.as_ref().unwrap_or(&log), &segments, &Silent)?,
+    };
+    let lister =
+        Lister { options, segments: &segments, newest: log.effective(), changes: &changes };
+    let (mut items, mut sink) = (items(&log, &segments), begin());
+    let listed = match options.tail {
+        Some(count) => lister.list(&mut lister.tail(items.collect(), count), &render, &mut sink),
+        None => lister.list(&mut items, &render, &mut sink),
+    };
+    listed.map_err(full)?;
     let head = Head {
         alone: files.is_alone.then(|| log.summary().to_string()),
         damage: match &log.end {
             LogEnd::Damaged(at, damage) => Some(format!("{at}: {damage}; {}", damage.servers())),
             _ if !log.is_some() => Some("the WAL contains no records".to_owned()),
-            _ => None,
+            _ => input.as_ref().and_then(|input| member::lost_end(input)),
         },
+        contradicts_db: changes.contradicts_db(),
     };
     files.check()?;
-    Ok(Long { head, sink: lister.sink })
+    input.iter().try_for_each(Input::settle)?;
+    Ok(Long { head, sink })
 }
 
-struct Lister<'l, 'a, R, S> {
+/// A line before it is decoded.
+enum Item<'a> {
+    Record {
+        record: wal::Record<'a>,
+        /// Number of the segment.
+        segment: u32,
+        behind: bool,
+    },
+    Mark(Box<Mark>),
+}
+
+/// All records and marks of `log`, in order.
+fn items<'l, 'a>(
+    log: &'l Log<'a>,
+    segments: &'l [Segment<'a>],
+) -> impl Iterator<Item = Item<'a>> + 'l {
+    let records = move |stretch: &Stretch<'a>, behind: bool| {
+        let segment = stretch.segment;
+        stretch.records(segments).map(move |record| Item::Record { record, segment, behind })
+    };
+    let mark = |mark: Mark| Item::Mark(Box::new(mark));
+    let behind = log.behind.iter().flat_map(move |behind| {
+        // The first gap is the end of the WAL, which has its own mark.
+        let mut gaps = behind.gaps.iter().skip(1).peekable();
+        behind.stretches.iter().enumerate().flat_map(move |(at, stretch)| {
+            let before = std::iter::from_fn(|| gaps.next_if(|gap| gap.stretches_before <= at));
+            Vec::from_iter(before.map(gap_mark).map(mark)).into_iter().chain(records(stretch, true))
+        })
+    });
+    let front = log.stretches.iter().flat_map(move |stretch| records(stretch, false));
+    front.chain(end_mark(&log.end, log.behind.as_ref()).map(mark)).chain(behind)
+}
+
+struct Lister<'l, 'a> {
     options: &'l Options,
     segments: &'l [Segment<'a>],
     /// The entries that are in effect, ascending by index. All other entries were overridden by later ones.
     newest: Vec<LoggedEntry<'a>>,
-    processes: Processes,
-    times: LogTimes,
-    render: R,
-    sink: S,
+    changes: &'l WalChanges<'l>,
 }
 
-impl<'a, T: Send, R: Fn(Line) -> T + Sync, S: Sink<T>> Lister<'_, 'a, R, S> {
-    fn list(&mut self, log: &Log<'a>) -> std::io::Result<()> {
-        for stretch in &log.stretches {
-            self.stretch(stretch, false)?;
-        }
-        let behind = log.behind.as_ref();
-        if let Some(mark) = end_mark(&log.end, behind) {
-            self.sink.push((self.render)(Line::Mark(mark)))?;
-        }
-        let Some(behind) = behind else { return Ok(()) };
-        let mut gaps = behind.gaps.iter().enumerate().peekable();
-        for (at, stretch) in behind.stretches.iter().enumerate() {
-            while let Some((number, gap)) = gaps.next_if(|(_, gap)| gap.stretches_before <= at) {
-                if number > 0 {
-                    let detail = match gap.lost {
-                        Some(0) => "no entry is lost here".to_owned(),
-                        Some(lost) => {
-                            let verb = if lost == 1 { "is" } else { "are" };
-                            format!("{} {verb} lost here", counted(lost, "entry", "entries"))
-                        }
-                        None => "entries may be lost here".to_owned(),
-                    };
-                    let mark = Mark::new(MarkType::Gap, gap.from, detail);
-                    self.sink.push((self.render)(Line::Mark(mark)))?;
-                }
-            }
-            self.stretch(stretch, true)?;
-        }
-        Ok(())
-    }
-
-    /// Lists the records of a stretch, which is a run of consecutive readable records.
-    fn stretch(&mut self, stretch: &Stretch<'a>, behind: bool) -> std::io::Result<()> {
-        let mut records = stretch.records(self.segments);
+impl<'a> Lister<'_, 'a> {
+    fn list<T: Send>(
+        &self,
+        items: &mut impl Iterator<Item = Item<'a>>,
+        render: &(impl Fn(Line) -> T + Sync),
+        sink: &mut impl Sink<T>,
+    ) -> std::io::Result<()> {
         loop {
-            let batch = batch(&mut records);
+            let batch = batch(items);
             if batch.is_empty() {
                 return Ok(());
             }
-            let place = Place {
-                options: self.options,
-                segments: self.segments,
-                newest: &self.newest,
-                processes: &self.processes,
-                times: &self.times,
-                number: stretch.segment,
-                behind,
-            };
-            let render = &self.render;
             let lines: Vec<Vec<T>> = batch
                 .par_chunks(BATCH.0 / 16)
-                .map(|records| {
-                    let shown = records.iter().filter_map(|record| place.record(record));
-                    shown.map(|record| render(Line::Record(record))).collect()
-                })
+                .map(|items| items.iter().filter_map(|item| self.line(item)).map(render).collect())
                 .collect();
-            lines.into_iter().flatten().try_for_each(|line| self.sink.push(line))?;
+            lines.into_iter().flatten().try_for_each(|line| sink.push(line))?;
         }
     }
-}
 
-/// The location of a stretch, and what is needed to describe its records.
-struct Place<'p, 'a> {
-    options: &'p Options,
-    segments: &'p [Segment<'a>],
-    newest: &'p [LoggedEntry<'a>],
-    processes: &'p Processes,
-    times: &'p LogTimes,
-    /// Number of the segment.
-    number: u32,
-    behind: bool,
-}
-
-impl Place<'_, '_> {
-    fn record(&self, record: &wal::Record<'_>) -> Option<Record> {
-        let segment = self.segments.get(usize::try_from(self.number).ok()?)?;
-        // A stretch ends before the first record that cannot be decoded.
-        let shown = Record::of(record, segment.name, self.options, self.processes);
-        let mut shown = shown.ok()??;
-        let is_newest = |index: u64| {
-            let found = self.newest.binary_search_by_key(&index, |logged| logged.entry.index);
-            let newest = found.ok().and_then(|at| self.newest.get(at));
-            let here = (self.number, record.offset);
-            newest.is_some_and(|newest| (newest.segment, newest.offset) == here)
-        };
-        shown.overridden = shown.entry().is_some_and(|index| !is_newest(index));
-        shown.written =
-            shown.entry().filter(|_| !shown.overridden).map(|index| self.times.written(index));
-        shown.behind = self.behind;
-        Some(shown)
+    /// The items from the last `count` selected records on.
+    fn tail(&self, items: Vec<Item<'a>>, count: usize) -> impl Iterator<Item = Item<'a>> + use<'a> {
+        let is_selected = |at: &usize| matches!(self.line(&items[*at]), Some(Line::Record(_)));
+        let selected = (0..items.len()).rev().filter(is_selected).take(count);
+        let first = selected.min().unwrap_or(items.len());
+        items.into_iter().skip(first)
     }
+
+    /// Describes an item, or returns `None` if the options exclude it.
+    fn line(&self, item: &Item<'_>) -> Option<Line> {
+        let (record, number, behind) = match item {
+            Item::Mark(mark) => return Some(Line::Mark(Mark::clone(mark))),
+            Item::Record { record, segment, behind } => (record, *segment, *behind),
+        };
+        let segment = self.segments.get(usize::try_from(number).ok()?)?;
+        // A stretch ends before the first record that cannot be decoded.
+        let mut shown =
+            Record::of(record, segment.name, self.options, self.changes.processes()).ok()??;
+        shown.behind = behind;
+        let Some(index) = shown.entry() else { return Some(Line::Record(shown)) };
+        let found = self.newest.binary_search_by_key(&index, |logged| logged.entry.index);
+        let newest = found.ok().and_then(|at| self.newest.get(at));
+        shown.overridden =
+            newest.is_none_or(|it| (it.segment, it.offset) != (number, record.offset));
+        shown.written = (!shown.overridden).then(|| self.changes.written(index));
+        let request = self.changes.at(number, record.offset);
+        shown.outcome = Some(request.as_ref().map(|it| it.outcome).unwrap_or_default());
+        if let Some(request) = request {
+            (shown.branch, shown.revision) = (request.branch, request.revision);
+            shown.keys = written_keys(&request);
+        }
+        Some(Line::Record(shown))
+    }
+}
+
+fn gap_mark(gap: &Gap) -> Mark {
+    let detail = match gap.lost {
+        Some(0) => "no entry is lost here".to_owned(),
+        Some(lost) => {
+            let verb = if lost == 1 { "is" } else { "are" };
+            format!("{} {verb} lost here", counted(lost, "entry", "entries"))
+        }
+        None => "entries may be lost here".to_owned(),
+    };
+    Mark::new(MarkType::Gap, gap.from, detail)
 }
 
 /// Creates the mark for a WAL that ends before its files do.
@@ -247,12 +266,14 @@ fn follow(behind: &Behind<'_>) -> String {
     format!("{records}{entries} {verb} after it")
 }
 
-fn batch<'a>(records: &mut impl Iterator<Item = wal::Record<'a>>) -> Vec<wal::Record<'a>> {
+fn batch<'a>(items: &mut impl Iterator<Item = Item<'a>>) -> Vec<Item<'a>> {
     let (mut batch, mut bytes) = (Vec::new(), 0_usize);
     while batch.len() < BATCH.0 && bytes < BATCH.1 {
-        let Some(record) = records.next() else { break };
-        bytes = bytes.saturating_add(record.data.unwrap_or_default().len());
-        batch.push(record);
+        let Some(item) = items.next() else { break };
+        if let Item::Record { record, .. } = &item {
+            bytes = bytes.saturating_add(record.data.unwrap_or_default().len());
+        }
+        batch.push(item);
     }
     batch
 }

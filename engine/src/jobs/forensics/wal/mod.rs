@@ -1,12 +1,20 @@
 //! Lists the records of a member's WAL.
 //!
 //! Start reading at [`wal()`]. `files` finds and opens the segments, `record` decodes records, and `request` describes
-//! the requests in entries.
+//! the requests in entries. `member` opens the db, from which `wal_changes` takes their outcomes.
 
 mod files;
+mod keys;
 mod list;
+mod member;
 mod record;
 mod request;
+#[cfg(feature = "kube")]
+mod without_db;
 
 pub use list::{Head, Options, wal, wal_with};
 pub use record::{Line, Mark, MarkType, Record, TYPES};
+#[cfg(feature = "kube")]
+pub(in crate::jobs) use without_db::{empty_input, unusable_db};
+
+pub use crate::input::wal_changes::{Branch, Outcome};

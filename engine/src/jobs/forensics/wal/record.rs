@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::{Options, request};
+use super::{Branch, Options, Outcome, request};
 use crate::{
     base::{ids::MemberId, time::Time},
     formats::pb::entry::Decoded,
@@ -80,6 +80,19 @@ pub struct Record {
     /// Raft term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
+    /// For an entry, what came of its request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<Outcome>,
+    /// For a transaction, the branch that ran, if the files prove it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub branch: Option<Branch>,
+    /// The revision that the entry created, or creates if it is committed. `None` if it created none, or the files do not
+    /// prove the number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
+    /// The keys that the entry writes or tried to write, in a few words that are safe to print. Empty if there are none.
+    #[serde(skip)]
+    pub keys: String,
     /// Whether a later entry has overridden this one, by having the same or a lower index.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub overridden: bool,
@@ -218,6 +231,10 @@ impl Record {
             r#type,
             index,
             term,
+            outcome: None,
+            branch: None,
+            revision: None,
+            keys: String::new(),
             overridden: false,
             behind: false,
             kind,

@@ -20,13 +20,11 @@ pub enum FoundIn {
     FreePages,
 }
 
-/// The value of a version.
+/// The value of a version, and where it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'a> {
-    /// It is stored in the database file.
-    Stored(&'a [u8], FoundIn),
-    /// It is in the log entry at this position.
-    Logged(usize),
+pub(super) struct Value<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) found_in: FoundIn,
 }
 
 /// A key from its creation to its deletion.
@@ -34,8 +32,7 @@ pub(super) enum Value<'a> {
 pub(super) struct Life<'a> {
     /// Revision that created the key. Log entries do not contain it.
     pub(super) created: Option<i64>,
-    /// Revision of the newest version. It is unknown if the version comes from a log entry, and no later entry names
-    /// its revision.
+    /// Revision of the newest version. It can be unknown if the version comes from the WAL.
     pub(super) revision: Option<i64>,
     /// The newest version that was found.
     pub(super) value: Option<Value<'a>>,
@@ -45,15 +42,14 @@ pub(super) struct Life<'a> {
     pub(super) deleted: Option<i64>,
     /// Raft index of the log entry that deleted the key.
     pub(super) deleted_by: Option<u64>,
+    /// Whether neither the WAL nor a db proves the deletion.
+    pub(super) is_unverified: bool,
 }
 
 impl Life<'_> {
     /// Returns where the value was found.
     pub(super) fn found_in(&self) -> Option<FoundIn> {
-        self.value.map(|value| match value {
-            Value::Stored(_, found_in) => found_in,
-            Value::Logged(_) => FoundIn::Wal,
-        })
+        self.value.map(|value| value.found_in)
     }
 }
 
@@ -100,7 +96,7 @@ impl<'a> Lives<'a> {
     }
 
     /// Adds a life that was found in the log.
-    pub(super) fn add_logged(&mut self, key: Vec<u8>, life: Life<'a>) {
+    pub(super) fn add_logged(&mut self, key: &'a [u8], life: Life<'a>) {
         self.keys.entry(key.into()).or_default().lives.push(life);
         self.grow();
     }

@@ -2,7 +2,8 @@
 //!
 //! `search` looks for them in the history of the database, in log entries whose revisions are compacted, and on pages
 //! that the database no longer uses. `lives` collects the findings by key, and `settle` assigns them to objects. `show`
-//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost.
+//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost. Without a
+//! usable db, `wal_only` asks the same of the WAL alone.
 //!
 //! Start reading at [`deleted`].
 
@@ -11,6 +12,7 @@ mod search;
 mod settle;
 mod show;
 mod termination;
+mod wal_only;
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -27,12 +29,13 @@ use super::{
 };
 use crate::{
     base::{progress::Progress, time::Time},
-    error::Error,
+    error::{Error, ErrorKind},
     input::clock::{Bounds, Clock},
+    input::wal_changes::WalChanges,
     jobs::{Answered, Long, Sink, at::Since},
     kubernetes::kube::{Object, PREFIX},
 };
-use search::Search;
+use search::{Search, Sources};
 
 /// Selects the deleted objects to return.
 #[derive(Clone, Debug, Default)]
@@ -87,6 +90,9 @@ pub struct Deleted {
     /// Whether the deletion is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
+    /// Whether the files do not prove that the deletion was applied. This only happens without a usable db.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unverified: bool,
     /// Whether a new object has this name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub exists_again: bool,
@@ -149,6 +155,9 @@ pub struct Missing {
 /// before its objects, and a custom resource definition before its custom resources, so that `kubectl apply` can create
 /// them in this order.
 ///
+/// If the db of a member is missing, empty or damaged, only its WAL is searched. A remark in the state of the answer says so, and
+/// [`Head::revision`] is 0.
+///
 /// # Errors
 /// If an argument is invalid, the input has no Kubernetes objects or cannot be read, a page or record is damaged, the
 /// revision is compacted or in the future, or the sink fails. With [`Options::clean`], also if the SHA-256 of a snapshot fails.
@@ -167,9 +176,9 @@ pub fn deleted<T: Send, S: Sink<T>>(
         by_default: |_| true,
     };
     let reading = wanted.reading(&options.objects, options.since);
-    ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
+    let list = |store: &Store<'_>, sources: Sources<'_>, since: Option<(&Clock, i64)>| {
         let Store { input, space, view, layout } = *store;
-        let (mut prefixes, mut in_use) = (layout.prefixes.clone(), layout.in_use());
+        let (mut prefixes, mut in_use) = (sources.layout.prefixes.clone(), sources.layout.in_use());
         if in_use.is_empty() {
             // All objects may have been deleted, so search below the default prefix.
             prefixes.add(PREFIX);
@@ -180,22 +189,37 @@ pub fn deleted<T: Send, S: Sink<T>>(
             space,
             view,
             layout,
+            wal: sources.wal,
+            has_db: sources.has_db,
             prefixes: &prefixes,
             configuration: configuration.as_ref(),
             has_events: !options.arguments.is_empty(),
             progress,
         };
         let objects = search.run()?;
-        if objects.ended.is_empty() {
+        if objects.ended.is_empty() && sources.has_db {
             store.require_objects()?;
         }
-        let clock = Clock::read(input, progress)?;
-        let since = Since::of(options.since, input, space, &clock);
-        let mut sink = begin(&Head { revision: view.revision(), prefixes: in_use });
-        let mut summary =
-            show::show(&search, &objects, options, (&clock, since.first), &render, &mut sink)?;
+        let revision = if sources.has_db { view.revision() } else { 0 };
+        let (mut sink, no_clock) = (begin(&Head { revision, prefixes: in_use }), Clock::default());
+        let since = since.unwrap_or((&no_clock, 0));
+        let mut summary = show::show(&search, &objects, options, since, &render, &mut sink)?;
         add_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
-        Ok((Long { head: summary, sink }, since))
-    })
-    .map(Since::noted)
+        Ok(Long { head: summary, sink })
+    };
+    let answered =
+        ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
+            let wal = WalChanges::read(store.input, progress)?;
+            let clock = Clock::read(store.input, progress)?;
+            let since = Since::of(options.since, store.input, store.space, &clock);
+            let sources = Sources { wal: &wal, layout: store.layout, has_db: true };
+            Ok((list(store, sources, Some((&clock, since.first)))?, since))
+        });
+    match answered {
+        Err(error) if error.kind() == ErrorKind::Damage && options.objects.revision == 0 => {
+            let list = |store: &Store<'_>, sources: Sources<'_>| list(store, sources, None);
+            wal_only::ask_wal(path, (options, &reading), error, progress, list)
+        }
+        answered => answered.map(Since::noted),
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    collections::HashSet,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -16,8 +17,7 @@ use crate::{
     base::{limits::Limits, progress::Progress},
     error::Error,
     forensics::salvage::{Carver, Certainty},
-    formats::wal::LoggedEntry,
-    input::clock::{LogTimes, Processes, writes},
+    input::wal_changes::WalChanges,
     jobs::{
         Input,
         forensics::carve,
@@ -30,6 +30,16 @@ use crate::{
     kubernetes::kube::{Fields, ObjectKey, Prefixes, encryption::Configuration},
 };
 
+/// What is searched beside a store.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'i> {
+    pub(super) wal: &'i WalChanges<'i>,
+    /// It has the prefixes of the objects.
+    pub(super) layout: &'i Layout<'i>,
+    /// Without a usable db, the store is an empty one.
+    pub(super) has_db: bool,
+}
+
 /// The objects of an input, and what is needed to read them.
 pub(super) struct Search<'i> {
     pub(super) input: &'i Input,
@@ -37,6 +47,9 @@ pub(super) struct Search<'i> {
     /// The state at the requested revision, which has the objects that still exist.
     pub(super) view: &'i View<'i>,
     pub(super) layout: &'i Layout<'i>,
+    pub(super) wal: &'i WalChanges<'i>,
+    /// See [`Sources::has_db`].
+    pub(super) has_db: bool,
     pub(super) prefixes: &'i Prefixes,
     pub(super) configuration: Option<&'i Configuration>,
     /// Whether to include Events.
@@ -52,9 +65,8 @@ pub(super) type Ended<'i> = (Cow<'i, [u8]>, Life<'i>);
 pub(super) struct Objects<'i> {
     /// The objects, in key order.
     pub(super) ended: Vec<Ended<'i>>,
-    /// The entries of the log, and their times.
-    pub(super) entries: Vec<LoggedEntry<'i>>,
-    pub(super) times: LogTimes,
+    /// Without a db, the deleted keys that the WAL puts again.
+    pub(super) put_again: HashSet<&'i [u8]>,
     /// Whether Events were left out.
     pub(super) lacks_events: bool,
     /// Objects that were deleted up to this revision are left out, because there are too many.
@@ -81,7 +93,7 @@ impl<'i> Search<'i> {
             !is_event
         };
         self.history(&mut lives, &wanted)?;
-        let (entries, times) = self.log(&mut lives, &wanted)?;
+        self.log(&mut lives, &wanted);
         self.free_pages(&mut lives, &wanted)?;
         let (dropped_to, keys) = (lives.dropped_to, lives.keys);
         let keys: Vec<_> = keys.into_iter().collect();
@@ -90,8 +102,8 @@ impl<'i> Search<'i> {
                 let revision = Some(record.kv.mod_revision);
                 self.identity(&key, record.kv.value, revision)
             });
-            let identify = |life: &Life<'i>| match self.value(&entries, &key, life) {
-                Some(value) => self.identity(&key, &value, life.revision),
+            let identify = |life: &Life<'i>| match life.value {
+                Some(value) => self.identity(&key, value.bytes, life.revision),
                 None => Identity { revision: life.revision, ..Identity::default() },
             };
             let lives = settle(found, existing.as_ref(), identify);
@@ -100,7 +112,23 @@ impl<'i> Search<'i> {
         let settled: Vec<Vec<Ended<'i>>> = settled.collect::<Result<_, mvcc::Error>>()?;
         let ended = settled.into_iter().flatten().collect();
         let lacks_events = lacks_events.into_inner();
-        Ok(Objects { ended, entries, times, lacks_events, dropped_to })
+        let put_again = self.wal.deleted_keys().iter().filter(|it| it.is_put_again && !self.has_db);
+        Ok(Objects {
+            ended,
+            put_again: put_again.map(|it| it.key).collect(),
+            lacks_events,
+            dropped_to,
+        })
+    }
+
+    /// The revision up to which the history has no deletions.
+    pub(super) fn compacted(&self) -> i64 {
+        if self.has_db { self.space.compact_revision() } else { i64::MAX }
+    }
+
+    /// Returns whether `key` has an object now.
+    pub(super) fn exists_again(&self, objects: &Objects<'_>, key: &[u8]) -> Result<bool, Error> {
+        Ok(objects.put_again.contains(key) || self.view.get(key)?.is_some())
     }
 
     /// Returns the object that a key names.
@@ -135,7 +163,7 @@ impl<'i> Search<'i> {
             for record in found {
                 match record {
                     Record::Version(key, revisions, value) => {
-                        let value = Value::Stored(value, FoundIn::History);
+                        let value = Value { bytes: value, found_in: FoundIn::History };
                         lives.add_version(key.into(), revisions, value);
                     }
                     Record::Deletion(key, revision) => lives.add_deletion(key.into(), revision),
@@ -151,29 +179,33 @@ impl<'i> Search<'i> {
         Ok(record.is_some_and(|record| record.kv.create_revision == create_revision))
     }
 
-    /// Collects lives from the log, if the input has one.
-    fn log(
-        &self,
-        lives: &mut Lives<'i>,
-        wanted: &impl Fn(&[u8]) -> bool,
-    ) -> Result<(Vec<LoggedEntry<'i>>, LogTimes), Error> {
-        let files = self.input.report().zip(self.input.raft_files());
-        let Some((report, files)) = files else { return Ok(Default::default()) };
-        let log = files.log();
-        let mut entries = log.effective();
-        let applied_to = report.applied_to();
-        entries.truncate(entries.partition_point(|logged| logged.entry.index <= applied_to));
-        let processes = Processes::of_log(&log);
-        let latest = self.view.revision();
-        let times = writes::read(&entries, &processes, self.progress, wanted, |key, ended| {
-            let writes::Ended { revision, put, deleted_by } = ended;
-            let life =
-                Life { revision, value: put.map(Value::Logged), deleted_by, ..Life::default() };
-            if life.revision.is_none_or(|revision| revision <= latest) {
-                lives.add_logged(key, life);
+    /// Collects lives from the WAL, if the input has one.
+    fn log(&self, lives: &mut Lives<'i>, wanted: &impl Fn(&[u8]) -> bool) {
+        let last_index = self.input.report().map_or(u64::MAX, |report| report.applied_to());
+        let latest = if self.has_db { self.view.revision() } else { i64::MAX };
+        // Only a complete db shows whether a key with a lease is gone, or a deletion with an unknown outcome was applied.
+        let shows_absence = self.has_db && !self.input.has_holes();
+        for deleted in self.wal.deleted_keys() {
+            let is_later = deleted.deleted_by.or(deleted.put_by) > Some(last_index)
+                || deleted.deleted_revision.or(deleted.revision) > Some(latest);
+            if is_later || (deleted.deleted_by.is_none() && !shows_absence) || !wanted(deleted.key)
+            {
+                continue;
             }
-        })?;
-        Ok((entries, times))
+            let life = Life {
+                revision: deleted.revision,
+                value: deleted.value.map(|bytes| Value { bytes, found_in: FoundIn::Wal }),
+                deleted: deleted.deleted_revision,
+                deleted_by: deleted.deleted_by,
+                is_unverified: !deleted.is_proven && !shows_absence,
+                ..Life::default()
+            };
+            if life.revision.is_some() || life.value.is_some() || !self.has_db {
+                lives.add_logged(deleted.key, life);
+            } else if let Some(revision) = life.deleted {
+                lives.add_deletion(deleted.key.into(), revision);
+            }
+        }
     }
 
     /// Collects lives and deletions from pages that the database no longer uses.
@@ -182,7 +214,7 @@ impl<'i> Search<'i> {
         lives: &mut Lives<'i>,
         wanted: &impl Fn(&[u8]) -> bool,
     ) -> Result<(), Error> {
-        let carver = Carver::new(self.input.bytes(), Limits::default(), self.progress);
+        let carver = Carver::new(self.input.carvable_bytes(), Limits::default(), self.progress);
         let (mut failed, latest) = (None, self.view.revision());
         let carved = carver.map_err(carve::named)?.run(self.progress, &mut |record| {
             let (revision, key) = (record.revision.revision.main, record.key.as_slice());
@@ -198,7 +230,7 @@ impl<'i> Search<'i> {
                 match self.exists(key, created) {
                     Ok(true) => {}
                     Ok(false) => {
-                        let value = Value::Stored(record.value, FoundIn::FreePages);
+                        let value = Value { bytes: record.value, found_in: FoundIn::FreePages };
                         lives.add_version(key.to_vec().into(), (created, revision), value);
                     }
                     Err(error) => failed = Some(error),
@@ -208,21 +240,6 @@ impl<'i> Search<'i> {
         });
         carved.map_err(carve::named)?;
         failed.map_or(Ok(()), |error| Err(error.into()))
-    }
-
-    /// Returns the value of the version that was found.
-    pub(super) fn value(
-        &self,
-        entries: &[LoggedEntry<'_>],
-        key: &[u8],
-        life: &Life<'i>,
-    ) -> Option<Cow<'i, [u8]>> {
-        match life.value? {
-            Value::Stored(value, _) => Some(value.into()),
-            Value::Logged(place) => {
-                entries.get(place).map(|entry| writes::value(entry, key).into())
-            }
-        }
     }
 
     fn identity(&self, etcd_key: &[u8], value: &[u8], revision: Option<i64>) -> Identity {

@@ -1,6 +1,6 @@
 //! Determines which lives of a key are deleted objects, and merges findings about the same object from several places.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::HashSet};
 
 use super::lives::{Found, Life};
 
@@ -53,7 +53,9 @@ pub(super) fn settle<'a>(
             None => objects.push(Object { identity, life, exists }),
         }
     }
-    objects.sort_by_key(|one| (one.life.revision.unwrap_or(i64::MAX), one.life.deleted_by));
+    objects.sort_by_key(|one| {
+        (one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX), one.life.deleted_by)
+    });
     deletions.sort_unstable();
     deletions.dedup();
     let mut objects = with_older_values(objects, &deletions);
@@ -83,6 +85,7 @@ fn join<'a>(a: Life<'a>, b: Life<'a>) -> Life<'a> {
         revision: newer.revision.or(other.revision),
         value,
         older,
+        deleted: newer.deleted.or(other.deleted),
         deleted_by: newer.deleted_by.or(other.deleted_by),
         ..newer
     }
@@ -112,7 +115,8 @@ fn with_older_values<'a>(objects: Vec<Object<'a>>, deletions: &[i64]) -> Vec<Obj
 /// content is lost.
 fn add_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
     let mut lost = Vec::new();
-    for deletion in deletions {
+    let assigned: HashSet<i64> = objects.iter().filter_map(|one| one.life.deleted).collect();
+    for deletion in deletions.into_iter().filter(|deletion| !assigned.contains(deletion)) {
         let before =
             objects.partition_point(|one| one.life.revision.is_some_and(|at| at < deletion));
         let ended = before.checked_sub(1).and_then(|last| objects.get_mut(last));
@@ -136,17 +140,23 @@ mod tests {
     /// A version that was written at `revision`; its object was created at `created` and has the uid `created`.
     fn life(created: i64, revision: i64, place: FoundIn) -> Life<'static> {
         let (created, revision) = (Some(created), Some(revision));
-        Life { created, revision, value: Some(Value::Stored(b"v", place)), ..Life::default() }
+        Life {
+            created,
+            revision,
+            value: Some(Value { bytes: b"v", found_in: place }),
+            ..Life::default()
+        }
     }
 
     /// An object from the log: its uid, and the revision that its deletion names.
     fn logged(uid: usize, revision: Option<i64>) -> Life<'static> {
-        Life { revision, value: Some(Value::Logged(uid)), deleted_by: Some(7), ..Life::default() }
+        let value = Value { bytes: uid.to_string().leak().as_bytes(), found_in: FoundIn::Wal };
+        Life { revision, value: Some(value), deleted_by: Some(7), ..Life::default() }
     }
 
     fn identify(life: &Life<'_>) -> Identity {
         let uid = match life.value {
-            Some(Value::Logged(uid)) => Some(uid.to_string()),
+            Some(Value { bytes, found_in: FoundIn::Wal }) => Some(bytes.escape_ascii().to_string()),
             _ => life.created.map(|created| created.to_string()),
         };
         Identity { uid, revision: life.revision, content: None }

@@ -60,14 +60,8 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
     let item = |(etcd_key, life)| Some(Item { etcd_key, key: search.object(etcd_key)?, life });
     let ended = objects.ended.iter().map(|(key, life)| (key.as_ref(), *life));
     let items: Vec<Item<'_, '_>> = ended.filter_map(item).collect();
-    let shower = Shower {
-        search,
-        objects,
-        options,
-        clock,
-        first,
-        resources: known(search, objects, &items)?,
-    };
+    let shower =
+        Shower { search, objects, options, clock, first, resources: known(search, &items)? };
     let asked = Asked::parse(&options.arguments, &shower.resources).map_err(refused)?;
     let mut chosen: Vec<Item<'_, '_>> = items
         .into_iter()
@@ -87,7 +81,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         summary.terminations = shower.terminations(&mut chosen)?;
     }
     if options.clean {
-        summary.existing_left_out = leave_out_existing(search, &asked, &mut chosen)?;
+        summary.existing_left_out = leave_out_existing(search, objects, &asked, &mut chosen)?;
         summary.has_definitions = has_definitions(&chosen);
     }
     let volumes = chosen.iter().filter(|item| item.key.resource == "persistentvolumes");
@@ -121,11 +115,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
 }
 
 /// Returns the resources that can be requested, including those whose definitions were deleted.
-fn known(
-    search: &Search<'_>,
-    objects: &Objects<'_>,
-    items: &[Item<'_, '_>],
-) -> Result<Resources, Error> {
+fn known(search: &Search<'_>, items: &[Item<'_, '_>]) -> Result<Resources, Error> {
     let mut places = Places::new();
     for (etcd_key, key) in search.layout.objects().filter(|(_, key)| key.is_definition()) {
         places.entry((key.group, key.resource)).or_default().push((etcd_key, key));
@@ -138,7 +128,7 @@ fn known(
     resources(&places, |(etcd_key, key), fields| {
         let found = read(search.view, etcd_key, *key, search.configuration, fields)?;
         let existing = found.and_then(|found| found.object.ok());
-        let ended = || object(search, objects, ended.get(etcd_key)?, fields)?.ok();
+        let ended = || object(search, ended.get(etcd_key)?, fields)?.ok();
         Ok(existing.or_else(ended))
     })
 }
@@ -146,13 +136,12 @@ fn known(
 /// Decodes the version that was found; `None` if only the name is left.
 pub(super) fn object(
     search: &Search<'_>,
-    objects: &Objects<'_>,
     Item { etcd_key, key, life }: &Item<'_, '_>,
     fields: Option<&Fields>,
 ) -> Option<Result<Object, crate::kubernetes::kube::Error>> {
-    let value = search.value(&objects.entries, etcd_key, life)?;
+    let value = life.value?.bytes;
     let revision = life.older.or(life.revision).unwrap_or_default();
-    let stored = Stored { key: *key, etcd_key, value: &value, revision };
+    let stored = Stored { key: *key, etcd_key, value, revision };
     Some(decode(&stored, search.configuration, fields))
 }
 
@@ -190,6 +179,7 @@ fn keep_newest(chosen: &mut Vec<Item<'_, '_>>) {
 /// revert them to their old state.
 fn leave_out_existing(
     search: &Search<'_>,
+    objects: &Objects<'_>,
     asked: &[Asked],
     chosen: &mut Vec<Item<'_, '_>>,
 ) -> Result<u64, Error> {
@@ -197,7 +187,7 @@ fn leave_out_existing(
         |key: ObjectKey<'_>| asked.iter().any(|one| one.name.as_deref() == Some(key.name));
     let mut kept = Vec::with_capacity(chosen.len());
     for item in chosen.iter() {
-        if is_named(item.key) || search.view.get(item.etcd_key)?.is_none() {
+        if is_named(item.key) || !search.exists_again(objects, item.etcd_key)? {
             kept.push(*item);
         }
     }
@@ -246,7 +236,7 @@ impl Shower<'_, '_> {
         let Item { key, life, .. } = *item;
         // `clean` needs the managed fields to learn who made an object, and removes them itself.
         let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
-        let decoded = object(self.search, self.objects, item, Some(&fields)).transpose();
+        let decoded = object(self.search, item, Some(&fields)).transpose();
         let reason = decoded.as_ref().err().map(ToString::to_string);
         let mut object = decoded.ok().flatten();
         let uid = object.as_ref().map(|object| object.uid().to_owned());
@@ -261,7 +251,7 @@ impl Shower<'_, '_> {
         let resource = self.resources.of(key.group, key.resource);
         let entry = life.deleted.and_then(|revision| self.clock.made_by(revision));
         let committed = self.search.input.committed();
-        let exists_again = self.search.view.get(item.etcd_key)?.is_some();
+        let exists_again = self.search.exists_again(self.objects, item.etcd_key)?;
         let deleted = Deleted {
             resource: with_group(key.resource, key.group),
             kind: resource
@@ -276,6 +266,7 @@ impl Shower<'_, '_> {
             deleted: self.deleted(&life),
             raft_index: life.deleted_by.or(entry.map(|entry| entry.index)),
             uncommitted: life.deleted.is_some_and(|revision| committed.lacks(revision)),
+            unverified: life.is_unverified,
             exists_again,
             reason,
             object,
@@ -286,7 +277,7 @@ impl Shower<'_, '_> {
     /// Returns whether an object may have been deleted at [`Options::since`] or later.
     fn is_recent(&self, life: &Life<'_>) -> bool {
         let Some(since) = self.options.since else { return true };
-        let compacted = self.search.space.compact_revision();
+        let compacted = self.search.compacted();
         match life.deleted {
             Some(revision) if revision > compacted => revision >= self.first,
             _ => {
@@ -298,10 +289,10 @@ impl Shower<'_, '_> {
 
     /// Returns when an object was deleted.
     pub(super) fn deleted(&self, life: &Life<'_>) -> Bounds {
-        let compacted = self.search.space.compact_revision();
+        let compacted = self.search.compacted();
         match (life.deleted, life.deleted_by) {
             (Some(revision), _) if revision > compacted => self.clock.written(revision),
-            (_, Some(index)) => self.objects.times.written(index),
+            (_, Some(index)) => self.search.wal.written(index),
             (Some(revision), None) => self.clock.written(revision),
             // A later deletion would be in the history.
             (None, None) => Bounds {

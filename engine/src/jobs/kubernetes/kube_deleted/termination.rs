@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::time::Time,
     error::Error,
-    formats::pb::requestpb::KeyWrite,
+    input::wal_changes::Effect,
     jobs::kubernetes::{
         kube::{decode, read},
         kube_read::Stored,
@@ -118,7 +118,7 @@ impl<'i> Shower<'_, 'i> {
         let (search, mut all) = (self.search, Terminations::new());
         // The lives of a key are in order, so the last one stays.
         for item in chosen.iter().filter(|item| item.key.is_namespace()) {
-            let last = object(search, self.objects, item, None).and_then(Result::ok);
+            let last = object(search, item, None).and_then(Result::ok);
             all.insert(item.etcd_key, Termination::of(item.key.name, last.as_ref()));
         }
         let affected: HashSet<&str> = chosen.iter().map(|item| item.key.namespace).collect();
@@ -160,18 +160,17 @@ impl<'i> Shower<'_, 'i> {
     }
 
     fn find_in_log(&self, all: &mut Terminations<'_>) -> Result<(), Error> {
-        for logged in &self.objects.entries {
+        for request in self.search.wal.requests() {
             self.search.progress.go_on()?;
-            let Some(request) = logged.request() else { continue };
-            for write in request.writes() {
-                if let KeyWrite::Put(put) = write
-                    && let Some(one) = all.get_mut(put.key.as_slice())
+            for write in request.writes.iter().filter(|write| write.effect != Effect::Unchanged) {
+                if let Some(one) = all.get_mut(write.key)
                     && one.revision.is_none()
-                    && self
-                        .decoded(&put.key, &put.value)
-                        .is_some_and(|it| one.has(&it) && is_untouched(&it))
+                    && let Some(version) =
+                        write.value.and_then(|value| self.decoded(write.key, value))
+                    && one.has(&version)
+                    && is_untouched(&version)
                 {
-                    one.raft_index.get_or_insert(logged.entry.index);
+                    one.raft_index.get_or_insert(request.index);
                 }
             }
         }
@@ -194,7 +193,7 @@ impl<'i> Shower<'_, 'i> {
         for record in self.puts(&|record| place(record).is_some())? {
             if let Some(Item { life, .. }) = place(&record).and_then(|place| chosen.get_mut(place))
             {
-                life.value = Some(Value::Stored(record.kv.value, FoundIn::History));
+                life.value = Some(Value { bytes: record.kv.value, found_in: FoundIn::History });
                 (life.revision, life.older) = (Some(record.kv.mod_revision), None);
             }
         }
@@ -207,7 +206,7 @@ impl<'i> Shower<'_, 'i> {
             return true;
         }
         let metadata = Fields::only(["metadata"]);
-        let object = object(self.search, self.objects, item, Some(&metadata)).and_then(Result::ok);
+        let object = object(self.search, item, Some(&metadata)).and_then(Result::ok);
         // Only a finalizer had kept such an object.
         let was_ending = object.as_ref().and_then(Object::terminating_since).is_some()
             && item.life.revision.zip(termination.revision).is_some_and(|(own, began)| own < began);
@@ -226,7 +225,7 @@ impl<'i> Shower<'_, 'i> {
 
     /// Returns whether a life ended before `termination` began; `None` if nothing tells.
     fn is_earlier(&self, life: &Life<'_>, termination: &Termination) -> Option<bool> {
-        let compacted = self.search.space.compact_revision();
+        let compacted = self.search.compacted();
         match (life.deleted, termination.revision, life.deleted_by.zip(termination.raft_index)) {
             (Some(deleted), Some(began), _) => return Some(deleted < began),
             // A later deletion would be in the history.

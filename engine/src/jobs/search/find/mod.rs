@@ -16,7 +16,8 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error},
     input::member,
-    jobs::{Answered, KeyName, Sink, ask, kube_history::ObjectName},
+    jobs::forensics::wal::{Outcome, empty_input, unusable_db},
+    jobs::{Answered, Input, KeyName, Sink, ask, kube_history::ObjectName},
 };
 
 /// What to search for, and where.
@@ -74,10 +75,13 @@ pub struct Match {
 pub struct Location {
     /// The kind of place.
     pub place: Place,
-    /// The revision of the record. The WAL has none.
+    /// The revision of the record. A request in the WAL has none.
     pub revision: Option<i64>,
     /// The index of the entry in the WAL.
     pub raft_index: Option<u64>,
+    /// What came of that entry; `None` also for a WAL that is not the member's current one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<Outcome>,
     /// The file, unless the match is part of the key space.
     pub file: Option<String>,
     /// The offset in that file, after unpacking it.
@@ -125,7 +129,7 @@ pub struct Found<S> {
     /// The sink with the matches: first those of the key space by key and revision, then those of each file.
     #[serde(skip)]
     pub sink: S,
-    /// The revision that was searched.
+    /// The revision that was searched; 0 if the db of a member could not be used.
     pub revision: i64,
     /// Number of matches.
     pub count: u64,
@@ -140,6 +144,8 @@ pub struct Found<S> {
 
 /// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.
 ///
+/// A search of the past also reads a member whose db is missing, empty or damaged. A remark in the state of the answer says so.
+///
 /// # Errors
 /// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or record is damaged, the
 /// revision is compacted or in the future, the sink fails, or the namespace does not exist while the past is not searched.
@@ -151,12 +157,24 @@ pub fn find<T, S: Sink<T>>(
     begin: impl Fn() -> S,
 ) -> Result<Answered<Found<S>>, Error> {
     let finder = Finder::new(options, progress)?;
-    ask(path, &finder.reading(&options.reading), progress, |input| {
+    // Without `has_db`, only the bytes of the files are searched.
+    let search = |input: &Input, has_db: bool| {
         let mut sink = begin();
         let mut push = |found| sink.push(render(found));
         let mut report = Report::new(options, &mut push);
         let strays = strays::of(input, options.past, progress)?;
-        let revision = finder.run(input, &strays, &mut report)?;
+        let revision = if has_db {
+            finder.run(input, &strays, &mut report)?
+        } else {
+            past::search(
+                &finder,
+                input,
+                &empty_input(input)?.key_space(progress)?,
+                &strays,
+                &mut report,
+            )?;
+            0
+        };
         let lacks_namespace = report.lacks_namespace;
         let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
         let damage = if count == 0 { input.digest_damage(progress)? } else { None };
@@ -170,6 +188,15 @@ pub fn find<T, S: Sink<T>>(
             return Err(Error::new(Cause::Option(message.into())).at(path));
         }
         Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))
+    };
+    ask(path, &finder.reading(&options.reading), progress, |input| match search(input, true) {
+        Err(error) if options.past && options.revision == 0 => {
+            let consequence =
+                "the files were searched as they are, and no match is known to be current";
+            let finding = unusable_db(input, &error, consequence).ok_or(error)?;
+            Ok((search(input, false)?.0, Some(finding)))
+        }
+        found => found,
     })
     .map(Answered::remarked)
 }

@@ -4,7 +4,7 @@
 //! damage here costs the key of a match, and not the match.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -19,13 +19,14 @@ use crate::{
     forensics::salvage::{Carved, Carver},
     formats::{
         bolt::Db,
-        pb::{requestpb::KeyWrite, wire::KeyValueRef},
+        pb::wire::KeyValueRef,
         wal::{Log, LoggedEntry, Segment, SegmentName},
     },
     input::archive::{HEAD, Holds, is_database},
     input::datadir::{MemberFiles, foreign},
     input::inventory::{Entry, EntryKind},
     input::member::DbState,
+    input::wal_changes::{WalChanges, WriteKind, named_keys, operations},
     jobs::{Input, forensics::carve, reading::input::moved},
     keyspace::{
         mvcc::{KeySpace, Record},
@@ -52,7 +53,7 @@ pub(super) fn search(
         Some(files) => {
             paths.extend((input.db_state() != Some(DbState::Missing)).then(|| files.db.clone()))
         }
-        None => File::new(finder, space, &input.located().db, input.bytes()).search(report)?,
+        None => File::new(finder, space, &input.located().db, input.carvable_bytes()).search(report)?,
     }
     let unpacking = &input.unpacking;
     // The inventory has the content of a folder.
@@ -86,11 +87,15 @@ pub(super) fn search(
             _ => report.skip(entry),
         }
     }
-    let mut seen = BTreeSet::new();
+    let (mut seen, changes) = (BTreeSet::new(), WalChanges::read(input, finder.progress)?);
+    let segments = files.into_iter().flat_map(|files| &files.segments);
+    let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect();
     for path in paths.iter().filter(|path| seen.insert(*path)) {
         match input.open_beside(path, finder.options.reading.access) {
             Ok(source) => {
-                File::new(finder, space, path, source.bytes()).search(report)?;
+                let segment = numbers.get(path).map(|number| (&changes, *number));
+                File { segment, ..File::new(finder, space, path, source.bytes()) }
+                    .search(report)?;
                 source.check().map_err(|error| moved(path, error))?;
             }
             Err(error) => report.leave(&format!("{:?}", Error::new(error)), 1, None),
@@ -104,13 +109,22 @@ struct File<'f> {
     space: &'f KeySpace<'f>,
     name: String,
     bytes: &'f [u8],
+    /// If it is a segment of the member's WAL: the requests of that WAL, and its number in it.
+    segment: Option<(&'f WalChanges<'f>, u32)>,
     /// The bytes that belong to a key.
     covered: Vec<Range<usize>>,
 }
 
 impl<'f> File<'f> {
     fn new(finder: &'f Finder<'f>, space: &'f KeySpace<'f>, path: &Path, bytes: &'f [u8]) -> Self {
-        Self { finder, space, name: path.display().to_string(), bytes, covered: Vec::new() }
+        Self {
+            finder,
+            space,
+            name: path.display().to_string(),
+            bytes,
+            segment: None,
+            covered: Vec::new(),
+        }
     }
 
     fn search(mut self, report: &mut Report<'_>) -> Result<(), Error> {
@@ -206,29 +220,28 @@ impl<'f> File<'f> {
 
     /// Searches the writes of an entry. Also returns the bytes of their keys and values.
     fn entry<'e>(&self, logged: &LoggedEntry<'e>) -> (Vec<Outcome>, Vec<&'e [u8]>) {
-        /// etcd's default limit for a transaction, in both branches. Each write costs a pass over the entry.
-        const LOCATED: usize = 256;
-        let (request, data) = (logged.request(), logged.entry.data);
         let (mut outcomes, mut parts) = (Vec::new(), Vec::new());
-        for (number, write) in request.iter().flat_map(|request| request.writes()).enumerate() {
-            let (key, value): (&[u8], &[u8]) = match write {
-                KeyWrite::Put(put) => (&put.key, &put.value),
-                KeyWrite::Delete(delete) => (&delete.key, &[]),
-            };
-            // With its length in front, a short key is not mistaken for a part of another text.
-            for part in [key, value].into_iter().filter(|it| !it.is_empty() && number < LOCATED) {
-                let mut field = Vec::new();
-                prost::encoding::encode_varint(part.len() as u64, &mut field);
-                field.extend_from_slice(part);
-                let places = memmem::find_iter(data, &field).take(4);
-                parts.extend(places.map(|at| &data[at..at + field.len()]));
-            }
+        let writes = operations(&logged.entry);
+        let mut of_request = None;
+        for write in writes.iter().filter(|write| write.kind != WriteKind::RevokeLease) {
+            let (key, value) = (write.key, write.value.unwrap_or_default());
+            parts.extend([key, value]);
             if self.may_match(key, value) {
-                let raft_index = Some(logged.entry.index);
-                let location = Location { raft_index, ..self.at(Place::Wal, data) };
-                outcomes.extend(self.finder.record(key, value, location));
+                let outcome = *of_request.get_or_insert_with(|| {
+                    let (changes, number) = self.segment?;
+                    Some(changes.at(number, logged.offset)?.outcome)
+                });
+                let (raft_index, at) =
+                    (Some(logged.entry.index), self.at(Place::Wal, logged.entry.data));
+                outcomes.extend(self.finder.record(
+                    key,
+                    value,
+                    Location { raft_index, outcome, ..at },
+                ));
             }
         }
+        // Comparisons and reads repeat the keys.
+        parts.extend(named_keys(&logged.entry));
         (outcomes, parts)
     }
 
@@ -262,6 +275,13 @@ impl<'f> File<'f> {
 
     fn at(&self, place: Place, part: &[u8]) -> Location {
         let offset = self.offset_of(part).map(|offset| offset as u64);
-        Location { place, revision: None, raft_index: None, file: Some(self.name.clone()), offset }
+        Location {
+            place,
+            revision: None,
+            raft_index: None,
+            outcome: None,
+            file: Some(self.name.clone()),
+            offset,
+        }
     }
 }

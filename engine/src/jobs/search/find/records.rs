@@ -168,8 +168,14 @@ impl<'f> Finder<'f> {
 
     fn candidate(&self, (record, place): &Candidate<'_>, value: &[u8]) -> Option<Outcome> {
         let revision = Some(record.key.revision.main);
-        let location =
-            Location { place: *place, revision, raft_index: None, file: None, offset: None };
+        let location = Location {
+            place: *place,
+            revision,
+            raft_index: None,
+            outcome: None,
+            file: None,
+            offset: None,
+        };
         self.record(record.kv.key, value, location)
     }
 

@@ -1,0 +1,129 @@
+//! Reads a WAL, and combines what replay and inference prove about its requests.
+
+use super::{
+    DeletedKey, Effect, Outcome, Request,
+    committed::{Commitment, Entries},
+    generations, infer,
+    parse::Parsed,
+    proofs::Proofs,
+    replayed,
+    stored::StoredState,
+};
+use crate::{
+    base::progress::{Interrupted, Progress},
+    formats::wal::{Log, Segment},
+    input::clock::{Bounds, LogTimes, Processes},
+    input::member::Opened,
+};
+
+/// The requests of a WAL with their results. Each [`Request`] is decoded when it is asked for.
+#[derive(Default)]
+pub(crate) struct WalChanges<'a> {
+    entries: Entries<'a>,
+    proofs: Proofs<'a>,
+    processes: Processes,
+    times: LogTimes,
+    deleted: Vec<DeletedKey<'a>>,
+    contradicts_db: bool,
+}
+
+impl<'a> WalChanges<'a> {
+    /// Reads the WAL of `opened`, and uses as much of its db as can be read. An input without a WAL has no requests.
+    ///
+    /// # Errors
+    /// If the work was interrupted. Damage only makes outcomes unknown.
+    pub(crate) fn read(opened: &'a Opened, progress: &dyn Progress) -> Result<Self, Interrupted> {
+        let opened = opened.whole.as_deref().unwrap_or(opened);
+        let Some(files) = opened.raft_files() else { return Ok(Self::default()) };
+        Self::new(files.as_log(), &files.segments(), StoredState::of(opened).as_ref(), progress)
+    }
+
+    /// Like [`WalChanges::read`], for the `log` in `segments` without a db.
+    pub(crate) fn without_db(
+        log: &'a Log<'a>,
+        segments: &[Segment<'a>],
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
+        Self::new(log, segments, None, progress)
+    }
+
+    pub(super) fn new(
+        log: &'a Log<'a>,
+        segments: &[Segment<'a>],
+        stored: Option<&StoredState<'a>>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
+        let entries = Entries::of(log, segments, stored);
+        let mut proofs = Proofs::new(entries.all.len());
+        let replayed = replayed::prove(log, &entries, stored, &mut proofs, progress)?;
+        let contradicts_db = infer::prove(&entries, stored, replayed, &mut proofs, progress)?;
+        let processes = Processes::of_log(log);
+        let mut changes = Self { entries, proofs, processes, contradicts_db, ..Self::default() };
+        (changes.times, changes.deleted) = generations::follow(&changes, progress)?;
+        Ok(changes)
+    }
+
+    /// The number of entries, including overruled ones.
+    pub(crate) fn len(&self) -> usize {
+        self.entries.all.len()
+    }
+
+    /// All entries in the order in which they were written. Apart from overruled ones, that is the order of their indexes.
+    pub(crate) fn requests(&self) -> impl DoubleEndedIterator<Item = Request<'a>> + '_ {
+        (0..self.len()).filter_map(|position| self.get(position))
+    }
+
+    /// The entry at `position` in [`WalChanges::requests`]. Threads may call this at the same time.
+    pub(crate) fn get(&self, position: usize) -> Option<Request<'a>> {
+        let entry = self.entries.all.get(position)?.entry;
+        let mut request = self.proofs.request(position, &entry, &Parsed::of(&entry));
+        match self.entries.commitment.get(position)? {
+            Commitment::Committed => {}
+            Commitment::Uncertain => request.outcome = Outcome::PossiblyUncommitted,
+            Commitment::Replaced(outcome) => return Some(replaced(request, *outcome)),
+        }
+        request.written = self.written(entry.index);
+        Some(request)
+    }
+
+    /// The entry whose record begins at `offset` in the segment with this number.
+    pub(crate) fn at(&self, segment: u32, offset: u64) -> Option<Request<'a>> {
+        let all = &self.entries.all;
+        self.get(all.binary_search_by_key(&(segment, offset), |it| (it.segment, it.offset)).ok()?)
+    }
+
+    /// When the entry `index` was written.
+    pub(crate) fn written(&self, index: u64) -> Bounds {
+        self.times.written(index)
+    }
+
+    /// The keys that the WAL deletes or may delete, in the order of the deletions.
+    pub(crate) fn deleted_keys(&self) -> &[DeletedKey<'a>] {
+        &self.deleted
+    }
+
+    /// Whether the db cannot be the result of this WAL. Outcomes that would rest on the contradicting records are unknown.
+    pub(crate) fn contradicts_db(&self) -> bool {
+        self.contradicts_db
+    }
+
+    /// The server processes that proposed the entries.
+    pub(crate) fn processes(&self) -> &Processes {
+        &self.processes
+    }
+
+    pub(super) fn entries(&self) -> &Entries<'a> {
+        &self.entries
+    }
+}
+
+/// Gives its `outcome` to a request that a later record of the WAL replaced.
+fn replaced(mut request: Request<'_>, outcome: Outcome) -> Request<'_> {
+    request.outcome = outcome;
+    if outcome == Outcome::Overruled {
+        for write in &mut request.writes {
+            (write.effect, write.may_remove_others) = (Effect::Unchanged, false);
+        }
+    }
+    request
+}

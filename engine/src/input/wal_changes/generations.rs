@@ -1,0 +1,220 @@
+//! Follows each key through a WAL, from its creation to its deletion. This gives the times of the entries and the deleted keys.
+//!
+//! Both are needed even where the outcome is unknown. Such a write counts, unless it compares with an older revision of its
+//! key than the write before it did. [`DeletedKey::is_proven`] tells these cases apart.
+
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
+use rayon::prelude::*;
+
+use super::{Effect, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment};
+use crate::{
+    base::progress::{Interrupted, Progress},
+    input::clock::{LogClock, LogTimes, PutTimes, Signed},
+    input::replay::kv::Interval,
+};
+
+/// Number of entries that are decoded in parallel.
+const BATCH: usize = 1024;
+
+/// A key that the WAL deletes, or whose lease may have ended in a part of the WAL that is lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeletedKey<'a> {
+    pub key: &'a [u8],
+    /// Its last value, if the WAL has it.
+    pub value: Option<&'a [u8]>,
+    /// The revision of its last value, if that is proven or the deletion compares with it.
+    pub revision: Option<i64>,
+    /// Raft index of the entry with the last value.
+    pub put_by: Option<u64>,
+    /// Raft index of the entry that deleted it; `None` if it still has a lease at the end of the WAL.
+    pub deleted_by: Option<u64>,
+    /// The revision of the deletion, if it is proven.
+    pub deleted_revision: Option<i64>,
+    /// Whether the deletion is proven to be committed and applied.
+    pub is_proven: bool,
+    /// Whether a later put has given the key a value that it still has at the end of the WAL.
+    pub is_put_again: bool,
+}
+
+/// The last put of a key that may have been applied.
+#[derive(Clone, Copy, Debug)]
+struct LastPut<'a> {
+    index: u64,
+    value: Option<&'a [u8]>,
+    revision: Option<i64>,
+    /// Raft index of the first known entry of this generation.
+    created_by: u64,
+    /// The revision that the request compared with; 0 if it created the key or compared with none.
+    compared: i64,
+    /// Exclusive lower bound of the put's revision, by the numbers in earlier requests.
+    after: i64,
+    lease: i64,
+}
+
+struct Follower<'p, 'a> {
+    puts: BTreeMap<&'a [u8], LastPut<'a>>,
+    /// The keys that were put with each lease.
+    leased: HashMap<i64, Vec<&'a [u8]>>,
+    clock: LogClock<'p>,
+    /// The highest revision that a request has compared with so far.
+    highest: i64,
+    deleted: Vec<DeletedKey<'a>>,
+}
+
+/// Returns the times of the entries of `changes`, and the keys that they delete.
+pub(super) fn follow<'a>(
+    changes: &WalChanges<'a>,
+    progress: &dyn Progress,
+) -> Result<(LogTimes, Vec<DeletedKey<'a>>), Interrupted> {
+    let entries = changes.entries();
+    let read = |position: usize| {
+        if matches!(entries.commitment[position], Commitment::Replaced(_)) {
+            return None;
+        }
+        let request = changes.get(position)?;
+        let times: Vec<_> = request.writes.iter().map(put_times).collect();
+        Some((Signed::of_entry(entries.all[position]), request, times))
+    };
+    let mut follower = Follower {
+        puts: BTreeMap::new(),
+        leased: HashMap::new(),
+        clock: LogClock::new(changes.processes()),
+        highest: 0,
+        deleted: Vec::new(),
+    };
+    for first in (0..changes.len()).step_by(BATCH) {
+        progress.go_on()?;
+        let positions = first..changes.len().min(first + BATCH);
+        let batch: Vec<_> = positions.into_par_iter().filter_map(read).collect();
+        for (signed, request, times) in &batch {
+            follower.clock.add(request.index, *signed);
+            for (write, times) in request.writes.iter().zip(times) {
+                follower.write(request, write, times.as_ref());
+            }
+        }
+    }
+    let Follower { puts, clock, mut deleted, .. } = follower;
+    for one in &mut deleted {
+        one.is_put_again = puts.contains_key(one.key);
+    }
+    let leased = puts.iter().filter(|(_, put)| put.lease != 0);
+    deleted.extend(leased.map(|(key, put)| DeletedKey::with_last_put(key, Some(put))));
+    Ok((clock.finish(), deleted))
+}
+
+fn put_times<'a>(write: &Write<'a>) -> Option<PutTimes<'a>> {
+    let value = write.value.filter(|_| write.effect != Effect::Unchanged)?;
+    Some(PutTimes::of(write.key, value, write.lease.unwrap_or_default()))
+}
+
+impl<'a> DeletedKey<'a> {
+    fn with_last_put(key: &'a [u8], put: Option<&LastPut<'a>>) -> Self {
+        let Some(put) = put else { return Self { key, ..Self::default() } };
+        let (value, revision, put_by) = (put.value, put.revision, Some(put.index));
+        Self { key, value, revision, put_by, ..Self::default() }
+    }
+}
+
+impl<'a> Follower<'_, 'a> {
+    fn write(&mut self, request: &Request<'a>, write: &Write<'a>, times: Option<&PutTimes<'_>>) {
+        if write.effect == Effect::Unchanged
+            || (write.effect == Effect::Unknown && self.is_outdated(write))
+        {
+            return;
+        }
+        match write.kind {
+            WriteKind::Put => self.put(request, write, times),
+            WriteKind::Delete => self.delete(request, write),
+            WriteKind::DeleteRange | WriteKind::RevokeLease => self.remove(request, write),
+        }
+        self.highest = self.highest.max(write.compared_revision.unwrap_or_default());
+    }
+
+    /// Whether `write` compares with a revision that an earlier put has already replaced.
+    fn is_outdated(&self, write: &Write<'_>) -> bool {
+        let last = self.puts.get(write.key).zip(write.compared_revision);
+        last.is_some_and(|(last, compared)| compared <= last.compared)
+    }
+
+    fn put(&mut self, request: &Request<'a>, put: &Write<'a>, times: Option<&PutTimes<'_>>) {
+        let creates = put.compared_revision == Some(0) || put.version == Some(1);
+        let last = if creates { None } else { self.puts.get(put.key).copied() };
+        let created_by = last.map_or(request.index, |last| last.created_by);
+        if let Some(times) = times {
+            self.clock.add_put(request.index, created_by, times);
+        }
+        let lease = put.lease.or(last.map(|last| last.lease)).unwrap_or_default();
+        if lease != 0 && last.is_none_or(|last| last.lease != lease) {
+            self.leased.entry(lease).or_default().push(put.key);
+        }
+        let compared = put.compared_revision.unwrap_or_default();
+        let last = LastPut {
+            index: request.index,
+            value: put.value,
+            revision: if put.effect == Effect::Changed { request.revision } else { None },
+            created_by,
+            compared,
+            after: self.highest.max(compared),
+            lease,
+        };
+        self.puts.insert(put.key, last);
+    }
+
+    fn delete(&mut self, request: &Request<'a>, delete: &Write<'a>) {
+        let is_proven = delete.effect == Effect::Changed;
+        let may_exist = match delete.compared_revision {
+            Some(revision) => revision != 0,
+            None => self.puts.contains_key(delete.key),
+        };
+        if is_proven || may_exist {
+            self.end(request, delete.key, delete.compared_revision, is_proven);
+        }
+    }
+
+    /// Ends the keys of a range deletion or a revocation.
+    fn remove(&mut self, request: &Request<'a>, write: &Write<'a>) {
+        for removed in &write.removed {
+            self.end(request, removed.key, None, true);
+        }
+        let mut others = Vec::new();
+        if write.kind == WriteKind::RevokeLease {
+            others = write.lease.and_then(|lease| self.leased.remove(&lease)).unwrap_or_default();
+            others.retain(|key| self.puts.get(key).map(|put| put.lease) == write.lease);
+            others.sort_unstable();
+            others.dedup();
+        } else if write.may_remove_others {
+            let range = Interval::new(write.key, write.range_end);
+            let from = self.puts.range(write.key..).map(|(key, _)| *key);
+            others.extend(from.take_while(|key| range.contains(key)));
+        }
+        if write.may_remove_others {
+            others.into_iter().for_each(|key| self.end(request, key, None, false));
+        }
+    }
+
+    fn end(
+        &mut self,
+        request: &Request<'a>,
+        key: &'a [u8],
+        compared: Option<i64>,
+        is_proven: bool,
+    ) {
+        let is_last = |put: &LastPut<'_>| match (compared, put.revision) {
+            (None, _) => true,
+            (Some(compared), Some(revision)) => compared == revision,
+            // If the deletion names an older revision, the put has failed.
+            (Some(compared), None) => compared > put.after,
+        };
+        let last = self.puts.remove(key).filter(is_last);
+        let deleted = DeletedKey::with_last_put(key, last.as_ref());
+        self.deleted.push(DeletedKey {
+            revision: compared.or(deleted.revision),
+            deleted_by: Some(request.index),
+            deleted_revision: if is_proven { request.revision } else { None },
+            is_proven: is_proven && request.outcome != Outcome::PossiblyUncommitted,
+            ..deleted
+        });
+    }
+}

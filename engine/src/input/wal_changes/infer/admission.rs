@@ -1,0 +1,319 @@
+//! Decides which requests a server can have refused, and which must have failed because an equal comparison came first.
+//!
+//! The db only has the alarms, users and leases after its last entry. They hold back to the last entry that can have changed
+//! them. Before that, a put that is proven to be applied shows that no alarm was active then.
+
+use hashbrown::{HashMap, HashSet};
+
+use super::{
+    model::{Change, Model, Origin, Step},
+    paths::{PathSet, REFUSED},
+    solve::{Contradiction, Solver},
+};
+use crate::{
+    input::replay::{Line, Report, auth::Auth},
+    input::wal_changes::{committed::Entries, parse::Kind, stored::StoredState},
+    keyspace::schema::small,
+};
+
+/// What is known about the settings during a run.
+pub(super) struct Admission {
+    /// For each period between two entries about alarms, whether an alarm was active.
+    has_alarm: Vec<Option<bool>>,
+    /// For each period between two entries that switch authentication, whether it is proven to be off.
+    is_auth_off: Vec<bool>,
+    /// For each step, whether its user had the permissions.
+    is_permitted: Vec<Option<bool>>,
+    /// Leases that are proven to exist before the run.
+    first_leases: Vec<i64>,
+}
+
+/// The periods that a step is in.
+#[derive(Clone, Copy, Default)]
+struct Periods {
+    alarm: usize,
+    auth: usize,
+}
+
+impl Periods {
+    fn pass(&mut self, step: &Step) {
+        self.alarm += usize::from(matches!(step.kind, Kind::RaiseAlarm | Kind::DisarmAlarm));
+        self.auth += usize::from(step.kind == Kind::SwitchAuth);
+    }
+}
+
+impl Admission {
+    /// Reads the settings from `stored`, if its last entry is within the run.
+    pub fn new(model: &Model<'_>, entries: &Entries<'_>, stored: Option<&StoredState<'_>>) -> Self {
+        let mut admission = Self {
+            has_alarm: vec![None],
+            is_auth_off: vec![false],
+            is_permitted: vec![None; model.steps.len()],
+            first_leases: Vec::new(),
+        };
+        for step in &model.steps {
+            match step.kind {
+                Kind::RaiseAlarm => admission.has_alarm.push(Some(true)),
+                Kind::DisarmAlarm => admission.has_alarm.push(None),
+                Kind::SwitchAuth => admission.is_auth_off.push(false),
+                _ => {}
+            }
+        }
+        if let Some((stored, steps_in_db)) = stored.zip(model.steps_in_db) {
+            admission.read_alarms(model, stored, steps_in_db);
+            admission.read_auth(model, entries, stored, steps_in_db);
+            admission.read_leases(model, stored);
+        }
+        admission
+    }
+
+    fn read_alarms(&mut self, model: &Model<'_>, stored: &StoredState<'_>, steps_in_db: usize) {
+        // A db of etcd 3.4 can have the settings of entries after its consistent index.
+        let changes = |step: &Step| matches!(step.kind, Kind::RaiseAlarm | Kind::DisarmAlarm);
+        let alarms = small::alarms(&stored.store);
+        if !model.steps[steps_in_db..].iter().any(changes)
+            && alarms.is_ok_and(|it| it.records.is_empty() && it.findings.is_empty())
+            && let Some(last) = self.has_alarm.last_mut()
+        {
+            last.get_or_insert(false);
+        }
+    }
+
+    fn read_auth(
+        &mut self,
+        model: &Model<'_>,
+        entries: &Entries<'_>,
+        stored: &StoredState<'_>,
+        steps_in_db: usize,
+    ) {
+        let Ok(auth) = Auth::load(&stored.store) else { return };
+        let changes = |step: &Step| {
+            step.kind == Kind::SwitchAuth || (step.kind == Kind::ChangeAuth && auth.is_enabled())
+        };
+        let unchanged_from = model.steps.iter().rposition(changes).map_or(0, |last| last + 1);
+        if unchanged_from > steps_in_db {
+            return;
+        }
+        if !auth.is_enabled() {
+            self.is_auth_off.pop();
+            self.is_auth_off.push(true);
+            return;
+        }
+        for (step, is_permitted) in
+            model.steps.iter().zip(&mut self.is_permitted).skip(unchanged_from)
+        {
+            if let (Origin::Entry(position), Kind::Keys | Kind::Revoke(_)) =
+                (step.origin, step.kind)
+            {
+                let request = entries.all[position].request();
+                *is_permitted = request.and_then(|request| auth.permits_in_every_release(&request));
+            }
+        }
+    }
+
+    fn read_leases(&mut self, model: &Model<'_>, stored: &StoredState<'_>) {
+        let granted = model.steps.iter().filter_map(|step| match step.kind {
+            Kind::Grant(lease) => Some(lease),
+            _ => None,
+        });
+        let granted: HashSet<i64> = granted.collect();
+        let leases = small::leases(&stored.store).map(|listed| listed.records).unwrap_or_default();
+        self.first_leases.extend(leases.iter().map(|it| it.id).filter(|id| !granted.contains(id)));
+    }
+
+    /// Excludes the refusals that cannot have happened, and everything else where a refusal is certain.
+    pub fn apply(&mut self, solver: &mut Solver<'_, '_>) -> Result<(), Contradiction> {
+        self.learn(solver.model);
+        let mut leases = Leases(self.first_leases.iter().map(|lease| (*lease, true)).collect());
+        let (mut periods, mut compactions) = (Periods::default(), Compactions::default());
+        for at in 0..solver.model.steps.len() {
+            let step = &solver.model.steps[at];
+            periods.pass(step);
+            let has_alarm = self.has_alarm[periods.alarm];
+            let is_permitted =
+                if self.is_auth_off[periods.auth] { Some(true) } else { self.is_permitted[at] };
+            let is_admitted = match (step.kind, has_alarm) {
+                (Kind::NeverRefused | Kind::RaiseAlarm | Kind::DisarmAlarm, _) => Some(true),
+                (Kind::Keys, Some(true)) if step.has_direct_put => Some(false),
+                (Kind::Grant(_), Some(true)) => Some(false),
+                // Up to 3.5, an alarm can switch the checks of permissions off.
+                (Kind::Keys | Kind::Revoke(_), Some(false)) => is_permitted,
+                (Kind::Grant(_), Some(false)) => Some(true),
+                (Kind::Compaction(revision), _) => {
+                    compactions.accepts(solver, at, revision, has_alarm == Some(false))
+                }
+                _ => None,
+            };
+            let (risky, impossible) = leases.check(solver.model, step);
+            let risky = step.risky & (step.always_risky | risky);
+            let mut allowed = !impossible;
+            match is_admitted {
+                Some(false) => allowed = REFUSED,
+                Some(true) if risky == 0 && step.possible != REFUSED => allowed &= !REFUSED,
+                Some(true) if !step.is_admitted || step.risky != risky => {
+                    let step = &mut solver.model.steps[at];
+                    (step.is_admitted, step.risky) = (step.risky != 0, risky);
+                    if risky != 0 {
+                        solver.visit_again(at);
+                    }
+                }
+                _ => {}
+            }
+            solver.restrict(at, allowed)?;
+            leases.pass(solver.model, &solver.model.steps[at], is_admitted == Some(true));
+        }
+        exclude_repeated_comparisons(solver)
+    }
+
+    fn learn(&mut self, model: &Model<'_>) {
+        let mut periods = Periods::default();
+        for step in &model.steps {
+            periods.pass(step);
+            if step.has_direct_put && step.possible & REFUSED == 0 {
+                self.has_alarm[periods.alarm].get_or_insert(false);
+                self.is_auth_off[periods.auth] |= step.is_anonymous;
+            }
+        }
+    }
+}
+
+/// Takes over the refusals of the entries that were applied to the db in memory.
+pub(super) fn follow_replay(
+    solver: &mut Solver<'_, '_>,
+    entries: &Entries<'_>,
+    report: &Report,
+) -> Result<(), Contradiction> {
+    let has_all_refusals = report.refusals.len() as u64 == report.refused;
+    for at in 0..solver.model.steps.len() {
+        let step = &solver.model.steps[at];
+        let Origin::Entry(position) = step.origin else { continue };
+        let index = entries.index(position);
+        // etcd 3.4 applies requests without a revision again that its db already contains, and then refuses them.
+        let is_reliable =
+            step.kind == Kind::Keys || (report.line > Line::V3_4 && step.kind != Kind::V2);
+        if index <= report.consistent_index || index > report.applied_to() || !is_reliable {
+            continue;
+        }
+        if report.refusals.binary_search_by_key(&index, |(index, _)| *index).is_ok() {
+            solver.restrict(at, REFUSED)?;
+        } else if has_all_refusals {
+            solver.restrict(at, !REFUSED)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether each lease exists, as far as that is proven.
+struct Leases(HashMap<i64, bool>);
+
+impl Leases {
+    /// The paths of `step` that need a lease which may be missing, and those that need one which is missing.
+    fn check(&self, model: &Model<'_>, step: &Step) -> (PathSet, PathSet) {
+        let (mut risky, mut impossible) = (0, 0);
+        let mut need = |lease: i64, paths: PathSet, is_certain: bool| {
+            let exists = self.0.get(&lease).copied();
+            if exists != Some(true) {
+                risky |= paths;
+            }
+            if exists == Some(false) && is_certain {
+                impossible |= paths;
+            }
+        };
+        if let Kind::Revoke(lease) = step.kind {
+            need(lease, !REFUSED, true);
+        }
+        for action in model.actions_of(step) {
+            match action.change {
+                Change::Put { lease: Some(lease), .. } if lease != 0 => {
+                    need(lease, action.paths, action.is_certain);
+                }
+                _ => {}
+            }
+        }
+        (risky, impossible)
+    }
+
+    fn pass(&mut self, model: &Model<'_>, step: &Step, is_admitted: bool) {
+        let (lease, exists) = match step.kind {
+            Kind::Grant(lease) => (lease, true),
+            Kind::Revoke(lease) => (lease, false),
+            _ => {
+                for (_, put) in model.possible_puts(step) {
+                    if let Change::Put { lease: Some(lease), .. } = put.change
+                        && lease != 0
+                        && put.is_certain
+                        && step.possible & !put.paths == 0
+                    {
+                        self.0.insert(lease, true);
+                    }
+                }
+                return;
+            }
+        };
+        if step.possible == REFUSED {
+            return;
+        }
+        // An admitted request is only refused if the lease is already as the request wants it.
+        if is_admitted || step.possible & REFUSED == 0 {
+            self.0.insert(lease, exists);
+        } else if self.0.get(&lease) != Some(&exists) {
+            self.0.remove(&lease);
+        }
+    }
+}
+
+/// The revisions of the compactions so far.
+#[derive(Default)]
+struct Compactions {
+    highest_applied: i64,
+    highest_possible: i64,
+}
+
+impl Compactions {
+    /// Whether the step `at` compacted the history to `revision`.
+    fn accepts(
+        &mut self,
+        solver: &Solver<'_, '_>,
+        at: usize,
+        revision: i64,
+        has_no_alarm: bool,
+    ) -> Option<bool> {
+        let current = solver.revisions[at];
+        if revision > current.high || (revision > 0 && revision <= self.highest_applied) {
+            return Some(false);
+        }
+        let is_new = revision > self.highest_possible.max(solver.revisions[0].high);
+        self.highest_possible = self.highest_possible.max(revision);
+        if !(has_no_alarm && is_new && revision <= current.low) {
+            return None;
+        }
+        self.highest_applied = revision;
+        Some(true)
+    }
+}
+
+/// After a transaction that needs revision `r` of its key and writes it, the key does not have `r`, whatever the result was.
+/// Only a put that needs a lower revision, or none, can give it `r` later. So a second comparison with `r` fails.
+fn exclude_repeated_comparisons(solver: &mut Solver<'_, '_>) -> Result<(), Contradiction> {
+    // For each key, the ascending revisions that it cannot have.
+    let mut excluded: Vec<Vec<i64>> = vec![Vec::new(); solver.model.keys.len()];
+    for at in 0..solver.model.steps.len() {
+        let (model, step) = (&*solver.model, &solver.model.steps[at]);
+        let Some((key, revision)) = model.guard(step).filter(|(_, revision)| *revision > 0) else {
+            model.possible_puts(step).for_each(|(key, _)| excluded[key].clear());
+            continue;
+        };
+        let success = model.actions_of(step).iter().fold(0, |paths, action| paths | action.paths);
+        match excluded[key].binary_search(&revision) {
+            Ok(_) => solver.restrict(at, !success)?,
+            Err(_) if step.possible & success == 0 => {}
+            Err(lower) => {
+                excluded[key].truncate(lower);
+                if step.possible & REFUSED == 0 {
+                    excluded[key].push(revision);
+                }
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,221 @@
+//! Reads the results of requests from a solved model.
+
+use hashbrown::HashSet;
+
+use super::{
+    history::Tombstone,
+    model::{Origin, Step, Touch},
+    paths::{PathSet, Paths, REFUSED},
+    solve::Solver,
+};
+use crate::{
+    input::replay::kv::Interval,
+    input::wal_changes::{
+        Branch, Effect, Outcome, RemovedKey, WriteKind,
+        committed::Entries,
+        parse::{Operation, Parsed},
+        proofs::{Details, Proofs, RequestProof, WriteProof},
+    },
+};
+
+/// Adds the results of all entries to `proofs`, except those that `is_open` names by their index.
+pub(super) fn conclude<'a>(
+    solver: &Solver<'_, 'a>,
+    entries: &Entries<'a>,
+    is_open: impl Fn(u64) -> bool,
+    proofs: &mut Proofs<'a>,
+) {
+    for (at, step) in solver.model.steps.iter().enumerate() {
+        let Origin::Entry(position) = step.origin else { continue };
+        if is_open(entries.index(position)) {
+            continue;
+        }
+        let parsed = Parsed::of(&entries.all[position].entry);
+        let paths = Paths::of(&parsed);
+        let is_within = |set: PathSet| step.possible & !set == 0;
+        let mut branches = [Branch::Success, Branch::Failure].into_iter();
+        let branch = branches.find(|branch| is_within(paths.branch(0, *branch)));
+        let outcome = match branch {
+            Some(Branch::Failure) => Outcome::ComparisonFailed,
+            Some(Branch::Success) => Outcome::Applied,
+            None if is_within(REFUSED) => Outcome::Refused,
+            None if is_within(paths.all) && parsed.txns.is_empty() => Outcome::Applied,
+            None => Outcome::Unknown,
+        };
+        let creates_revision = step.creates_revision == Some(true);
+        let revision = if creates_revision { solver.revisions[at + 1].exact() } else { None };
+        let writes = WriteReader::new(solver, step, revision).read(&parsed, &paths);
+        proofs.add(position, RequestProof { outcome, branch, revision }, writes);
+    }
+}
+
+/// Reads the results of the writes of one step, in their order.
+struct WriteReader<'r, 'a> {
+    solver: &'r Solver<'r, 'a>,
+    step: &'r Step,
+    revision: Option<i64>,
+    /// For each touch, the number of actions that may have run.
+    actions: Vec<usize>,
+    /// The next sub revision, as long as the number of records of all earlier writes is known.
+    next_sub: Option<u32>,
+    /// The keys whose tombstones earlier writes account for.
+    removed: HashSet<&'a [u8]>,
+}
+
+impl<'r, 'a> WriteReader<'r, 'a> {
+    fn new(solver: &'r Solver<'r, 'a>, step: &'r Step, revision: Option<i64>) -> Self {
+        let mut actions = vec![0; step.touches.range().len()];
+        for action in solver.model.actions_of(step) {
+            actions[action.touch] += usize::from(action.paths & step.possible != 0);
+        }
+        Self { solver, step, revision, actions, next_sub: Some(0), removed: HashSet::new() }
+    }
+
+    fn read(mut self, parsed: &Parsed<'a>, paths: &Paths) -> Vec<WriteProof<'a>> {
+        let step = self.step;
+        let has_run = |operation: &Operation<'_>| {
+            let through = paths.through(operation.place);
+            if step.possible & through == 0 || step.creates_revision == Some(false) {
+                return Some(false);
+            }
+            (step.possible & !through == 0 && paths.is_certain(operation.place)).then_some(true)
+        };
+        let may_run = parsed.operations.iter().filter(|it| has_run(it) != Some(false)).count();
+        // A tombstone can only be assigned to a deletion if no other one may have made it instead.
+        let is_path_known = parsed.operations.iter().all(|it| has_run(it).is_some());
+        let tombstones = match self.revision {
+            Some(revision) if is_path_known => Some(self.solver.history.tombstones_at(revision)),
+            _ => None,
+        };
+        let is_only_cause = may_run == 1 && step.creates_revision == Some(true);
+        let proof = |operation: &Operation<'a>| match (has_run(operation), operation.kind) {
+            (Some(false), _) => WriteProof::of(Effect::Unchanged),
+            (None, _) => {
+                self.next_sub = None;
+                WriteProof::of(if is_only_cause { Effect::Changed } else { Effect::Unknown })
+            }
+            (Some(true), WriteKind::Put) => self.put(operation),
+            (Some(true), _) => self.delete(operation, tombstones, is_only_cause),
+        };
+        parsed.operations.iter().map(proof).collect()
+    }
+
+    /// The touch of `key`, if only one action of the step can have changed it.
+    fn only_touch(&self, key: &[u8]) -> Option<Touch> {
+        let model = &self.solver.model;
+        let (touches, key) = (model.touches_of(self.step), model.key_ids.get(key)?);
+        let at = touches.binary_search_by_key(key, |touch| touch.key).ok()?;
+        (self.actions[at] == 1).then_some(touches[at])
+    }
+
+    /// Returns the first of the next `count` sub revisions.
+    fn take_subs(&mut self, count: usize) -> Option<u32> {
+        let first = self.next_sub;
+        self.next_sub = first.and_then(|first| first.checked_add(count.try_into().ok()?));
+        first
+    }
+
+    fn put(&mut self, put: &Operation<'a>) -> WriteProof<'a> {
+        let mut proof = WriteProof { sub: self.take_subs(1), ..WriteProof::of(Effect::Changed) };
+        let touch = self.only_touch(put.key);
+        if let Some(fields) = touch.and_then(|touch| self.solver.model.states[touch.after].fields) {
+            proof.version = fields.version.exact().unwrap_or_default();
+            proof.create_revision = fields.create_revision.exact().unwrap_or_default();
+            if put.keeps() {
+                let details =
+                    Details { value: fields.value, lease: fields.lease, ..Details::default() };
+                proof.details = Some(Box::new(details));
+            }
+        }
+        proof
+    }
+
+    fn delete(
+        &mut self,
+        operation: &Operation<'a>,
+        tombstones: Option<&[Tombstone<'a>]>,
+        is_only_cause: bool,
+    ) -> WriteProof<'a> {
+        let keys = match operation.kind {
+            WriteKind::RevokeLease => Interval::ALL,
+            _ => Interval::new(operation.key, operation.range_end),
+        };
+        let mut removed = Vec::new();
+        for tombstone in tombstones.unwrap_or_default() {
+            if keys.contains(tombstone.key) && self.removed.insert(tombstone.key) {
+                removed.push(RemovedKey { key: tombstone.key, sub: Some(tombstone.sub) });
+            }
+        }
+        let is_in_db = tombstones.is_some()
+            && self.revision.is_some_and(|revision| self.solver.history.has_all_of(revision));
+        let is_complete = is_in_db || self.add_removed_by_states(operation, keys, &mut removed);
+        removed.sort_unstable_by_key(|removed| removed.key);
+        let effect = match removed.is_empty() {
+            false => Effect::Changed,
+            true if is_only_cause => Effect::Changed,
+            true if is_complete => Effect::Unchanged,
+            true => Effect::Unknown,
+        };
+        let mut proof = WriteProof::of(effect);
+        if operation.kind == WriteKind::Delete {
+            match effect {
+                Effect::Changed => {
+                    let stored = removed.first().and_then(|it| u32::try_from(it.sub?).ok());
+                    proof.sub = self.take_subs(1).or(stored);
+                }
+                Effect::Unchanged => {}
+                Effect::Unknown => self.next_sub = None,
+            }
+            return proof;
+        }
+        if !is_complete {
+            self.next_sub = None;
+        }
+        if let Some(first) = self.take_subs(removed.len()) {
+            for (removed, sub) in removed.iter_mut().zip(i64::from(first)..) {
+                removed.sub.get_or_insert(sub);
+            }
+        }
+        proof.details = Some(Box::new(Details { removed, is_complete, ..Details::default() }));
+        proof
+    }
+
+    /// Adds the `keys` that existed before the step and not after it. Returns whether no other key can have been removed.
+    fn add_removed_by_states(
+        &mut self,
+        operation: &Operation<'a>,
+        keys: Interval<'_>,
+        removed: &mut Vec<RemovedKey<'a>>,
+    ) -> bool {
+        let model = &*self.solver.model;
+        let touches: Vec<Option<Touch>> = match operation.kind {
+            WriteKind::Delete => vec![self.only_touch(operation.key)],
+            _ => {
+                let all = model.touches_of(self.step).iter().zip(&self.actions);
+                let within = all.filter(|(touch, _)| keys.contains(model.keys[touch.key]));
+                within.map(|(touch, actions)| (*actions == 1).then_some(*touch)).collect()
+            }
+        };
+        let mut is_complete = match operation.kind {
+            WriteKind::DeleteRange => false,
+            WriteKind::RevokeLease => self.step.deletes_unnamed == 0,
+            WriteKind::Put | WriteKind::Delete => true,
+        };
+        for touch in touches {
+            let Some(touch) = touch else {
+                is_complete = false;
+                continue;
+            };
+            let (before, after) = (&model.states[touch.before], &model.states[touch.after]);
+            let key = model.keys[touch.key];
+            if before.certain().is_some() && after.fields.is_none() {
+                if self.removed.insert(key) {
+                    removed.push(RemovedKey { key, sub: None });
+                }
+            } else if before.fields.is_some() && after.may_be_absent {
+                is_complete = false;
+            }
+        }
+        is_complete
+    }
+}

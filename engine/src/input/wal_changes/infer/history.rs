@@ -1,0 +1,217 @@
+//! The records that the db has for the keys of a run, and the states of keys that follow from them.
+
+use rayon::prelude::*;
+
+use super::{
+    key_state::{Fields, KeyState, Span},
+    model::{KeyId, Model},
+};
+use crate::{
+    base::progress::{Interrupted, Progress},
+    formats::bolt::walk::Subtree,
+    input::wal_changes::stored::{Revisions, StoredState},
+    keyspace::mvcc::Record,
+    keyspace::schema::bucket,
+};
+
+/// An intact tree is read in this many parts. In a damaged one each leaf is a part, because a part ends at its first error.
+const PARTS: usize = 256;
+
+/// A record of the db.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Version<'a> {
+    pub key: KeyId,
+    pub revision: i64,
+    pub sub: i64,
+    /// `None` for a tombstone.
+    pub value: Option<&'a [u8]>,
+    pub lease: i64,
+    create_revision: i64,
+    version: i64,
+}
+
+/// A tombstone of any key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tombstone<'a> {
+    pub revision: i64,
+    pub sub: i64,
+    pub key: &'a [u8],
+}
+
+/// What a db says about the keys of a run.
+#[derive(Default)]
+pub(super) struct History<'a> {
+    /// Sorted by key and revision.
+    versions: Vec<Version<'a>>,
+    /// For each key the position of its first version, and then the number of all.
+    starts: Vec<usize>,
+    /// Sorted by revision.
+    tombstones: Vec<Tombstone<'a>>,
+    /// Set if the db has every record that no compaction removed.
+    pub complete: Option<Revisions>,
+}
+
+/// The records in one part of the tree.
+#[derive(Default)]
+struct Scanned<'a> {
+    versions: Vec<Version<'a>>,
+    tombstones: Vec<Tombstone<'a>>,
+    /// The number of revisions after the compaction.
+    revisions: i64,
+    items: usize,
+    has_errors: bool,
+}
+
+impl<'a> History<'a> {
+    /// Reads all records that can be read.
+    pub fn read(
+        stored: &StoredState<'a>,
+        model: &Model<'a>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
+        let Ok(Some(bucket)) = stored.store.bucket(bucket::KEY) else { return Ok(Self::default()) };
+        let parts = bucket.subtrees(if stored.report.is_some() { PARTS } else { usize::MAX });
+        let compacted = stored.revisions.map_or(0, |it| it.compacted.max(1));
+        // In a damaged tree, many parts can lead to the same pages.
+        let most = usize::try_from(bucket.db().bytes_in_file() / 32).unwrap_or(usize::MAX);
+        let mut all = Scanned::default();
+        for wave in parts.chunks(PARTS / 8) {
+            progress.go_on()?;
+            let scanned: Vec<_> =
+                wave.par_iter().map(|part| scan(part, model, compacted)).collect();
+            for part in scanned {
+                all.versions.extend(part.versions);
+                all.tombstones.extend(part.tombstones);
+                all.revisions += part.revisions;
+                all.items += part.items;
+                all.has_errors |= part.has_errors;
+            }
+            if all.items > most {
+                return Ok(Self::default());
+            }
+        }
+        let Scanned { mut versions, mut tombstones, revisions, has_errors, .. } = all;
+        versions.par_sort_unstable_by_key(|it| (it.key, it.revision, it.sub));
+        tombstones.sort_unstable_by_key(|it| (it.revision, it.sub));
+        let has_all = |it: &Revisions| !has_errors && it.current - compacted == revisions;
+        let complete = stored.revisions.filter(has_all);
+        let mut history = Self { versions, starts: Vec::new(), tombstones, complete };
+        history.index(model.keys.len());
+        Ok(history)
+    }
+
+    fn index(&mut self, keys: usize) {
+        let start = |key| self.versions.partition_point(|version| version.key < key);
+        self.starts = (0..=keys).map(start).collect();
+    }
+
+    /// Stops trusting the db to be complete, and keeps only the versions that `is_trusted` accepts.
+    pub fn distrust(&mut self, is_trusted: impl Fn(&Version<'a>) -> bool) {
+        self.complete = None;
+        self.versions.retain(is_trusted);
+        self.index(self.starts.len().saturating_sub(1));
+    }
+
+    pub fn versions(&self) -> &[Version<'a>] {
+        &self.versions
+    }
+
+    pub fn versions_of(&self, key: KeyId) -> &[Version<'a>] {
+        match self.starts.get(key..=key + 1) {
+            Some(&[start, end]) => &self.versions[start..end],
+            _ => &[],
+        }
+    }
+
+    /// The tombstones of `revision`, in order.
+    pub fn tombstones_at(&self, revision: i64) -> &[Tombstone<'a>] {
+        let start = self.tombstones.partition_point(|it| it.revision < revision);
+        let end = self.tombstones.partition_point(|it| it.revision <= revision);
+        &self.tombstones[start..end]
+    }
+
+    /// Whether the db has every record of `revision`.
+    pub fn has_all_of(&self, revision: i64) -> bool {
+        self.complete.is_some_and(|it| it.compacted < revision && revision <= it.current)
+    }
+
+    /// The state of `key`, if the db shows that it was the same at all of `revisions`.
+    pub fn state_at(&self, key: KeyId, revisions: Span) -> Option<KeyState<'a>> {
+        let versions = self.versions_of(key);
+        let earlier = versions.partition_point(|version| version.revision <= revisions.low);
+        let (last, next) = (versions[..earlier].last(), versions.get(earlier));
+        if next.is_some_and(|next| next.revision <= revisions.high) {
+            return None;
+        }
+        let Some(last) = last else {
+            let complete = self.complete?;
+            let is_covered =
+                complete.compacted <= revisions.low && revisions.high <= complete.current;
+            return is_covered.then_some(KeyState::ABSENT);
+        };
+        // A compaction keeps the newest record of a key up to its revision. One that is unfinished may have left older ones.
+        let is_newest = self.complete.is_some_and(|complete| {
+            revisions.high <= complete.current
+                && next.is_none_or(|next| next.revision > complete.compacted)
+        });
+        let is_known = is_newest
+            || revisions.exact() == Some(last.revision)
+            || next.is_some_and(|next| next.directly_follows(last));
+        is_known.then(|| last.state())
+    }
+}
+
+impl<'a> Version<'a> {
+    fn directly_follows(&self, earlier: &Self) -> bool {
+        self.value.is_some()
+            && earlier.value.is_some()
+            && self.create_revision == earlier.create_revision
+            && earlier.version.checked_add(1) == Some(self.version)
+    }
+
+    fn state(&self) -> KeyState<'a> {
+        if self.value.is_none() {
+            return KeyState::ABSENT;
+        }
+        KeyState::present(Fields {
+            mod_revision: Span::exactly(self.revision),
+            create_revision: Span::exactly(self.create_revision),
+            version: Span::exactly(self.version),
+            lease: Some(self.lease),
+            value: self.value,
+        })
+    }
+}
+
+fn scan<'a>(part: &Subtree<'a>, model: &Model<'a>, compacted: i64) -> Scanned<'a> {
+    let mut scanned = Scanned::default();
+    for item in part.items() {
+        scanned.items += 1;
+        let Some(Record { key, kv }) = item.ok().and_then(|item| Record::decode(&item).ok()) else {
+            scanned.has_errors = true;
+            continue;
+        };
+        let (revision, sub) = (key.revision.main, key.revision.sub);
+        if revision < 1 || (!key.tombstone && kv.mod_revision != revision) {
+            // The record with which a restore raises the revision has no key.
+            scanned.has_errors |= !kv.key.is_empty();
+            continue;
+        }
+        scanned.revisions += i64::from(revision > compacted && sub == 0);
+        if key.tombstone {
+            scanned.tombstones.push(Tombstone { revision, sub, key: kv.key });
+        }
+        if let Some(&id) = model.key_ids.get(kv.key) {
+            scanned.versions.push(Version {
+                key: id,
+                revision,
+                sub,
+                value: (!key.tombstone).then_some(kv.value),
+                lease: kv.lease,
+                create_revision: kv.create_revision,
+                version: kv.version,
+            });
+        }
+    }
+    scanned
+}

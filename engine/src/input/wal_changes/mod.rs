@@ -1,0 +1,25 @@
+//! Turns a WAL into changes: what each request asked for, and what came of it.
+//!
+//! A WAL records requests, not their results. If it has every entry since the first, `replayed` applies them to an empty
+//! store. Otherwise `infer` derives the results from the records of the db. Whatever neither can prove is
+//! [`Outcome::Unknown`] or `None`. `docs/wal.md` explains the rules.
+//!
+//! Start at [`WalChanges::read`]; `request` has the types of the answer. Keys and values stay in the files. This module knows
+//! nothing about Kubernetes, and does not say whether the WAL is damaged: [`Opened`](crate::member::Opened) does.
+
+mod changes;
+mod committed;
+mod generations;
+mod infer;
+mod parse;
+mod proofs;
+mod replayed;
+mod request;
+mod stored;
+
+pub(crate) use changes::WalChanges;
+pub(crate) use generations::DeletedKey;
+#[cfg(feature = "search")]
+pub(crate) use parse::{named_keys, operations};
+pub use request::{Branch, Outcome};
+pub(crate) use request::{Effect, RemovedKey, Request, Write, WriteKind};

@@ -1,0 +1,115 @@
+//! Stores what is proven about each entry. A WAL can have millions of entries, so the usual case takes little memory.
+
+use super::{Branch, Effect, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed};
+use crate::{formats::pb::wire::EntryRef, input::clock::Bounds};
+
+/// What is proven about a request as a whole.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RequestProof {
+    pub outcome: Outcome,
+    pub branch: Option<Branch>,
+    pub revision: Option<i64>,
+}
+
+/// What is proven about one write.
+#[derive(Clone, Debug, Default)]
+pub(super) struct WriteProof<'a> {
+    pub effect: Effect,
+    pub sub: Option<u32>,
+    /// 0 if it is unknown.
+    pub version: i64,
+    /// 0 if it is unknown.
+    pub create_revision: i64,
+    pub details: Option<Box<Details<'a>>>,
+}
+
+/// The results that few writes have.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Details<'a> {
+    /// The value after a put that keeps the old value or lease.
+    pub value: Option<&'a [u8]>,
+    /// The lease after such a put.
+    pub lease: Option<i64>,
+    pub removed: Vec<RemovedKey<'a>>,
+    /// Whether `removed` has all keys that were removed.
+    pub is_complete: bool,
+}
+
+impl WriteProof<'_> {
+    pub fn of(effect: Effect) -> Self {
+        Self { effect, ..Self::default() }
+    }
+}
+
+/// The proofs of all entries, by their position in the WAL.
+#[derive(Default)]
+pub(super) struct Proofs<'a> {
+    /// Each with the position of its first write in `writes`.
+    requests: Vec<Option<(RequestProof, usize)>>,
+    writes: Vec<WriteProof<'a>>,
+}
+
+impl<'a> Proofs<'a> {
+    /// Nothing is proven about any of `entries` entries.
+    pub fn new(entries: usize) -> Self {
+        Self { requests: vec![None; entries], writes: Vec::new() }
+    }
+
+    /// Stores the proof of an entry, unless it has one. `writes` must have one item for each of its operations.
+    pub fn add(&mut self, position: usize, request: RequestProof, writes: Vec<WriteProof<'a>>) {
+        if let Some(slot @ None) = self.requests.get_mut(position) {
+            *slot = Some((request, self.writes.len()));
+            self.writes.extend(writes);
+        }
+    }
+
+    /// Drops the proofs of the entries from `position` on.
+    pub fn forget_from(&mut self, position: usize) {
+        self.requests.iter_mut().skip(position).for_each(|proof| *proof = None);
+    }
+
+    /// Describes the `entry` at `position`, without its time.
+    pub fn request(
+        &self,
+        position: usize,
+        entry: &EntryRef<'a>,
+        parsed: &Parsed<'a>,
+    ) -> Request<'a> {
+        let (proof, writes) = match self.requests.get(position).copied().flatten() {
+            Some((proof, first)) => (proof, self.writes.get(first..).unwrap_or_default()),
+            None => (RequestProof::default(), &[][..]),
+        };
+        let unproven = WriteProof::default();
+        let writes = parsed.operations.iter().enumerate().map(|(number, operation)| {
+            let proof = writes.get(number).unwrap_or(&unproven);
+            let details = proof.details.as_deref();
+            let removes = matches!(operation.kind, WriteKind::DeleteRange | WriteKind::RevokeLease);
+            let is_complete = details.is_some_and(|details| details.is_complete);
+            Write {
+                kind: operation.kind,
+                key: operation.key,
+                range_end: operation.range_end,
+                value: operation.value.or_else(|| details?.value),
+                lease: operation.lease.or_else(|| details?.lease),
+                branch: operation.place.map(|place| place.outermost),
+                compared_revision: parsed.compared_revision(operation),
+                effect: proof.effect,
+                sub: proof.sub.map(i64::from),
+                version: (proof.version > 0).then_some(proof.version),
+                create_revision: (proof.create_revision > 0).then_some(proof.create_revision),
+                removed: details.map(|details| details.removed.clone()).unwrap_or_default(),
+                may_remove_others: removes && proof.effect != Effect::Unchanged && !is_complete,
+            }
+        });
+        Request {
+            index: entry.index,
+            term: entry.term,
+            user: (!parsed.user.is_empty()).then_some(parsed.user),
+            written: Bounds::default(),
+            outcome: proof.outcome,
+            branch: proof.branch,
+            revision: proof.revision,
+            writes: writes.collect(),
+        }
+    }
+}

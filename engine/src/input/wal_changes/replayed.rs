@@ -1,0 +1,213 @@
+//! Proves the results of requests by applying them to an empty store. This needs every entry since the first.
+
+use hashbrown::HashMap;
+use rayon::prelude::*;
+
+use super::{
+    Branch, Effect, Outcome, RemovedKey, WriteKind,
+    committed::Entries,
+    parse::{Kind, Operation, Parsed, Target},
+    proofs::{Details, Proofs, RequestProof, WriteProof},
+    stored::StoredState,
+};
+use crate::{
+    base::limits::Limits,
+    base::progress::{Interrupted, Progress},
+    formats::pb::{entry::Decoded, requestpb::KeyWrite, wire::KeyValueRef},
+    formats::{bolt::Db, wal::Log},
+    input::replay::{
+        self, Executed, FromStart, Line, Refusal, empty_db,
+        kv::{Interval, Written},
+    },
+    keyspace::schema::{MetaRecords, Store},
+};
+
+/// Number of entries that are decoded in parallel. Their values are copied meanwhile, and each can have 1.5 MB.
+const BATCH: usize = 32;
+
+/// How far a replay came.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Replayed {
+    /// The WAL does not begin with an empty store.
+    Nothing,
+    /// It stopped within the first run, at a request on which servers disagree.
+    Partly,
+    /// It proved every entry of the first run.
+    FirstRun,
+}
+
+/// Adds the results of the first run of `entries` to `proofs`.
+pub(super) fn prove<'a>(
+    log: &Log<'a>,
+    entries: &Entries<'a>,
+    stored: Option<&StoredState<'a>>,
+    proofs: &mut Proofs<'a>,
+    progress: &dyn Progress,
+) -> Result<Replayed, Interrupted> {
+    let Some(run) = entries.runs.first() else { return Ok(Replayed::Nothing) };
+    if entries.index(run.positions[0]) != 1 || log.restored().is_some() {
+        return Ok(Replayed::Nothing);
+    }
+    let bytes = empty_db().unwrap_or_default();
+    let Ok(db) = Db::from_bytes(&bytes, Limits::default()) else { return Ok(Replayed::Nothing) };
+    let report = stored.and_then(|stored| stored.report);
+    let line = report.map_or_else(|| Line::detect(&MetaRecords::default(), log), |it| it.line);
+    let with_values =
+        run.positions.par_iter().any(|at| reads_values(&Parsed::of(&entries.all[*at].entry)));
+    let Ok(mut server) = FromStart::new(&Store::new(db), log, line, with_values) else {
+        return Ok(Replayed::Nothing);
+    };
+    let db_state = stored.and_then(|stored| Some((stored.index, stored.revisions?.current)));
+    let (mut values, mut replayed) = (LatestValues::default(), Replayed::FirstRun);
+    // From this position on, the results only count if the db confirms them.
+    let mut undecided = None;
+    'run: for batch in run.positions.chunks(BATCH) {
+        progress.go_on()?;
+        let decode = |position: &usize| {
+            let entry = entries.all[*position].entry;
+            (entry, Decoded::new(entry.r#type.unwrap_or_default(), entry.data))
+        };
+        let decoded: Vec<_> = batch.par_iter().map(decode).collect();
+        for (position, (entry, decoded)) in batch.iter().zip(&decoded) {
+            let known = server.keys().written().len();
+            let Ok(Some(executed)) = server.apply(entry, decoded) else {
+                replayed = Replayed::Partly;
+                break 'run;
+            };
+            let revision = server.keys().revision();
+            if server.is_undecided() {
+                undecided.get_or_insert(*position);
+            }
+            match db_state.filter(|(index, _)| *index == entry.index) {
+                Some((_, stored)) if stored == revision => undecided = None,
+                Some(_) if undecided.is_some() => break 'run,
+                Some(_) => {
+                    // The db did not begin empty, or it has lost writes.
+                    proofs.forget_from(0);
+                    return Ok(Replayed::Nothing);
+                }
+                None => {}
+            }
+            let records = server.keys().written().get(known..).unwrap_or_default();
+            let parsed = Parsed::of(entry);
+            let request = RequestProof {
+                outcome: outcome(parsed.kind, &executed),
+                branch: executed.succeeded.map(Branch::of),
+                revision: (!records.is_empty()).then_some(revision),
+            };
+            proofs.add(*position, request, values.writes(&parsed, &executed, records));
+        }
+    }
+    let Some(undecided) = undecided else { return Ok(replayed) };
+    proofs.forget_from(undecided);
+    Ok(Replayed::Partly)
+}
+
+/// Whether the result of a request depends on a stored value.
+fn reads_values(parsed: &Parsed<'_>) -> bool {
+    let mut tests = parsed.comparisons.iter().map(|comparison| comparison.test);
+    tests.any(|test| matches!(test, None | Some((Target::Value(_), _))))
+        || parsed.operations.iter().any(|it| it.kind == WriteKind::Put && it.value.is_none())
+}
+
+fn outcome(kind: Kind, executed: &Executed<'_>) -> Outcome {
+    match executed.outcome {
+        _ if kind == Kind::V2 => Outcome::Unknown,
+        // The number of learners is a setting that no file contains.
+        replay::Outcome::Refused(Refusal::TooManyLearners) => Outcome::Unknown,
+        replay::Outcome::Refused(_) => Outcome::Refused,
+        _ if executed.succeeded == Some(false) => Outcome::ComparisonFailed,
+        replay::Outcome::Applied | replay::Outcome::RemovedSelf => Outcome::Applied,
+    }
+}
+
+/// The last value of each key, borrowed from the WAL. The replay itself only has copies.
+#[derive(Default)]
+struct LatestValues<'a>(HashMap<&'a [u8], &'a [u8]>);
+
+impl<'a> LatestValues<'a> {
+    /// Assigns the new `records` to the operations of a request.
+    fn writes(
+        &mut self,
+        parsed: &Parsed<'a>,
+        executed: &Executed<'_>,
+        mut records: &[Written],
+    ) -> Vec<WriteProof<'a>> {
+        let mut ran = executed.writes.iter().peekable();
+        let branch = executed.succeeded.map(Branch::of);
+        let proof = |operation: &Operation<'a>| {
+            let has_run = operation.kind == WriteKind::RevokeLease
+                || (operation.place.map(|place| place.outermost) == branch
+                    && ran.next_if(|write| is_same(operation, write)).is_some());
+            match operation.kind {
+                _ if !has_run => WriteProof::of(Effect::Unchanged),
+                WriteKind::Put => self.put(operation, records.split_off_first()),
+                _ => self.delete(operation, &mut records),
+            }
+        };
+        parsed.operations.iter().map(proof).collect()
+    }
+
+    fn put(&mut self, put: &Operation<'a>, record: Option<&Written>) -> WriteProof<'a> {
+        let Some((record, kv)) = record.and_then(|it| Some((it, decode(it)?))) else {
+            return WriteProof::default();
+        };
+        let value = put.value.or_else(|| self.0.get(put.key).copied());
+        self.0.insert(put.key, value.unwrap_or_default());
+        let kept = || Box::new(Details { value, lease: Some(kv.lease), ..Details::default() });
+        WriteProof {
+            effect: Effect::Changed,
+            sub: u32::try_from(record.key.revision.sub).ok(),
+            version: kv.version,
+            create_revision: kv.create_revision,
+            details: put.keeps().then(kept),
+        }
+    }
+
+    /// Takes the tombstones of `operation` from the front of `records`.
+    fn delete(&mut self, operation: &Operation<'a>, records: &mut &[Written]) -> WriteProof<'a> {
+        let keys = match operation.kind {
+            WriteKind::RevokeLease => Interval::ALL,
+            _ => Interval::new(operation.key, operation.range_end),
+        };
+        let mut removed = Vec::new();
+        while let Some((record, rest)) = records.split_first()
+            && let Some(kv) =
+                decode(record).filter(|kv| record.key.tombstone && keys.contains(kv.key))
+        {
+            if let Some((key, _)) = self.0.remove_entry(kv.key) {
+                removed.push(RemovedKey { key, sub: Some(record.key.revision.sub) });
+            }
+            *records = rest;
+        }
+        let Some(first) = removed.first() else { return WriteProof::of(Effect::Unchanged) };
+        let mut proof = WriteProof::of(Effect::Changed);
+        if operation.kind == WriteKind::Delete {
+            proof.sub = first.sub.and_then(|sub| u32::try_from(sub).ok());
+        } else {
+            let details = Details { removed, is_complete: true, ..Details::default() };
+            proof.details = Some(Box::new(details));
+        }
+        proof
+    }
+}
+
+fn decode(record: &Written) -> Option<KeyValueRef<'_>> {
+    KeyValueRef::decode(&record.value).ok()
+}
+
+fn is_same(operation: &Operation<'_>, write: &KeyWrite<'_>) -> bool {
+    match write {
+        KeyWrite::Put(put) => {
+            operation.kind == WriteKind::Put
+                && operation.key == put.key
+                && operation.lease == (!put.ignore_lease).then_some(put.lease)
+                && operation.value == (!put.ignore_value).then_some(put.value.as_slice())
+        }
+        KeyWrite::Delete(delete) => {
+            operation.kind != WriteKind::Put
+                && operation.key == delete.key
+                && operation.range_end == delete.range_end
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Opens the db beside a WAL. It proves the outcomes of requests, and shows whether the WAL has lost its end.
+
+use std::path::Path;
+
+use super::Options;
+use crate::{
+    base::progress::Silent,
+    formats::wal::{Damage, Log},
+    input::archive::Unpacking,
+    input::member::{self, Opened},
+    input::replay::BootError,
+    keyspace::schema::{MetaRecords, Store},
+    keyspace::snapshot::Depth,
+};
+
+/// Opens the member at `path`. Returns `None` if that fails or gives another WAL than `log`; the listing does not need it.
+pub(super) fn open(
+    path: &Path,
+    unpacking: &Unpacking,
+    options: &Options,
+    log: &Log<'_>,
+) -> Option<Opened> {
+    let reading = member::Options {
+        unpacking: unpacking.clone(),
+        wal_dir: options.wal_dir.clone(),
+        depth: Depth::Small,
+        ..member::Options::new(options.access)
+    };
+    let opened = member::open(path, &reading, &Silent).ok()?;
+    let own = opened.raft_files()?.as_log();
+    (own.segments == log.segments && own.metadata == log.metadata).then_some(opened)
+}
+
+/// A sentence if the other files of the member show that the WAL once had more entries.
+pub(super) fn lost_end(opened: &Opened) -> Option<String> {
+    let log = opened.raft_files()?.as_log();
+    if let Some(report) = opened.report() {
+        let damage = &report.broken.as_ref()?.damage;
+        return matches!(damage, Damage::LostEnd { .. }).then(|| damage.to_string());
+    }
+    let committed = match opened.not_replayed().map(|why| why.boot()) {
+        Some(Some(BootError::LogBehind { committed, .. })) => *committed,
+        Some(_) => return None,
+        // The db is damaged, so the WAL was not compared with it.
+        None => MetaRecords::read(&Store::new(opened.database().ok()?)).ok()?.0.consistent_index?,
+    };
+    let marks = log.snapshots.iter().map(|mark| mark.index());
+    let last = marks.chain(log.last_index()).max().unwrap_or_default();
+    (committed > last).then(|| {
+        format!(
+            "the WAL ends at entry {last}, but entries up to {committed} were committed: its end is missing, or it belongs \
+             to another db"
+        )
+    })
+}

@@ -1,0 +1,40 @@
+//! Lets a job answer from the WAL of a member whose db is missing, empty or damaged.
+
+use crate::{
+    base::finding::{Code, Finding, Place},
+    base::source::Source,
+    error::{Error, ErrorKind},
+    input::member::{self, DbState},
+    input::replay::empty_db,
+    jobs::Input,
+};
+
+/// If a job has failed with `error` because of the db of `input`, and there is a WAL: what is wrong with the db. The finding
+/// ends with the `consequence` for the answer.
+pub(in crate::jobs) fn unusable_db(
+    input: &Input,
+    error: &Error,
+    consequence: &str,
+) -> Option<Finding> {
+    let has_entries = input.wal().is_some_and(|wal| wal.last_index.is_some());
+    if error.kind() != ErrorKind::Damage || error.has_moved() || !has_entries {
+        return None;
+    }
+    let (code, state) = match input.db_state()? {
+        DbState::Missing => (Code::DbMissing, "is missing"),
+        DbState::Blank => (Code::DbBlank, "is empty"),
+        DbState::Unreadable => (Code::DbUnreadable, "cannot be opened"),
+        // The db is intact, but does not fit the WAL.
+        DbState::Sound if input.not_replayed().is_some_and(|why| why.boot().is_some()) => {
+            return None;
+        }
+        DbState::Sound | DbState::Damaged => (Code::DbDamaged, "is damaged"),
+    };
+    Some(Finding::damage(code, Place::File, format!("the db {state}, so {consequence}")))
+}
+
+/// An input without keys, which takes the place of the db of `input`.
+pub(in crate::jobs) fn empty_input(input: &Input) -> Result<Input, Error> {
+    let bytes = empty_db().map_err(member::Error::from)?;
+    Ok(Input::of_source(&input.located().path, Source::from_bytes(bytes)))
+}

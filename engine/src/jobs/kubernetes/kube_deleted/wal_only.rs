@@ -1,0 +1,47 @@
+//! Finds deleted objects in the WAL of a member whose db is missing, empty or damaged.
+
+use std::{collections::BTreeMap, path::Path};
+
+use super::{Options, search::Sources};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::member,
+    input::wal_changes::WalChanges,
+    jobs::{
+        Answered, ask,
+        forensics::wal::{empty_input, unusable_db},
+        kubernetes::kube_store::{Layout, Store, with_store},
+    },
+    kubernetes::kube::Held,
+};
+
+const CONSEQUENCE: &str = "only the WAL was searched, and objects that were last written before its first entry are missing or incomplete";
+
+/// Asks `question` about an empty store and the WAL at `path`, after a job has failed with `error`. Returns that error if the db
+/// is not its cause, or there is no WAL.
+pub(super) fn ask_wal<T>(
+    path: &Path,
+    (options, reading): (&Options, &member::Options),
+    error: Error,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>, Sources<'_>) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    let answered = ask(path, reading, progress, |input| {
+        let Some(finding) = unusable_db(input, &error, CONSEQUENCE) else { return Ok(None) };
+        let wal = WalChanges::read(input, progress)?;
+        let deleted = wal.deleted_keys().iter();
+        let values = BTreeMap::from_iter(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
+        let keys = Vec::from_iter(values.keys().copied());
+        let layout = Layout::survey(&keys, options.objects.prefix.as_deref(), |keys| {
+            Ok(keys.iter().map(|key| Held::of(key, values[key])).collect())
+        })?;
+        let (answer, _) = with_store(&empty_input(input)?, &options.objects, progress, |store| {
+            question(store, Sources { wal: &wal, layout: &layout, has_db: false })
+        })?;
+        Ok(Some((answer, finding)))
+    })?;
+    let Answered { answer, committed, state } = answered;
+    let (answer, finding) = answer.ok_or(error)?;
+    Ok(Answered { answer: (answer, Some(finding)), committed, state }.remarked())
+}
