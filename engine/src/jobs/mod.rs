@@ -58,8 +58,9 @@ pub use kubernetes::{
     kube_encryption, kube_history, kube_top,
 };
 pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
-pub use reading::change::{Change, ChangeType, Record};
+pub use reading::change::{Change, ChangeType, FromWal, Record};
 pub use reading::input::Input;
+pub use reading::past::WalPeriod;
 pub use reading::sink::{Long, Sink};
 pub use reading::wording::{PlainWords, Words};
 pub use recovery::{doctor, recover, rehearsal, repair_membership, restore};

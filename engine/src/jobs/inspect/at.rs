@@ -7,7 +7,7 @@ mod since;
 mod state;
 
 pub(crate) use selection::select_as;
-pub use selection::{Selected, select};
+pub use selection::{Selected, select, select_past};
 pub(crate) use since::Since;
 pub(crate) use state::{exactly, require_within_newest};
 

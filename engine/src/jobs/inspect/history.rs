@@ -12,10 +12,13 @@ use crate::{
         member::{self, Changes},
     },
     jobs::{
-        Answered, Change, KeyName, ask,
+        Answered, Change, KeyName, WalPeriod, ask,
         at::Since,
         not_negative,
-        reading::versions::{KeyVersion, missing_from_db},
+        reading::{
+            past::{Merge, Past, db_revision, is_before_end},
+            versions::Versions,
+        },
     },
     keyspace::mvcc,
 };
@@ -35,6 +38,9 @@ pub struct Options {
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
+    /// may then be a compacted one.
+    pub past: bool,
 }
 
 /// All changes of a key that compaction has left, the oldest first.
@@ -51,6 +57,26 @@ pub struct History {
     pub compact_revision: i64,
     /// Puts and deletions, in revision order.
     pub changes: Vec<Change>,
+    /// The changes from the WAL whose revision is not proven, in the order of the WAL.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<Change>,
+    /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal: Option<WalPeriod>,
+    /// For each change in order, whether it has a revision.
+    #[serde(skip)]
+    order: Vec<bool>,
+}
+
+impl History {
+    /// Iterates over [`History::changes`] and [`History::unproven`] together, the oldest first.
+    pub fn in_order(&self) -> impl Iterator<Item = &Change> {
+        let (mut proven, mut unproven) = (self.changes.iter(), self.unproven.iter());
+        self.order.iter().filter_map(move |has_revision| match has_revision {
+            true => proven.next(),
+            false => unproven.next(),
+        })
+    }
 }
 
 /// Lists all changes of a key that compaction has left.
@@ -68,27 +94,37 @@ pub fn history(
     let reading = options.reading.at_revision(revision).with_changes(wanted);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let revision = space.readable(Some(revision))?;
-        let found = mvcc::log::history(&space, &options.key, Some(revision), progress)?;
+        let in_db = db_revision(input, &space, revision, options.past)?;
+        let key = options.key.as_slice();
+        let found = mvcc::log::history(&space, key, Some(in_db), progress)?;
+        let mut past = Past::read_if(options.past, input, &space, &|one| one == key, progress)?;
+        past.retain_ranges(|start, end| start <= key && is_before_end(key, end));
         let (shown, committed) = ((false, !options.no_values), input.committed());
         let clock = Clock::read(input, progress)?;
-        let since = Since::of(options.since, input, &space, &clock);
-        let (mut changes, mut previous) = (Vec::new(), None);
-        for record in &found {
-            let missing_versions = missing_from_db(previous, record, space.compact_revision());
-            previous = (!record.key.tombstone).then(|| KeyVersion::of(record));
-            if record.key.revision.main >= since.first {
-                changes.push(Change {
+        let since = Since::with_past(options.since, input, &space, &clock, &past);
+        let listed = since.listed(options.since, revision);
+        let mut merge = Merge::new(&past);
+        let mut versions = Versions::new(space.compact_revision(), None);
+        let mut all = Vec::new();
+        for merged in merge.with(found).iter().chain(&merge.rest()) {
+            let missing_versions = versions.missing_before(merged);
+            if listed.has(merged) {
+                all.push(Change {
                     missing_versions,
-                    ..Change::of(record, shown, committed, &clock)
+                    ..Change::of_merged(merged, shown, committed, &clock)
                 });
             }
         }
+        let order = all.iter().map(Change::has_revision).collect();
+        let (changes, unproven) = all.into_iter().partition(Change::has_revision);
         let history = History {
             key: KeyName(options.key.clone()),
-            revision,
+            revision: if revision == 0 { in_db } else { revision },
             compact_revision: space.compact_revision(),
             changes,
+            unproven,
+            wal: past.period,
+            order,
         };
         Ok((history, since))
     })

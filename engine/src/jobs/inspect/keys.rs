@@ -6,13 +6,17 @@ use serde::Serialize;
 
 use crate::{
     base::progress::Progress,
-    error::Error,
+    error::{Cause, Error},
     formats::pb::wire::KeyValueRef,
     input::container::{Container, Facts},
     input::member::{self, Unpack},
     jobs::{
         Answered, Input, Long, Sink, ask, ask_about_few, ask_container, not_negative,
-        reading::{json::base64, sink::full},
+        reading::{
+            json::base64,
+            past::{Past, db_revision},
+            sink::full,
+        },
     },
     keyspace::mvcc::View,
 };
@@ -36,6 +40,9 @@ pub struct Options {
     pub keys_only: bool,
     /// Whether to count the keys without listing them.
     pub count_only: bool,
+    /// Whether to read one key from the WAL if the revision is compacted. The job fails unless the files prove the answer.
+    /// Revisions and the version of the key are 0 if they are not proven.
+    pub past: bool,
 }
 
 impl Options {
@@ -146,12 +153,16 @@ pub fn keys<T, S: Sink<T>>(
     let question = |input: &Input| list(input, options, progress, &render, &begin);
     let reading = options.reading.at_revision(options.revision).needing(Unpack::Records);
     match options.which {
+        Which::Prefix(_) if options.past => {
+            Err(Cause::Option("the past can only be read for one key, not for a prefix".into())
+                .into())
+        }
         // If the key is absent, a damaged record may have hidden it, so all records must be verified.
-        Which::Key(_) => {
+        Which::Key(_) if !options.past => {
             let is_absent = |answer: &Long<Head, S>| answer.head.count == 0;
             ask_about_few(path, &reading, progress, question, is_absent)
         }
-        Which::Prefix(_) => ask(path, &reading, progress, question),
+        _ => ask(path, &reading, progress, question),
     }
 }
 
@@ -203,7 +214,21 @@ fn list<T, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Long<Head, S>, Error> {
     let space = input.key_space(progress)?;
-    let view = View::at(&space, Some(options.revision), progress)?;
+    let in_db = db_revision(input, &space, options.revision, options.past)?;
+    let view = View::at(&space, Some(in_db), progress)?;
+    if let Which::Key(key) = &options.which
+        && ![0, in_db].contains(&options.revision)
+    {
+        let past = Past::read(input, &space, &|one| one == key, progress)?;
+        let stored = if options.revision < in_db { view.get(key)? } else { None };
+        let found = past.value_at(key, options.revision, stored)?;
+        let head = options.head(space.current_revision(), usize::from(found.is_some()));
+        let mut sink = begin(&head);
+        for record in found.iter().take(options.listed()) {
+            sink.push(render(KeyValue::of(&record.kv, !options.keys_only))).map_err(full)?;
+        }
+        return Ok(Long { head, sink });
+    }
     let one;
     let keys = match &options.which {
         Which::Key(key) => {

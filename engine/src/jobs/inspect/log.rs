@@ -1,8 +1,7 @@
 //! All changes, in revision order.
 
-use std::path::Path;
+use std::{collections::VecDeque, path::Path};
 
-use hashbrown::HashMap;
 use rayon::prelude::*;
 
 use crate::{
@@ -13,18 +12,22 @@ use crate::{
         member::{self, Changes},
     },
     jobs::{
-        Answered, Change, Long, Sink, StateRead, ask,
+        Answered, Change, Input, Long, Sink, StateRead, WalPeriod, ask,
         at::Since,
         reading::{
+            past::{Listed, Merge, Merged, Past, db_revision, is_before_end},
             sink::full,
-            versions::{KeyVersion, missing_from_db, missing_versions},
+            versions::Versions,
         },
     },
     keyspace::mvcc::{
-        Record, has_prefix,
+        KeySpace, Record, has_prefix,
         log::{Span, changes},
     },
 };
+
+/// Number of changes that are converted in parallel before the sink gets them.
+const BATCH: usize = 4096;
 
 /// Selects the changes.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +44,11 @@ pub struct Options {
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
+    /// may then be a compacted one.
+    pub past: bool,
+    /// List only this many changes, the last ones.
+    pub tail: Option<usize>,
 }
 
 /// Facts that are known before the first change.
@@ -49,10 +57,12 @@ pub struct Options {
 pub struct Head {
     /// Revision of the last compaction; −1 if the history was never compacted.
     pub compact_revision: i64,
+    /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
+    pub wal: Option<WalPeriod>,
 }
 
 /// Lists the changes in revision order. Calls `begin` to create a sink, and `render`, from several threads at once, to
-/// convert each change for it.
+/// convert each change for it. With [`Options::past`], some changes may [lack a revision](Change::has_revision).
 ///
 /// # Errors
 /// If the input cannot be read, a page or record is damaged, a revision is compacted or in the future, or the sink
@@ -80,52 +90,104 @@ pub fn log<T: Send, S: Sink<T>>(
     let reading = options.reading.at_revision(to.unwrap_or_default()).with_changes(wanted);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let head = Head { compact_revision: space.compact_revision() };
+        let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
+        let mut past = Past::read_if(options.past, input, &space, &has_key, progress)?;
+        let prefix = options.prefix.as_slice();
+        past.retain_ranges(|start, end| {
+            has_key(start) || start <= prefix && is_before_end(prefix, end)
+        });
+        let head = Head { compact_revision: space.compact_revision(), wal: past.period };
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
-        let since = Since::of(options.since, input, &space, &clock);
+        let since = Since::with_past(options.since, input, &space, &clock, &past);
         let state = StateRead { doubts: reading.doubts.clone(), ..StateRead::of(input) };
         let findings = [state.findings(), since.findings.clone()].concat();
         // The later of two beginnings counts, and an archive was only read from there.
-        let span =
-            Span { from: from.filter(|from| options.since.is_none() || *from >= since.first), to };
-        let mut last_of = HashMap::new();
+        let from = from.filter(|from| options.since.is_none() || *from >= since.first);
+        let span = db_span(input, &space, &Span { from, to }, options.past)?;
+        let mut rows = Rows {
+            listed: Listed {
+                first_revision: since.first.max(from.unwrap_or_default()),
+                ..since.listed(options.since, to.unwrap_or_default())
+            },
+            versions: Versions::new(head.compact_revision, span.from),
+            tail: options.tail,
+            waiting: VecDeque::new(),
+        };
+        let convert = |(merged, missing_versions): &Row<'_, '_>| {
+            render(Change {
+                missing_versions: *missing_versions,
+                committed: Some(committed),
+                input_findings: findings.clone(),
+                ..Change::of_merged(merged, (true, !options.no_values), committed, &clock)
+            })
+        };
+        let mut push = |waiting: &mut VecDeque<Row<'_, '_>>| {
+            for batch in waiting.make_contiguous().chunks(BATCH) {
+                let made: Vec<T> = batch.par_iter().map(convert).collect();
+                made.into_iter().try_for_each(|made| sink.push(made)).map_err(full)?;
+            }
+            waiting.clear();
+            Ok::<_, Error>(())
+        };
+        let mut merge = Merge::new(&past);
         changes(
             &space,
             &span,
             progress,
             |records| {
-                let is_wanted = |record: &Record<'_>| has_prefix(record.kv.key, &options.prefix);
+                let is_wanted = |record: &Record<'_>| has_key(record.kv.key);
                 records.filter(|record| record.as_ref().map_or(true, is_wanted)).collect()
             },
             |records: Vec<Record<'_>>| {
-                let mut listed = Vec::with_capacity(records.len());
-                for record in records {
-                    let previous = match record.key.tombstone {
-                        true => last_of.remove(record.kv.key),
-                        false => last_of.insert(record.kv.key, KeyVersion::of(&record)),
-                    };
-                    let missing = match span.from {
-                        Some(from) => missing_versions(previous, &record, from),
-                        None => missing_from_db(previous, &record, head.compact_revision),
-                    };
-                    if record.key.revision.main >= since.first {
-                        listed.push((record, missing));
-                    }
-                }
-                let convert = |(record, missing_versions): &(Record<'_>, u64)| {
-                    render(Change {
-                        missing_versions: *missing_versions,
-                        committed: Some(committed),
-                        input_findings: findings.clone(),
-                        ..Change::of(record, (true, !options.no_values), committed, &clock)
-                    })
-                };
-                let made: Vec<T> = listed.par_iter().map(convert).collect();
-                made.into_iter().try_for_each(|made| sink.push(made)).map_err(full)
+                rows.add(merge.with(records));
+                if options.tail.is_some() { Ok(()) } else { push(&mut rows.waiting) }
             },
         )?;
+        rows.add(merge.rest());
+        push(&mut rows.waiting)?;
         Ok((Long { head, sink }, since))
     })
     .map(Since::noted)
+}
+
+/// Returns the revisions of the db that a list of `span` needs.
+fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Result<Span, Error> {
+    let to = span.to.map(|to| db_revision(input, space, to, past)).transpose()?;
+    let from = match span.from {
+        // Before the compaction, the WAL takes the place of the removed records.
+        Some(from @ 1..) if db_revision(input, space, from, past)? != from => None,
+        from => from,
+    };
+    Ok(Span { from, to })
+}
+
+/// A change, and the number of versions that are missing before it.
+type Row<'p, 'a> = (Merged<'p, 'a>, u64);
+
+/// The changes that wait for the sink.
+struct Rows<'p, 'a> {
+    listed: Listed,
+    versions: Versions<'a>,
+    tail: Option<usize>,
+    waiting: VecDeque<Row<'p, 'a>>,
+}
+
+impl<'p, 'a> Rows<'p, 'a> {
+    fn add(&mut self, changes: Vec<Merged<'p, 'a>>) {
+        for change in changes {
+            let is_listed = self.listed.has(&change);
+            // If the db is read from a later revision than the WAL, the distance would look like missing versions.
+            if !change.is_stored && !is_listed {
+                continue;
+            }
+            let missing = self.versions.missing_before(&change);
+            if is_listed {
+                self.waiting.push_back((change, missing));
+            }
+            if self.tail.is_some_and(|tail| self.waiting.len() > tail) {
+                self.waiting.pop_front();
+            }
+        }
+    }
 }

@@ -16,10 +16,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     kube as objects,
-    kube_changes::{Change, Verb, Verbs, walk},
+    kube_changes::{Change, Scope, Verb, Verbs, read_past},
     kube_compared::{Compared, changed_values},
     kube_read::configuration,
-    kube_store::{Store, ask_store},
+    kube_store::{Store, ask_past_store},
 };
 use crate::{
     base::{finding::Severity, progress::Progress, time::Time},
@@ -28,7 +28,7 @@ use crate::{
         clock::Clock,
         member::{Changes, Committed},
     },
-    jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
+    jobs::{Answered, Long, Sink, WalPeriod, at::Since, reading::sink::full},
     kubernetes::kube::{
         Object, ObjectKey,
         changes::{Author, authors, creator, is_delete_request, may_have_created, writer},
@@ -47,6 +47,9 @@ pub struct Options {
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
+    /// may then be a compacted one.
+    pub past: bool,
 }
 
 /// An audit event in the format of `audit.k8s.io/v1`.
@@ -111,6 +114,8 @@ pub struct Head {
     pub compact_revision: i64,
     /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
     pub compared_with_wal: Compared,
+    /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
+    pub wal: Option<WalPeriod>,
 }
 
 /// The events, and the number of changes without one.
@@ -148,17 +153,21 @@ pub fn audit<T: Send, S: Sink<T>>(
         .objects
         .reading
         .with_changes(Changes { since: options.since, ..Changes::default() });
-    ask_store(path, (&options.objects, &reading), progress, |store| {
+    ask_past_store(path, (&options.objects, &reading), options.past, progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
-        if options.objects.prefix.is_none() {
+        if options.objects.prefix.is_none() && !(options.past && input.has_holes()) {
             store.require_objects()?;
         }
         let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
+        let is_wanted = |key: &ObjectKey<'_>| !key.is_internal() && options.objects.is_within(key);
+        let past = read_past(store, options.past, is_wanted, progress)?;
+        let last = options.objects.revision;
         let head = Head {
-            revision: view.revision(),
+            revision: if last == 0 { view.revision() } else { last },
             compact_revision: space.compact_revision(),
             compared_with_wal,
+            wal: past.period,
         };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
@@ -168,26 +177,32 @@ pub fn audit<T: Send, S: Sink<T>>(
             since: options.since,
             is_damaged: changed.iter().any(|it| it.severity == Severity::Damage),
         };
-        let since = Since::of(options.since, input, space, &reader.clock);
+        let since = Since::with_past(options.since, input, space, &reader.clock, &past);
+        let listed = since.listed(options.since, last);
+        let scope = Scope {
+            space,
+            view,
+            prefixes: &layout.prefixes,
+            past: &past,
+            shows_wal: options.past,
+            listed,
+        };
         let mut sink = begin(&head);
         let verbs = Verbs::new(store);
         let [expired, removed, timeless] = [0; 3].map(AtomicU64::new);
         let mut unreadable = BTreeMap::new();
-        walk(
-            (space, view),
-            &layout.prefixes,
-            since.first,
+        scope.walk(
             progress,
-            |key| !key.is_internal() && options.objects.is_within(key),
+            is_wanted,
             |change| {
                 let verb = verbs.of(change, &reader.clock);
                 if matches!(verb, Verb::Expire | Verb::Remove) {
                     let count = if verb == Verb::Expire { &expired } else { &removed };
-                    count.fetch_add(1, Ordering::Relaxed);
+                    count.fetch_add(u64::from(change.took_effect()), Ordering::Relaxed);
                     return None;
                 }
                 // Programs that read audit logs reject events without a time.
-                let Some(time) = reader.clock.moment(change.revision()) else {
+                let Some(time) = reader.time(change) else {
                     timeless.fetch_add(1, Ordering::Relaxed);
                     return None;
                 };
@@ -217,6 +232,17 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns a time at which the change may have happened. Changes with the same evidence differ by microseconds, so that
+    /// programs that sort by time keep their order.
+    fn time(&self, change: &Change<'_>) -> Option<Time> {
+        let Some(logged) = change.logged else { return self.clock.moment(change.revision()) };
+        let written = change.written(&self.clock);
+        let latest = written.not_after.map(|bound| bound.time);
+        let Some(earliest) = written.not_before else { return latest };
+        let time = earliest.time.plus(Duration::from_micros(logged.same_time_before));
+        Some(latest.map_or(time, |latest| time.min(latest)))
+    }
+
     /// Returns the events of a change, and the reason why they lack the object if it could not be read.
     fn events(&self, change: &Change<'_>, verb: Verb, time: Time) -> (Vec<Event>, Option<String>) {
         let revision = change.revision();
@@ -235,33 +261,51 @@ impl Reader<'_> {
             Verb::Update => "update",
             Verb::Delete | Verb::Expire | Verb::Remove => "delete",
         };
-        let written = self.clock.written(revision);
-        let author = object.as_ref().filter(|_| verb != "delete").and_then(|object| {
-            let not_before = written.not_before.map(|bound| bound.time);
-            writer(change.earlier(before.as_ref()), object.json(), not_before)
-        });
+        let written = change.written(&self.clock);
+        let author = object.as_ref().filter(|_| verb != "delete" && change.took_effect()).and_then(
+            |object| {
+                let not_before = written.not_before.map(|bound| bound.time);
+                writer(change.earlier(before.as_ref()), object.json(), not_before)
+            },
+        );
         let of = Of {
             key: &change.key,
             object: object.as_ref().or(before.as_ref()),
-            revision: Some(revision),
+            revision: (revision != 0).then_some(revision),
             time,
             span: [written.not_before, written.not_after].map(|end| end.map(|end| end.time)),
         };
         let mut event = of.event(self.id(change, &of), verb, author.clone());
-        if self.committed.lacks(revision) {
+        if let Some(logged) = change.only_logged() {
+            let outcome = logged.outcome.to_string().replace(' ', "-");
+            event.annotations.insert("etcdsnap/source", "WAL".to_owned());
+            event.annotations.insert("etcdsnap/raft-index", logged.index.to_string());
+            event.annotations.insert("etcdsnap/outcome", outcome);
+        }
+        if !change.took_effect() {
+            event.response_status = json!({ "metadata": {} });
+        }
+        if verb == "delete" && object.is_some() && before.is_none() {
+            event.annotations.insert("etcdsnap/verb-uncertain", "true".to_owned());
+        }
+        if change.is_uncommitted(self.committed) {
             event.annotations.insert("etcdsnap/uncommitted", "true".to_owned());
         }
         if change.missing > 0 {
             event.annotations.insert("etcdsnap/missing-versions", change.missing.to_string());
         }
-        let is_first =
-            change.before.is_none() && change.record.kv.version > 1 && change.missing == 0;
+        let is_first = !change.has_earlier
+            && change.record.kv.version != 1
+            && change.missing == 0
+            && change.took_effect();
         let known = object.as_ref().filter(|_| is_first);
         let mut events = known
             .map_or_else(Vec::new, |object| earlier(change, object, author.as_ref(), self.since));
         let shown = object.filter(|_| !change.key.is_secret() || self.secrets);
         if let Some(mut object) = shown.filter(|_| verb != "delete") {
-            object.set_resource_version(revision);
+            if revision != 0 {
+                object.set_resource_version(revision);
+            }
             let json = object.into_json();
             event.level = "RequestResponse";
             (event.request_object, event.response_object) = (Some(json.clone()), Some(json));
@@ -285,7 +329,10 @@ impl Reader<'_> {
         }
         let mut digest = Sha256::new();
         digest.update(change.revision().to_be_bytes());
-        digest.update(change.record.key.revision.sub.to_be_bytes());
+        digest.update(change.record.key.revision.sub.max(0).to_be_bytes());
+        if let Some(logged) = change.only_logged().filter(|_| change.revision() == 0) {
+            digest.update(logged.index.to_be_bytes());
+        }
         digest.update(change.record.kv.key);
         digest.update([0]);
         // A deletion has no value. Use the version before it, which compaction never removes without the deletion.
@@ -397,7 +444,7 @@ fn earlier(
     // An entry from the second of the creation may describe the creation or an update.
     others.retain(|author| Some(author) != last && !may_have_created(author, object.json()));
     let creator = creator(object.json(), change.record.kv.version);
-    let revision = Some(change.record.kv.create_revision);
+    let revision = Some(change.record.kv.create_revision).filter(|revision| *revision != 0);
     let first = event(created, revision, &created_id, "create", creator);
     let later = others.into_iter().filter_map(|author| {
         let time = author.time.clone();

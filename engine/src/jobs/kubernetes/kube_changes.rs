@@ -1,17 +1,21 @@
 //! Reads all changes of objects that the history still has, in the order of revisions, each with the object's previous
 //! version.
 
-use std::{collections::HashMap, sync::OnceLock};
+use std::sync::OnceLock;
 
 use rayon::prelude::*;
 use serde::Serialize;
 
-use super::{kube_leases::Leases, kube_read::Stored, kube_store::Store};
+use super::{kube_leases::Leases, kube_read::Stored, kube_store::Store, kube_versions::Chains};
 use crate::{
     base::progress::Progress,
     error::Error,
-    input::clock::Clock,
-    jobs::reading::versions::{KeyVersion, missing_from_db},
+    input::{
+        clock::{Bounds, Clock},
+        member::Committed,
+        wal_changes::Outcome,
+    },
+    jobs::reading::past::{Listed, Logged, Merge, Merged, Past},
     keyspace::mvcc::{
         KeySpace, Record, View,
         log::{Span, changes},
@@ -57,6 +61,9 @@ impl<'a> Verbs<'a> {
         if !change.record.key.tombstone {
             return if change.record.kv.version == 1 { Verb::Create } else { Verb::Update };
         }
+        if let Some(logged) = change.logged {
+            return if logged.revokes { Verb::Expire } else { Verb::Delete };
+        }
         if let Some(entry) = clock.made_by(change.revision()) {
             return if entry.revokes { Verb::Expire } else { Verb::Delete };
         }
@@ -81,11 +88,39 @@ pub(crate) struct Change<'a> {
     pub(crate) before: Option<Record<'a>>,
     /// Minimum number of versions before this one that the db lacks, although no compaction removed them.
     pub(crate) missing: u64,
+    /// Whether the answer has an earlier version of the object. If not, `before` may still come from the WAL.
+    pub(crate) has_earlier: bool,
+    /// What the WAL shows about the change, if the answer includes the past.
+    pub(crate) logged: Option<Logged<'a>>,
+    /// Whether the db has the record. If not, its numbers are 0 unless they are proven.
+    pub(crate) is_stored: bool,
 }
 
 impl<'a> Change<'a> {
     pub(crate) fn revision(&self) -> i64 {
         self.record.key.revision.main
+    }
+
+    /// What the WAL shows, if the db lacks the change.
+    pub(crate) fn only_logged(&self) -> Option<&Logged<'a>> {
+        self.logged.as_ref().filter(|_| !self.is_stored)
+    }
+
+    pub(crate) fn took_effect(&self) -> bool {
+        self.only_logged().is_none_or(Logged::took_effect)
+    }
+
+    pub(crate) fn is_uncommitted(&self, committed: Committed) -> bool {
+        match self.only_logged() {
+            Some(logged) => logged.outcome == Outcome::PossiblyUncommitted,
+            None => committed.lacks(self.revision()),
+        }
+    }
+
+    pub(crate) fn written(&self, clock: &Clock) -> Bounds {
+        let merged =
+            Merged { record: self.record, logged: self.logged.as_ref(), is_stored: self.is_stored };
+        merged.written(|revision| clock.written(revision))
     }
 
     /// Returns what is known about the earlier versions. `before` is the previous one, if it can be read.
@@ -141,56 +176,135 @@ pub(crate) fn walk<'a, T: Send>(
     progress: &dyn Progress,
     wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
     render: impl Fn(&Change<'a>) -> Option<T> + Sync,
-    mut take: impl FnMut(T) -> Result<(), Error>,
+    take: impl FnMut(T) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let object = |key: &'a [u8]| {
-        let key = prefixes.parse(key)?;
-        wanted(&key).then_some(key)
-    };
-    let mut last_of: HashMap<&'a [u8], Record<'a>> = HashMap::new();
-    changes(
-        space,
-        &Span { from: None, to: Some(view.revision()) },
-        progress,
-        |records| {
-            let mut found = Vec::new();
-            for record in records {
-                let record = record?;
-                let Some(key) = object(record.kv.key) else { continue };
-                let newest = view.get(record.kv.key)?;
-                let is_newest = newest.is_some_and(|newest| newest.key == record.key);
-                found.push((key, record, is_newest));
-            }
-            Ok(found)
-        },
-        |found| {
-            let mut all = Vec::with_capacity(found.len());
-            for (key, record, is_newest) in found {
-                let is_last = is_newest || record.key.tombstone;
-                let before = match is_last {
-                    true => last_of.remove(record.kv.key),
-                    false => last_of.insert(record.kv.key, record),
+    let past = Past::default();
+    let listed = Listed { first_revision: first, last_revision: 0, since: None };
+    let scope = Scope { space, view, prefixes, past: &past, shows_wal: false, listed };
+    scope.walk(progress, wanted, render, take)
+}
+
+/// The changes that a job reads.
+pub(super) struct Scope<'s, 'a> {
+    pub space: &'s KeySpace<'a>,
+    pub view: &'s View<'a>,
+    pub prefixes: &'s Prefixes,
+    pub past: &'s Past<'a>,
+    /// Whether to list the changes of `past`. Otherwise they only serve as previous versions.
+    pub shows_wal: bool,
+    pub listed: Listed,
+}
+
+/// Reads the changes of the `wanted` objects from the WAL. Without `past`, they are only needed after a compaction: the previous
+/// version of an object shows which client changed it.
+pub(super) fn read_past<'a>(
+    store: &Store<'a>,
+    past: bool,
+    wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
+    progress: &dyn Progress,
+) -> Result<Past<'a>, Error> {
+    let Store { input, space, layout, .. } = *store;
+    let is_wanted = |key: &'a [u8]| layout.prefixes.parse(key).is_some_and(|key| wanted(&key));
+    let mut found =
+        Past::read_if(past || space.compact_revision() > 0, input, space, &is_wanted, progress)?;
+    found.retain_ranges(|_, _| false);
+    if !past {
+        found.period = None;
+    }
+    Ok(found)
+}
+
+impl<'s, 'a> Scope<'s, 'a> {
+    /// Like [`walk`].
+    pub(super) fn walk<T: Send>(
+        &self,
+        progress: &dyn Progress,
+        wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
+        render: impl Fn(&Change<'a>) -> Option<T> + Sync,
+        mut take: impl FnMut(T) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (space, view) = (self.space, self.view);
+        let mut merge = Merge::new(self.past);
+        let mut chains = Chains::new(space.compact_revision(), self.shows_wal);
+        let mut pass = |merged: Vec<Merged<'s, 'a>>, found: Vec<(ObjectKey<'a>, bool)>| {
+            let mut found = found.into_iter();
+            let mut all = Vec::with_capacity(merged.len());
+            for change in merged {
+                let object = match change.is_stored {
+                    true => found.next(),
+                    false => self.prefixes.parse(change.record.kv.key).map(|key| (key, false)),
                 };
-                let previous = before.as_ref().map(KeyVersion::of);
-                let missing = missing_from_db(previous, &record, space.compact_revision());
-                if record.key.revision.main >= first {
-                    let before = before.filter(|_| missing == 0);
-                    all.push(Change { key, record, before, missing });
+                let Some((key, is_newest)) = object else { continue };
+                all.extend(self.follow(&mut chains, change, key, is_newest));
+            }
+            all.retain(|change| change.is_stored || wanted(&change.key));
+            render_all(&all, &render, &mut take)
+        };
+        changes(
+            space,
+            &Span { from: None, to: Some(view.revision()) },
+            progress,
+            |records| {
+                let (mut stored, mut found) = (Vec::new(), Vec::new());
+                for record in records {
+                    let record = record?;
+                    let Some(key) = self.prefixes.parse(record.kv.key).filter(&wanted) else {
+                        continue;
+                    };
+                    // In a damaged db, the WAL may have later versions.
+                    let is_newest = !self.shows_wal
+                        && view.get(record.kv.key)?.is_some_and(|newest| newest.key == record.key);
+                    stored.push(record);
+                    found.push((key, is_newest));
                 }
-            }
-            let mut rest = all.as_slice();
-            while !rest.is_empty() {
-                let mut bytes = 0;
-                let full = rest.iter().position(|change| {
-                    bytes += change.record.kv.value.len();
-                    bytes > AT_ONCE
-                });
-                let (batch, others) = rest.split_at(full.map_or(rest.len(), |full| full.max(1)));
-                let made: Vec<Option<T>> = batch.par_iter().map(&render).collect();
-                made.into_iter().flatten().try_for_each(&mut take)?;
-                rest = others;
-            }
-            Ok(())
-        },
-    )
+                Ok((stored, found))
+            },
+            |(stored, found)| pass(merge.with(stored), found),
+        )?;
+        pass(merge.rest(), Vec::new())
+    }
+
+    /// Returns the change with its previous version, if it is listed.
+    fn follow(
+        &self,
+        chains: &mut Chains<'s, 'a>,
+        mut change: Merged<'s, 'a>,
+        key: ObjectKey<'a>,
+        is_newest: bool,
+    ) -> Option<Change<'a>> {
+        let previous = chains.follow(&change, is_newest);
+        if !self.shows_wal {
+            change.logged = None;
+        }
+        let is_listed = (change.is_stored || self.shows_wal) && self.listed.has(&change);
+        is_listed.then(|| Change {
+            key,
+            record: change.record,
+            before: previous.record,
+            missing: previous.missing,
+            has_earlier: previous.is_shown,
+            logged: change.logged.copied(),
+            is_stored: change.is_stored,
+        })
+    }
+}
+
+/// Renders changes in parallel, and passes the results to `take` in order.
+fn render_all<'a, T: Send>(
+    mut rest: &[Change<'a>],
+    render: &(impl Fn(&Change<'a>) -> Option<T> + Sync),
+    take: &mut impl FnMut(T) -> Result<(), Error>,
+) -> Result<(), Error> {
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let full = rest.iter().position(|change| {
+            bytes += change.record.kv.value.len();
+            bytes > AT_ONCE
+        });
+        let (batch, others) = rest.split_at(full.map_or(rest.len(), |full| full.max(1)));
+        let made: Vec<Option<T>> = batch.par_iter().map(render).collect();
+        made.into_iter().flatten().try_for_each(&mut *take)?;
+        rest = others;
+    }
+    Ok(())
 }

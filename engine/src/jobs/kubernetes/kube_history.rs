@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use super::{
     kube::{self as objects, known_resources},
-    kube_changes::{Change, Verbs, walk},
+    kube_changes::{Change, Scope, Verbs, read_past},
     kube_compared::changed_values,
     kube_read::configuration,
-    kube_store::{Store, ask_store},
+    kube_store::{Store, ask_past_store},
     kube_wanted::{Wanted, names},
 };
 use crate::{
@@ -21,7 +21,11 @@ use crate::{
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
     input::member::Committed,
-    jobs::{Answered, Long, Sink, at::Since, reading::sink::full},
+    jobs::{
+        Answered, FromWal, Long, Sink, WalPeriod,
+        at::Since,
+        reading::{change::zero_as_null, sink::full},
+    },
     kubernetes::kube::{
         self, Object, ObjectKey,
         changes::{Author, Changes, FieldChange, Owned, Shown, compare, owned, writer},
@@ -48,6 +52,9 @@ pub struct Options {
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
+    /// may then be a compacted one, and some versions may [lack a revision](Version::has_revision).
+    pub past: bool,
 }
 
 /// The range of revisions that was searched.
@@ -61,6 +68,9 @@ pub struct Head {
     pub compact_revision: i64,
     /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
     pub compared_with_wal: Compared,
+    /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal: Option<WalPeriod>,
 }
 
 /// A version of an object, or its deletion.
@@ -73,7 +83,8 @@ pub struct Version {
     pub object: ObjectName,
     /// How the object changed.
     pub verb: Verb,
-    /// Revision of the change.
+    /// Revision of the change. If only the WAL has the change and the number is not proven, it is 0, and `null` in JSON.
+    #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
     /// The earliest and the latest possible time of the change.
     #[serde(flatten)]
@@ -100,9 +111,22 @@ pub struct Version {
     /// Whether the change comes from an entry that is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
+    /// Set if the db lacks the version, and it comes from the WAL.
+    #[serde(flatten)]
+    pub from_wal: Option<FromWal>,
+    /// Raft index of the entry with the version, if it comes from the WAL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raft_index: Option<u64>,
     /// Whether all objects were requested by name. Otherwise there may be too many to show every field.
     #[serde(skip)]
     pub is_named: bool,
+}
+
+impl Version {
+    /// Whether the revision is proven. Only a version from the WAL can lack that.
+    pub fn has_revision(&self) -> bool {
+        self.from_wal.is_none() || self.revision != 0
+    }
 }
 
 /// The name of an object.
@@ -176,18 +200,22 @@ pub fn history<T: Send, S: Sink<T>>(
         by_default: |key| !is_busy(key),
     };
     let reading = wanted.reading(&options.objects, options.since);
-    ask_store(path, (&options.objects, &reading), progress, |store| {
+    ask_past_store(path, (&options.objects, &reading), options.past, progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
-        if options.objects.prefix.is_none() {
+        if options.objects.prefix.is_none() && !(options.past && input.has_holes()) {
             store.require_objects()?;
         }
         let chosen = Chosen::new(store, options, by.as_ref())?;
         let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
+        let past =
+            read_past(store, options.past, |key| chosen.request_for(key).is_some(), progress)?;
+        let last = options.objects.revision;
         let head = Head {
-            revision: view.revision(),
+            revision: if last == 0 { view.revision() } else { last },
             compact_revision: space.compact_revision(),
             compared_with_wal,
+            wal: past.period,
         };
         let reader = Reader {
             clock: Clock::read(input, progress)?,
@@ -197,13 +225,19 @@ pub fn history<T: Send, S: Sink<T>>(
             shown: options.shown,
             is_named: chosen.is_named(),
         };
-        let since = Since::of(options.since, input, space, &reader.clock);
+        let since = Since::with_past(options.since, input, space, &reader.clock, &past);
+        let listed = since.listed(options.since, last);
+        let scope = Scope {
+            space,
+            view,
+            prefixes: &layout.prefixes,
+            past: &past,
+            shows_wal: options.past,
+            listed,
+        };
         let mut sink = begin(&head);
         let (mut found, mut left_out, mut unreadable) = (0, 0, BTreeMap::new());
-        walk(
-            (space, view),
-            &layout.prefixes,
-            since.first,
+        scope.walk(
             progress,
             |key| chosen.has(key),
             |change| {
@@ -243,12 +277,11 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn version(&self, change: &Change<'_>) -> Version {
-        let revision = change.revision();
         let mut version = Version {
             object: (&change.key).into(),
             verb: self.verbs.of(change, &self.clock),
-            revision,
-            written: self.clock.written(revision),
+            revision: change.revision(),
+            written: change.written(&self.clock),
             author: None,
             fields: None,
             more_fields: 0,
@@ -256,14 +289,19 @@ impl Reader<'_> {
             owned: Vec::new(),
             unreadable: None,
             previous_unreadable: None,
-            uncommitted: self.committed.lacks(revision),
+            uncommitted: change.is_uncommitted(self.committed),
+            from_wal: change.only_logged().map(FromWal::of),
+            raft_index: change.only_logged().map(|logged| logged.index),
             is_named: self.is_named,
         };
         let Some(object) = change.object(self.by) else {
             version.fields = Some(Vec::new());
             return version;
         };
-        let before = change.object_before(self.by).transpose();
+        let mut before = change.object_before(self.by).transpose();
+        if !change.has_earlier && before.is_err() {
+            before = Ok(None);
+        }
         match (before, object) {
             (Ok(before), Ok(object)) => self.compare(change, before, object, &mut version),
             (Err(reason), Ok(_)) => version.previous_unreadable = Some(reason.to_string()),
@@ -281,9 +319,14 @@ impl Reader<'_> {
     ) {
         let is_secret = change.key.is_secret() || object.kind() == "Secret";
         let not_before = version.written.not_before.map(|bound| bound.time);
-        version.author = writer(change.earlier(before.as_ref()), object.json(), not_before);
+        if change.took_effect() {
+            version.author = writer(change.earlier(before.as_ref()), object.json(), not_before);
+        }
+        let before = before.filter(|_| change.has_earlier);
         if before.is_none() && version.verb != Verb::Create {
-            version.owned = owned(object.json(), self.shown, is_secret);
+            if change.took_effect() {
+                version.owned = owned(object.json(), self.shown, is_secret);
+            }
             return;
         }
         let (before, after) = (before.map(Object::into_json), Some(object.into_json()));
@@ -327,7 +370,8 @@ impl<'o> Chosen<'o> {
         !self.asked.is_empty() && self.asked.iter().all(|(one, _)| one.name.is_some())
     }
 
-    fn has(&self, key: &ObjectKey<'_>) -> bool {
+    /// Returns the position of the request for an object; 0 if all objects are requested.
+    fn request_for(&self, key: &ObjectKey<'_>) -> Option<usize> {
         let namespace = self.options.namespace.as_deref();
         let is_there = |of_cluster: bool| {
             namespace.is_none_or(|namespace| {
@@ -335,11 +379,17 @@ impl<'o> Chosen<'o> {
             })
         };
         if self.asked.is_empty() {
-            return is_there(false) && !is_busy(key);
+            return (is_there(false) && !is_busy(key)).then_some(0);
         }
-        let found = self.asked.iter().find(|(one, _)| names(one, key));
-        let Some((_, seen)) = found.filter(|_| is_there(true)) else { return false };
-        seen.store(true, Ordering::Relaxed);
+        self.asked.iter().position(|(one, _)| names(one, key)).filter(|_| is_there(true))
+    }
+
+    /// Returns whether an object is requested, and records that it was found.
+    fn has(&self, key: &ObjectKey<'_>) -> bool {
+        let Some(position) = self.request_for(key) else { return false };
+        if let Some((_, seen)) = self.asked.get(position) {
+            seen.store(true, Ordering::Relaxed);
+        }
         true
     }
 

@@ -9,7 +9,10 @@ use crate::{
     base::{progress::Progress, source::prefetch},
     error::{Cause, Error, Hint},
     input::member,
-    jobs::{Answered, Input, ask, not_negative, reading::coverage::Coverage},
+    jobs::{
+        Answered, Input, ask, not_negative,
+        reading::{coverage::Coverage, past::db_revision},
+    },
     keyspace::mvcc::{KeySpace, View},
     keyspace::snapshot,
     kubernetes::kube::{Held, ObjectKey, Prefixes, default_prefix},
@@ -54,7 +57,7 @@ impl<'k> Layout<'k> {
         chosen: Option<&str>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        Self::survey(view.keys(b""), chosen, |keys| {
+        let mut layout = Self::survey(view.keys(b""), chosen, |keys| {
             progress.go_on()?;
             let record = |key: &&'k [u8]| {
                 Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
@@ -62,7 +65,15 @@ impl<'k> Layout<'k> {
             let records: Vec<_> = keys.par_iter().map(record).collect::<Result<_, Error>>()?;
             let held = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
             Ok(input.values().map(&records, |(_, value)| value, progress, held)?)
-        })
+        })?;
+        // If all objects are lost, no key shows the prefix of those that the WAL still has.
+        if input.has_holes()
+            && layout.runs.is_empty()
+            && let Some(prefix) = default_prefix(b"/registry/namespaces/default")
+        {
+            layout.prefixes.add(&prefix);
+        }
+        Ok(layout)
     }
 
     /// Surveys sorted keys. `look` tells what some of them hold; it is only asked about keys that no known prefix explains.
@@ -251,9 +262,25 @@ pub(crate) fn ask_store<T>(
     progress: &dyn Progress,
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
+    ask_past_store(path, (options, reading), false, progress, question)
+}
+
+/// Like [`ask_store`]. With `past`, the revision may be one that only the WAL has; the view is then that of the nearest one.
+pub(super) fn ask_past_store<T>(
+    path: &Path,
+    (options, reading): (&Options, &member::Options),
+    past: bool,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
     not_negative(options.revision)?;
     let answered = ask(path, &reading.at_revision(options.revision), progress, |input: &Input| {
-        with_store(input, options, progress, &question)
+        let mut options = options.clone();
+        if options.revision != 0 && input.wal().is_some() {
+            options.revision =
+                db_revision(input, &input.key_space(progress)?, options.revision, past)?;
+        }
+        with_store(input, &options, progress, &question)
     })?;
     let Answered { answer: (answer, coverage), committed, mut state } = answered;
     state.kube = coverage;
@@ -271,7 +298,19 @@ pub(crate) fn ask_checked_store<T>(
     progress: &dyn Progress,
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    ask_store(path, (options, reading), progress, |store| {
+    ask_checked_past_store(path, (options, reading), clean, false, progress, question)
+}
+
+/// Combines [`ask_checked_store`] and [`ask_past_store`].
+pub(super) fn ask_checked_past_store<T>(
+    path: &Path,
+    (options, reading): (&Options, &member::Options),
+    clean: bool,
+    past: bool,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+) -> Result<Answered<T>, Error> {
+    ask_past_store(path, (options, reading), past, progress, |store| {
         match store.input.digest_damage(progress)? {
             Some(damage) if clean && !options.skip_hash_check => {
                 let error =

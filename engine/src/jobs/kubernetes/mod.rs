@@ -15,5 +15,6 @@ mod kube_leases;
 pub(super) mod kube_read;
 pub(super) mod kube_store;
 pub mod kube_top;
+mod kube_versions;
 pub(super) mod kube_wanted;
 pub(super) mod kube_writers;

@@ -1,13 +1,18 @@
 //! Changes of keys and stored records, as answers contain them.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Serialize, Serializer};
 
-use super::json::base64_or_null;
+use super::{
+    json::base64_or_null,
+    past::{Logged, Merged},
+};
 use crate::{
     base::{finding::Finding, ids::MemberId},
     formats::pb::wire::KeyValueRef,
     input::clock::{Bounds, Clock},
     input::member::Committed,
+    input::wal_changes::Outcome,
     jobs::KeyName,
     keyspace::mvcc,
 };
@@ -19,14 +24,17 @@ use crate::{
 pub struct Change {
     /// `put` or `delete`.
     pub r#type: ChangeType,
-    /// Revision of the transaction.
+    /// Revision of the transaction. If only the WAL has the change and the number is not proven, it is 0, and `null` in JSON.
+    #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
-    /// Number of the change within the transaction.
+    /// Number of the change within the transaction; −1 and `null` if it is not proven.
+    #[serde(serialize_with = "sub_or_null")]
     pub sub: i64,
     /// The key; `None` if all changes of the answer are about the same key.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyName>,
-    /// The record that was written. In JSON, the fields of a deletion are `null`.
+    /// The record that was written. `None` for a deletion, and for a put in the WAL that keeps an unknown value; in JSON,
+    /// its fields are then `null`. Its revisions and its version are 0 and `null` if they are not proven.
     #[serde(flatten, serialize_with = "or_nulls")]
     pub record: Option<Record>,
     /// When it was written.
@@ -43,12 +51,55 @@ pub struct Change {
     /// Minimum number of versions of the key that are missing directly before this one, although no compaction removed them.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_versions: u64,
+    /// Set if the db lacks the change, and it comes from the WAL.
+    #[serde(flatten)]
+    pub from_wal: Option<FromWal>,
     /// How much of the whole state is known to be committed. Only a log has this, because it has no other place for it.
     #[serde(flatten)]
     pub committed: Option<Committed>,
     /// The findings about the whole input, also only in a log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub input_findings: Vec<Finding>,
+}
+
+/// What the WAL shows about a change that the db lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct FromWal {
+    source: &'static str,
+    /// [`Outcome::Unknown`] if the change may not have happened. Otherwise it took effect, and this is the outcome of its request.
+    pub outcome: Outcome,
+    /// The etcd user or the common name of the client certificate, if the server recorded one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Set for a range deletion that may have removed keys which the files do not name. The key of the change starts the range.
+    #[serde(
+        rename = "rangeEndBase64",
+        skip_serializing_if = "Option::is_none",
+        serialize_with = "base64_or_null"
+    )]
+    pub range_end: Option<Vec<u8>>,
+    /// Whether a put keeps a lease that is unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lease_unknown: bool,
+}
+
+impl FromWal {
+    pub(crate) fn of(logged: &Logged<'_>) -> Self {
+        Self {
+            source: "wal",
+            outcome: logged.outcome,
+            user: logged.user.map(|user| String::from_utf8_lossy(user).into_owned()),
+            range_end: (!logged.range_end.is_empty()).then(|| logged.range_end.to_vec()),
+            lease_unknown: logged.is_lease_unknown,
+        }
+    }
+
+    /// Whether the change is proven to have happened.
+    pub fn took_effect(&self) -> bool {
+        self.outcome != Outcome::Unknown
+    }
 }
 
 /// The type of a change.
@@ -124,9 +175,39 @@ impl Change {
             proposer: made_by.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
             missing_versions: 0,
+            from_wal: None,
             committed: None,
             input_findings: Vec::new(),
         }
+    }
+
+    /// Like [`Change::of`], for a change that may come from the WAL.
+    pub(crate) fn of_merged(
+        merged: &Merged<'_, '_>,
+        shown: (bool, bool),
+        committed: Committed,
+        clock: &Clock,
+    ) -> Self {
+        let mut change = Self::of(&merged.record, shown, committed, clock);
+        change.written = merged.written(|_| change.written);
+        change.raft_index = merged.logged.map(|logged| logged.index).or(change.raft_index);
+        if let Some(logged) = merged.only_logged() {
+            change.from_wal = Some(FromWal::of(logged));
+            change.uncommitted = logged.outcome == Outcome::PossiblyUncommitted;
+            change.proposer = None;
+            if logged.is_value_unknown {
+                change.record = None;
+            }
+            if !logged.range_end.is_empty() {
+                change.key = Some(merged.record.kv.key.into());
+            }
+        }
+        change
+    }
+
+    /// Whether the revision is proven. Only a change from the WAL can lack that.
+    pub fn has_revision(&self) -> bool {
+        self.from_wal.is_none() || self.revision != 0
     }
 }
 
@@ -135,21 +216,43 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Writes the fields of a missing record as `null`, so that every change has the same fields.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+pub(crate) fn zero_as_null<S: Serializer>(number: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+    (*number != 0).then_some(number).serialize(serializer)
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+fn sub_or_null<S: Serializer>(sub: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+    (*sub != -1).then_some(sub).serialize(serializer)
+}
+
+/// Writes the fields of a missing record as `null`, so that every change has the same fields, and also the numbers that are not
+/// proven.
 fn or_nulls<S: Serializer>(record: &Option<Record>, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize, Default)]
     #[serde(rename_all = "camelCase")]
-    struct Nulls {
-        create_revision: Option<i64>,
-        mod_revision: Option<i64>,
-        version: Option<i64>,
-        lease: Option<String>,
+    struct Fields {
+        #[serde(serialize_with = "zero_as_null")]
+        create_revision: i64,
+        #[serde(serialize_with = "zero_as_null")]
+        mod_revision: i64,
+        #[serde(serialize_with = "zero_as_null")]
+        version: i64,
+        #[serde(serialize_with = "lease")]
+        lease: i64,
         value_bytes: Option<usize>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value_base64: Option<String>,
     }
-    match record {
-        Some(record) => record.serialize(serializer),
-        None => Nulls::default().serialize(serializer),
-    }
+    let fields = record.as_ref().map_or_else(Fields::default, |record| Fields {
+        create_revision: record.create_revision,
+        mod_revision: record.mod_revision,
+        version: record.version,
+        lease: record.lease,
+        value_bytes: Some(record.value_bytes),
+        value_base64: record.value.as_ref().map(|value| STANDARD.encode(value)),
+    });
+    fields.serialize(serializer)
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
@@ -175,10 +278,17 @@ mod tests {
         let expected = r#"{"type":"delete","revision":7,"sub":1,"key":"a","keyBase64":"YQ==","createRevision":null,"modRevision":null,"version":null,"lease":null,"valueBytes":null,"notBefore":null,"notBeforeSource":null,"notAfter":null,"notAfterSource":null,"raftIndex":null,"proposer":null,"uncommitted":true}"#;
         assert_eq!(serde_json::to_string(&deletion).unwrap(), expected);
         let key = RecordKey { tombstone: false, ..key };
-        let kv = KeyValueRef { value: b"v", lease: 255, version: 3, ..kv };
+        let kv = KeyValueRef {
+            value: b"v",
+            lease: 255,
+            version: 3,
+            create_revision: 2,
+            mod_revision: 7,
+            ..kv
+        };
         let put =
             Change::of(&mvcc::Record { key, kv }, (false, true), Committed::default(), &clock);
-        let expected = r#"{"type":"put","revision":7,"sub":1,"createRevision":0,"modRevision":0,"version":3,"lease":"ff","valueBytes":1,"valueBase64":"dg==","notBefore":null,"notBeforeSource":null,"notAfter":null,"notAfterSource":null,"raftIndex":null,"proposer":null}"#;
+        let expected = r#"{"type":"put","revision":7,"sub":1,"createRevision":2,"modRevision":7,"version":3,"lease":"ff","valueBytes":1,"valueBase64":"dg==","notBefore":null,"notBeforeSource":null,"notAfter":null,"notAfterSource":null,"raftIndex":null,"proposer":null}"#;
         assert_eq!(serde_json::to_string(&put).unwrap(), expected);
     }
 }

@@ -2,7 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::{base::time::Time, input::clock::Bound, jobs::Change};
+use crate::{
+    base::time::Time,
+    input::clock::Bound,
+    jobs::{Change, ChangeType},
+};
 
 impl Change {
     /// Returns the change as an event in the JSON that Timesketch imports, or `None` if its time is unknown.
@@ -18,12 +22,20 @@ impl Change {
         };
         let key = self.key.as_ref().map_or(&[][..], |key| &key.0);
         let name = String::from_utf8_lossy(key);
-        let message = match &self.record {
-            Some(put) => {
+        let mut message = match (&self.record, self.r#type) {
+            (Some(put), _) if put.version == 0 => format!("put {name}, {} bytes", put.value_bytes),
+            (Some(put), _) => {
                 format!("put {name}, version {}, {} bytes", put.version, put.value_bytes)
             }
-            None => format!("delete {name}"),
+            (None, ChangeType::Put) => format!("put {name}"),
+            (None, ChangeType::Delete) => format!("delete {name}"),
         };
+        if let Some(end) = self.from_wal.as_ref().and_then(|wal| wal.range_end.as_ref()) {
+            message += &format!(" up to {}", String::from_utf8_lossy(end));
+        }
+        if self.from_wal.as_ref().is_some_and(|wal| !wal.took_effect()) {
+            message += " (outcome unknown)";
+        }
         let value = self.record.as_ref().and_then(|put| put.value.as_deref());
         let value = value.filter(|_| !is_secret(key)).map(String::from_utf8_lossy);
         let mut event = json!({
@@ -33,7 +45,7 @@ impl Change {
             "data_type": "etcd:change",
             "not_after": of(self.written.not_after),
             "key": name,
-            "revision": self.revision,
+            "revision": self.has_revision().then_some(self.revision),
             "raft_index": self.raft_index,
             "proposer": self.proposer,
             "uncommitted": self.uncommitted,

@@ -1,9 +1,12 @@
 //! Finds holes in the history of a key. etcd counts the puts of each key in its `version`, so a lost record leaves a jump.
 
+use hashbrown::HashMap;
+
+use super::past::Merged;
 use crate::keyspace::mvcc::Record;
 
-/// The place of a put in the history of its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The place of a put in the history of its key. A number is 0 if it is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyVersion {
     create_revision: i64,
     version: i64,
@@ -12,6 +15,42 @@ pub(crate) struct KeyVersion {
 impl KeyVersion {
     pub(crate) fn of(put: &Record<'_>) -> Self {
         Self { create_revision: put.kv.create_revision, version: put.kv.version }
+    }
+
+    pub(crate) fn is_known(self) -> bool {
+        self.create_revision > 0 && self.version > 0
+    }
+}
+
+/// Follows the versions of keys through a list of changes.
+pub(crate) struct Versions<'a> {
+    last_of: HashMap<&'a [u8], KeyVersion>,
+    compact_revision: i64,
+    /// The first revision of the list, if it does not begin with the first record.
+    from: Option<i64>,
+}
+
+impl<'a> Versions<'a> {
+    pub(crate) fn new(compact_revision: i64, from: Option<i64>) -> Self {
+        Self { last_of: HashMap::new(), compact_revision, from }
+    }
+
+    /// Takes the next change, and returns the minimum number of versions that are missing directly before it.
+    pub(crate) fn missing_before(&mut self, change: &Merged<'_, 'a>) -> u64 {
+        let record = &change.record;
+        if !change.took_effect() {
+            self.last_of.insert(record.kv.key, KeyVersion::default());
+            return 0;
+        }
+        let previous = match record.key.tombstone {
+            true => self.last_of.remove(record.kv.key),
+            false => self.last_of.insert(record.kv.key, KeyVersion::of(record)),
+        };
+        match self.from {
+            _ if !change.is_stored => missing_versions(previous, record, i64::MAX),
+            Some(from) => missing_versions(previous, record, from),
+            None => missing_from_db(previous, record, self.compact_revision),
+        }
     }
 }
 
@@ -22,17 +61,17 @@ pub(crate) fn missing_versions(
     record: &Record<'_>,
     complete_after: i64,
 ) -> u64 {
-    if record.key.tombstone {
+    let own = KeyVersion::of(record);
+    if record.key.tombstone || !own.is_known() || previous.is_some_and(|it| !it.is_known()) {
         return 0;
     }
-    let KeyVersion { create_revision, version } = KeyVersion::of(record);
     let missing = match previous {
-        Some(previous) if previous.create_revision == create_revision => {
-            version.saturating_sub(previous.version).saturating_sub(1)
+        Some(previous) if previous.create_revision == own.create_revision => {
+            own.version.saturating_sub(previous.version).saturating_sub(1)
         }
         // The deletion is missing too.
-        Some(_) => version,
-        None if create_revision > complete_after => version.saturating_sub(1),
+        Some(_) => own.version,
+        None if own.create_revision > complete_after => own.version.saturating_sub(1),
         None => 0,
     };
     u64::try_from(missing).unwrap_or_default()

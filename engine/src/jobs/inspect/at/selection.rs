@@ -7,7 +7,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::member::{InputKind, Moment, Options, Unpack},
-    jobs::{Input, ask, not_negative},
+    jobs::{Input, ask, not_negative, reading::past::Past},
 };
 
 /// How a job reads one moment of an input.
@@ -34,6 +34,56 @@ pub fn select(
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
     select_as(path, reading, (moment, Wanted::Certain), progress)
+}
+
+/// Like [`select`], for a job that reads the past: a time may lie before the last compaction if the WAL reaches back to it.
+///
+/// # Errors
+/// As [`select`].
+pub fn select_past(
+    path: &Path,
+    reading: &Options,
+    moment: Moment,
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
+    let (Moment::At(time) | Moment::Before(time)) = moment else {
+        return select(path, reading, moment, progress);
+    };
+    if matches!(InputKind::of(path, reading), Ok(InputKind::Continuous)) {
+        return select(path, reading, moment, progress);
+    }
+    let is_before = matches!(moment, Moment::Before(_));
+    let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
+    let Some(at) = ask(path, &reading.needing(Unpack::Records), progress, in_wal)?.answer else {
+        return select(path, reading, moment, progress);
+    };
+    let moment = Some(Moment::Revision(at.revision));
+    let reading = Options { moment, doubts: at.findings(time), ..reading.clone() };
+    Ok(Selected { reading, revision: at.revision, at: Some(at) })
+}
+
+/// Returns `None` unless the WAL shows that the revision of `time` is one that the db lacks.
+fn by_wal(
+    input: &Input,
+    time: Time,
+    is_before: bool,
+    progress: &dyn Progress,
+) -> Result<Option<At>, Error> {
+    let space = input.key_space(progress)?;
+    let past = Past::read(input, &space, &|_| false, progress)?;
+    let Some(possible) = past.newest_by(time).filter(|revision| *revision > 0) else {
+        return Ok(None);
+    };
+    let certain = past.known_by(time).map(|certain| certain.min(possible));
+    let Some(revision) = (if is_before { certain } else { Some(possible) }) else {
+        return Ok(None);
+    };
+    if space.readable(Some(revision)).is_ok() {
+        return Ok(None);
+    }
+    let next = revision.saturating_add(1);
+    let next = Some((next, past.written(next)));
+    Ok(Some(At { revision, written: past.written(revision), certain, possible, next }))
 }
 
 /// Like [`select`]. `before` is the meaning of [`Moment::Before`].

@@ -6,7 +6,10 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::time::Time,
     input::clock::Clock,
-    jobs::{Answered, Input},
+    jobs::{
+        Answered, Input,
+        reading::past::{Listed, Past},
+    },
     keyspace::mvcc::KeySpace,
 };
 
@@ -58,6 +61,44 @@ impl Since {
             );
         }
         Self { first, findings }
+    }
+
+    /// Like [`Since::of`], for a list that also has the changes of `past`.
+    pub fn with_past(
+        time: Option<Time>,
+        input: &Input,
+        space: &KeySpace<'_>,
+        clock: &Clock,
+        past: &Past<'_>,
+    ) -> Self {
+        let by_db = Self::of(time, input, space, clock);
+        let Some((time, period)) = time.zip(past.period) else { return by_db };
+        if by_db.first > space.compact_revision() {
+            return by_db;
+        }
+        let earlier = past.known_by(time.minus(Duration::from_nanos(1)));
+        let first = by_db.first.max(earlier.unwrap_or_default().saturating_add(1));
+        let begins_earlier = period.written.not_after.is_some_and(|bound| bound.time < time);
+        let mut findings = Vec::new();
+        if !begins_earlier && !period.is_complete {
+            let message = format!(
+                "changes since {time} may be missing: the WAL begins at entry {}, which may be later",
+                period.first_index
+            );
+            findings.push(Finding::warning(Code::MomentNotReached, Place::File, message));
+        }
+        if past.written(first).not_before.is_none_or(|bound| time.since(bound.time) > EXACT) {
+            let message = format!(
+                "the changes from revision {first} on are listed, and some may be earlier than {time}"
+            );
+            findings.push(Finding::warning(Code::MomentUncertain, Place::File, message));
+        }
+        Self { first, findings }
+    }
+
+    /// The changes to list, from `time` up to `last_revision`.
+    pub fn listed(&self, time: Option<Time>, last_revision: i64) -> Listed {
+        Listed { first_revision: self.first, last_revision, since: time }
     }
 
     /// Adds the findings to the state of an answer.

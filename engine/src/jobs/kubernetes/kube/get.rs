@@ -1,6 +1,7 @@
 //! Prints the objects of an input as `kubectl get` would.
 
 mod ahead;
+mod past;
 mod selection;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 
 use rayon::prelude::*;
 
-use self::selection::{Selection, Shown};
+use self::selection::{Objects, Selection, Shown};
 use super::{Flaws, Options, Restoring, decode, namespace, read};
 use crate::{
     base::{progress::Progress, time::Time},
@@ -20,8 +21,9 @@ use crate::{
     input::member::Unpack,
     jobs::{
         Answered, Sink,
+        kubernetes::kube_history::add_deleted,
         kubernetes::kube_read::{self, configuration},
-        kubernetes::kube_store::{Layout, Run, Store, ask_checked_store, ask_store},
+        kubernetes::kube_store::{Layout, Run, Store, ask_checked_past_store, ask_past_store},
         reading::sink::full,
     },
     kubernetes::kube::{
@@ -59,6 +61,9 @@ pub struct GetOptions {
     /// namespace back: it begins with the Namespace, and has neither other cluster-scoped objects, nor Events, nor objects that the
     /// cluster recreates.
     pub clean: bool,
+    /// Whether to read objects from the WAL if the revision is compacted. They must be requested by name, and the job fails
+    /// unless the files prove their state.
+    pub past: bool,
 }
 
 impl GetOptions {
@@ -76,6 +81,7 @@ impl GetOptions {
             no_headers: false,
             now,
             clean: false,
+            past: false,
         }
     }
 
@@ -128,9 +134,10 @@ pub fn get<S: Sink<Vec<u8>>>(
     };
     let reading = options.objects.reading.needing(Unpack::Records);
     let answer = |store: &Store<'_>| question.answer(store, begin());
+    let state = (&options.objects, &reading);
     match options.clean {
-        true => ask_checked_store(path, (&options.objects, &reading), true, progress, answer),
-        false => ask_store(path, (&options.objects, &reading), progress, answer),
+        true => ask_checked_past_store(path, state, true, options.past, progress, answer),
+        false => ask_past_store(path, state, options.past, progress, answer),
     }
 }
 
@@ -203,19 +210,30 @@ impl Question<'_> {
             store.require_objects()?;
         }
         let (view, values, runs) = (store.view, store.input.values(), runs(store.layout));
-        let resources = resources(&first_keys(&runs), |(stored, key), fields| {
+        let mut resources = resources(&first_keys(&runs), |(stored, key), fields| {
             let Some(stored) = kube_read::stored(view, stored, *key)? else { return Ok(None) };
             let stored = kube_read::Stored { value: &values.get(stored.value)?, ..stored };
             Ok(decode(&stored, self.configuration.as_ref(), fields).ok())
         })?;
+        let is_past =
+            self.options.past && ![0, view.revision()].contains(&self.options.objects.revision);
+        if is_past {
+            add_deleted(&self.options.arguments, &mut resources);
+        }
         let asked = Asked::parse(&self.options.arguments, &resources).map_err(refused)?;
+        let past = is_past.then(|| self.past_objects(store, &asked)).transpose()?;
         let whole = self.options.whole_namespace().map(|whole| {
             namespace::restorable(store, whole, self.configuration.as_ref(), self.progress)
         });
         let (kept, restoring) = whole.transpose()?.unzip();
-        let asked: Vec<_> = match &kept {
-            Some(kept) => in_order(&asked, kept, store.layout),
-            None => asked.iter().map(|one| (one, self.keys(one, &runs))).collect(),
+        let asked: Vec<_> = match (&past, &kept) {
+            (Some(past), _) => asked
+                .iter()
+                .zip(past)
+                .map(|(one, found)| (one, past::runs(found, store.layout)))
+                .collect(),
+            (None, Some(kept)) => in_order(&asked, kept, store.layout),
+            (None, None) => asked.iter().map(|one| (one, self.keys(one, &runs))).collect(),
         };
         // Several namespaces can have an object with this name.
         let is_single =
@@ -225,7 +243,7 @@ impl Question<'_> {
         let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
         let (mut flaws, mut skimmed) = (Flaws::default(), false);
         let mut has_namespace = false;
-        for (one, runs) in asked {
+        for (position, (one, runs)) in asked.into_iter().enumerate() {
             let served = one.served();
             self.fields.check(&served).map_err(refused)?;
             // Once kubectl has printed a namespace column, all later tables have one.
@@ -245,7 +263,11 @@ impl Question<'_> {
             };
             let selection = Selection::new(self, one, form, store.layout, &runs);
             skimmed |= selection.skims;
-            selection.show(view, values, &runs, &mut flaws, &mut print)?;
+            let objects = match past.as_ref().and_then(|past| past.get(position)) {
+                Some(found) => Objects::Past(found),
+                None => Objects::Stored { view, values, runs: &runs },
+            };
+            selection.show(objects, &mut flaws, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;

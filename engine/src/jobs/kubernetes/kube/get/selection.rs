@@ -22,6 +22,18 @@ use crate::{
 /// Maximum number of Pods that are checked in full for a table. Their rows need only a small part of their bytes.
 const MOST_CHECKED: usize = 10_000;
 
+/// Where the objects of one resource come from.
+#[derive(Clone, Copy)]
+pub(super) enum Objects<'o> {
+    Stored {
+        view: &'o View<'o>,
+        values: Values<'o>,
+        runs: &'o [Run<'o>],
+    },
+    /// They were read from the WAL.
+    Past(&'o [kube_read::Stored<'o>]),
+}
+
 /// The output for one resource.
 pub(super) struct Selection<'a> {
     question: &'a Question<'a>,
@@ -65,12 +77,10 @@ impl<'a> Selection<'a> {
         Self { question, asked, form, order, decoded, is_plain, defined, skims }
     }
 
-    /// Prints the objects of `runs` that match the selectors.
+    /// Prints the objects that match the selectors.
     pub(super) fn show(
         &self,
-        view: &View<'_>,
-        values: Values<'_>,
-        runs: &[Run<'_>],
+        objects: Objects<'_>,
         flaws: &mut Flaws,
         print: &mut dyn FnMut(Shown) -> Result<(), Error>,
     ) -> Result<(), Error> {
@@ -84,9 +94,12 @@ impl<'a> Selection<'a> {
             }
             Ok(())
         };
-        match values.are_compressed() {
-            true => self.each_compressed(view, values, runs, &mut take)?,
-            false => self.each(view, runs, &mut take)?,
+        match objects {
+            Objects::Stored { view, values, runs } if values.are_compressed() => {
+                self.each_compressed(view, values, runs, &mut take)?
+            }
+            Objects::Stored { view, runs, .. } => self.each(view, runs, &mut take)?,
+            Objects::Past(objects) => objects.iter().try_for_each(|one| take(self.check(one)?))?,
         }
         if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
             for object in sort_by(order, kept, |object| object).map_err(refused)? {
