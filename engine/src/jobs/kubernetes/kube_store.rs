@@ -15,7 +15,7 @@ use crate::{
     },
     keyspace::mvcc::{KeySpace, View},
     keyspace::snapshot,
-    kubernetes::kube::{Held, ObjectKey, Prefixes, default_prefix},
+    kubernetes::kube::{Held, ObjectKey, PREFIX, Prefixes, default_prefix},
 };
 
 /// Number of keys that one thread divides into folders.
@@ -340,7 +340,11 @@ pub(super) fn with_store<T>(
         Some(newest) => newest.view(Some(options.revision), progress)?,
         None => View::at(&space, Some(options.revision), progress)?,
     };
-    let layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
+    let mut layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
+    if input.has_holes() && layout.runs.is_empty() {
+        // No record is left that shows the prefix of the objects in the WAL.
+        layout.prefixes.add(PREFIX);
+    }
     let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
     newest.iter().try_for_each(Input::settle)?;
     Ok((answer, layout.coverage))
