@@ -24,7 +24,7 @@ ATTEMPTS, EXAMPLES = 4, 3
 # The least shares over all seeds of a run. Without them, "unknown" would always pass.
 GOALS = {
     "kubernetes": {"outcomes killed-purged": 0.95, "clients still named": 0.90},
-    "plain": {"outcomes killed-complete-no-db": 0.95},
+    "plain": {"outcomes killed-complete": 0.95},
 }
 # The shares of one recording vary with its timing, so a run of few seeds gets a margin.
 ENOUGH_SEEDS, MARGIN = 3, 0.10
