@@ -34,6 +34,8 @@ pub fn said(hint: Hint) -> String {
         Hint::AllowPath => "if you expect that, add --allow-path for each path or its directory".to_owned(),
         Hint::FilesOnly => "add --files-only, and then restore the data on its own".to_owned(),
         Hint::FewerKeys => "or leave keys out with --drop-prefix".to_owned(),
+        Hint::Past => "with --past, `history`, `log`, `get`, `kube history` and `kube get` also read older changes from the WAL".to_owned(),
+        Hint::PastVersions => "`history --past` and `kube history --past` list the known versions".to_owned(),
         Hint::Moments => "`etcdsnap info` lists the times that the archive covers".to_owned(),
         Hint::GoOnTo(to) | Hint::PiecesTo(to) => format!("add --to {to} to use the intact part"),
         Hint::PagesOnly => "`etcdsnap check`, `pages`, `page` and `buckets` work with any bbolt file".to_owned(),

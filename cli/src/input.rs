@@ -87,12 +87,24 @@ pub fn revision(
     context: &Context,
     path: &Path,
     reading: &mut Options,
+    moment: (i64, At),
+) -> Result<i64> {
+    past_revision(context, path, reading, moment, false)
+}
+
+/// Like [`revision`]. With `past`, a time may lie before the last compaction.
+pub fn past_revision(
+    context: &Context,
+    path: &Path,
+    reading: &mut Options,
     (rev, at): (i64, At),
+    past: bool,
 ) -> Result<i64> {
     let Some(moment) = (When { rev, at }).moment() else { return Ok(0) };
     // This comes first, because a wrong zone explains why no revision is found.
     say_understood(context, at);
-    let selected = jobs::at::select(path, reading, moment, &context.ui)?;
+    let select = if past { jobs::at::select_past } else { jobs::at::select };
+    let selected = select(path, reading, moment, &context.ui)?;
     say_chosen(context, at, selected.at, LEFT_OUT);
     *reading = selected.reading;
     Ok(selected.revision)

@@ -57,6 +57,9 @@ pub struct Get {
     /// Get all keys with the prefix KEY.
     #[arg(long)]
     pub prefix: bool,
+    /// With a compacted revision or time: read the key from the WAL.
+    #[arg(long, conflicts_with = "prefix")]
+    pub past: bool,
     /// Print only values.
     #[arg(long, conflicts_with_all = ["keys_only", "count_only"])]
     pub print_value_only: bool,
@@ -121,7 +124,7 @@ pub struct History {
     /// Show all keys with the prefix KEY. For one input, this prints what `log` prints.
     #[arg(long)]
     pub prefix: bool,
-    /// For a folder of backups: also read the old revisions in each, and not only its final state.
+    /// Also list compacted changes that the WAL still has. For a folder of backups: also read the old revisions in each.
     #[arg(long)]
     pub past: bool,
     /// Show the history up to this revision; 0 is the latest.
@@ -149,6 +152,12 @@ pub struct Log {
     /// Which keys.
     #[command(flatten)]
     pub prefix: Prefix,
+    /// Also list compacted changes that the WAL still has.
+    #[arg(long)]
+    pub past: bool,
+    /// List only the last N changes.
+    #[arg(long, value_name = "N")]
+    pub tail: Option<usize>,
     /// First revision to list.
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
     pub from: Option<i64>,

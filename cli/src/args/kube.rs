@@ -36,7 +36,7 @@ pub enum Kube {
     Export(Export),
     /// Show how objects changed: when, by which client, and the old and new values of each field.
     #[command(
-        after_help = "The command shows every version that the file still has. Kubernetes compacts the history every five minutes; of older changes, it shows what each client last wrote. A client that deletes an object or only removes fields leaves no name. Without TYPE, it shows all changes in the namespace, except of Events and Leases.\n\nPATH can also be a folder of backups. The command then shows in which one an object appeared, changed and was last seen, and how to get it back.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --at -10m"
+        after_help = "The command shows every version that the file still has. Kubernetes compacts the history every five minutes; --past adds older versions from the WAL. Of still older changes, it shows what each client last wrote. A client that deletes an object or only removes fields leaves no name. Without TYPE, it shows all changes in the namespace, except of Events and Leases.\n\nPATH can also be a folder of backups. The command then shows in which one an object appeared, changed and was last seen, and how to get it back.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --at -10m"
     )]
     History(Box<History>),
     /// Compare the objects of two inputs, or of two revisions of one: created, changed and deleted, field by field.
@@ -191,6 +191,9 @@ pub struct Get {
         default_value_if("clean", "true", "yaml")
     )]
     pub output: String,
+    /// With a compacted revision or time: read the named objects from the WAL.
+    #[arg(long)]
+    pub past: bool,
     /// Show only objects with these labels, such as `app=web,tier!=db`.
     #[arg(short = 'l', long, value_name = "LABELS", default_value = "", hide_default_value = true)]
     pub selector: String,
@@ -282,7 +285,7 @@ pub struct History {
     /// All namespaces.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// For a folder of backups: also read the old revisions in each, and not only its final state.
+    /// Also list compacted changes that the WAL still has. For a folder of backups: also read the old revisions in each.
     #[arg(long)]
     pub past: bool,
     /// Which fields are shown.
@@ -325,6 +328,9 @@ pub struct Audit {
     /// The objects and the format.
     #[command(flatten)]
     pub survey: Survey,
+    /// Also list compacted changes that the WAL still has.
+    #[arg(long)]
+    pub past: bool,
     /// Include the values of Secrets.
     #[arg(long)]
     pub show_secrets: bool,

@@ -11,14 +11,19 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, KeyName, Record, history as of_key,
+        Change, ChangeType, KeyName, Record, history as of_key,
         keys::Which,
         log::{self as of_all},
         trace::{self, Shelf},
     },
 };
 
-use super::{Context, deletion::Lost, traced};
+use super::{
+    Context,
+    deletion::Lost,
+    past::{self, Beginning, Row, Rows, number},
+    traced,
+};
 use crate::{
     args::{self, Events, Format, Period, Reading, Values, When},
     exit::{Answer, Exit},
@@ -33,7 +38,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     if let Some(shelf) = traced::shelf(context, path, &args.input.reading, moments, args.past)? {
         return on_shelf(context, args, &shelf);
     } else if args.prefix {
-        let mut options = log_options(context, path, &args.input.reading, moments)?;
+        let mut options = log_options(context, path, &args.input.reading, moments, args.past)?;
         options.prefix = args.key.as_bytes().to_vec();
         return list(context, path, options, values, None);
     }
@@ -41,8 +46,9 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     options.reading = input::options(context, &args.input.reading)?.keeping_open();
     options.key = args.key.as_bytes().to_vec();
     let (since, at) = input::period(context, args.period, args.at)?;
-    options.since = since;
-    options.revision = input::revision(context, path, &mut options.reading, (args.rev, at))?;
+    (options.since, options.past) = (since, args.past);
+    options.revision =
+        input::past_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
     options.no_values = without_values(format, values);
     let lost =
         Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
@@ -50,7 +56,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
         of_key::history(path, &options, &context.ui)
             .inspect_err(|error| lost.after_error(error))?,
     );
-    let changes = &answered.answer.changes;
+    let changes = Vec::from_iter(answered.answer.in_order());
     if changes.is_empty() {
         let when = since.map(|since| format!(" since {since}")).unwrap_or_default();
         context.warn(&format!("there is no record of this key{when}"));
@@ -98,7 +104,8 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     }
     let last = When { rev: args.to.unwrap_or(args.when.rev), ..args.when };
     let mut options =
-        log_options(context, &args.path, &args.reading.reading(), (last, args.period))?;
+        log_options(context, &args.path, &args.reading.reading(), (last, args.period), args.past)?;
+    options.tail = args.tail;
     (options.span.from, options.prefix) = (args.from, args.prefix.bytes()?);
     list(context, &args.path, options, args.values, args.output)
 }
@@ -108,11 +115,13 @@ fn log_options(
     path: &Path,
     reading: &Reading,
     (last, period): (When, Period),
+    past: bool,
 ) -> Result<of_all::Options> {
     let mut options = of_all::Options::default();
     options.reading = input::options(context, reading)?;
     let (since, at) = input::period(context, period, last.at)?;
-    let last = input::revision(context, path, &mut options.reading, (last.rev, at))?;
+    let last = input::past_revision(context, path, &mut options.reading, (last.rev, at), past)?;
+    options.past = past;
     (options.since, options.span.to) = (since, (last > 0).then_some(last));
     Ok(options)
 }
@@ -132,43 +141,44 @@ fn list(
     }
     let render = |change: Change| {
         if events == Some(Events::Timesketch) {
-            return match change.timesketch() {
+            return Row::Listed(match change.timesketch() {
                 Some(event) => Piece::json(&event),
                 None => {
                     timeless.fetch_add(1, Ordering::Relaxed);
                     Piece::text("")
                 }
-            };
+            });
         }
         let unknown = KeyName(Vec::new());
         let key = change.key.as_ref().unwrap_or(&unknown);
-        match format {
-            Format::Json => Piece::json(&change),
+        Row::Listed(match format {
+            Format::Json => return Row::json(&change, change.has_revision()),
             Format::Simple => Piece::text(line(&change, values)),
             Format::Fields => Piece::text(fields(&change, key, values)),
             Format::Table => Piece::Row(cells(&change, key, values)),
-        }
+        })
     };
     let begin = || {
         timeless.store(0, Ordering::Relaxed);
-        match format {
+        Rows::new(match format {
             Format::Table => LongText::table(&headers(values), false),
             _ => LongText::lines(),
-        }
+        })
     };
     let answered = of_all::log(path, &options, &context.ui, render, begin)?;
-    let answer = context.told(answered).answer;
-    if options.span.from.is_none() && options.since.is_none() && answer.head.compact_revision > 0 {
-        context.warn(&format!(
-            "history is compacted to revision {0}: before it only what was live then is left; --from {0} begins there",
-            answer.head.compact_revision
-        ));
+    let answered = context.told(answered);
+    let answer = answered.answer;
+    if options.past || options.span.from.is_none() && options.since.is_none() {
+        let of_all::Head { compact_revision, wal, .. } = answer.head;
+        Beginning { state: &answered.state, compact_revision, past: options.past, wal }
+            .say(context);
     }
     if let count @ 1.. = timeless.into_inner() {
         context
             .warn(&format!("left out: {} with unknown times", counted(count, "change", "changes")));
     }
-    Ok(Answer::long(answer.sink.finish("", false)?, Exit::Sound))
+    let unproven = answer.sink.with_unproven("{}").unwrap_or_default();
+    Ok(Answer::long(answer.sink.text.finish(&unproven, false)?, Exit::Sound))
 }
 
 /// Returns whether to omit values. JSON includes them by default, other formats do not.
@@ -186,11 +196,39 @@ pub fn missing_versions(count: u64) -> Option<String> {
 fn mark(change: &Change) -> String {
     let uncommitted = change.uncommitted.then(|| "not known to be committed".to_owned());
     let marks = uncommitted.into_iter().chain(missing_versions(change.missing_versions));
-    marks.map(|mark| format!(" ({mark})")).collect()
+    marks.map(|mark| format!(" ({mark})")).collect::<String>()
+        + &past::marks(change.from_wal.as_ref())
 }
 
 fn at(change: &Change) -> String {
-    format!("{}/{}", change.revision, change.sub)
+    match change.raft_index.filter(|_| !change.has_revision()) {
+        Some(index) => format!("entry {index}"),
+        None => format!("{}/{}", change.revision, sub(change)),
+    }
+}
+
+fn sub(change: &Change) -> String {
+    if change.sub == -1 { "?".to_owned() } else { change.sub.to_string() }
+}
+
+fn verb(change: &Change) -> &'static str {
+    match change.r#type {
+        ChangeType::Put => "put",
+        ChangeType::Delete => "delete",
+    }
+}
+
+/// Formats the end of a range deletion whose keys are unknown.
+fn range_end(change: &Change, values: Values) -> Option<String> {
+    Some(shown_key(change.from_wal.as_ref()?.range_end.as_ref()?, values.hex))
+}
+
+fn lease(change: &Change, known: impl FnOnce() -> String) -> String {
+    if change.from_wal.as_ref().is_some_and(|wal| wal.lease_unknown) {
+        "?".to_owned()
+    } else {
+        known()
+    }
 }
 
 /// Formats a time, or returns an empty text if it is unknown.
@@ -203,13 +241,17 @@ fn line(change: &Change, values: Values) -> String {
         (format!("{} {}", at(change), output::short_interval(&change.written)), mark(change));
     let key = change.key.as_ref().map(|key| format!(" {}", shown_key(&key.0, values.hex)));
     let key = key.unwrap_or_default();
-    let Some(put) = &change.record else { return format!("{at} delete{key}{mark}\n") };
-    let lease = if put.lease == 0 { String::new() } else { format!(" lease {:x}", put.lease) };
+    let Some(put) = &change.record else {
+        let end = range_end(change, values).map(|end| format!(" up to {end}"));
+        return format!("{at} {}{key}{}{mark}\n", verb(change), end.unwrap_or_default());
+    };
+    let lease = lease(change, || format!("{:x}", put.lease));
+    let lease = if lease == "0" { String::new() } else { format!(" lease {lease}") };
     let value = put.value.as_ref().map(|value| format!(" {}", shown_key(value, values.hex)));
     format!(
         "{at} put{key} version {} created {}{lease} {} bytes{mark}{}\n",
-        put.version,
-        put.create_revision,
+        number(put.version),
+        number(put.create_revision),
         put.value_bytes,
         value.unwrap_or_default()
     )
@@ -218,10 +260,10 @@ fn line(change: &Change, values: Values) -> String {
 fn fields(change: &Change, key: &KeyName, values: Values) -> String {
     let quoted = |bytes: &[u8]| format!("\"{}\"", shown_key(bytes, values.hex));
     let mut pairs = vec![
-        ("Type", (if change.record.is_none() { "DELETE" } else { "PUT" }).to_owned()),
-        ("Revision", change.revision.to_string()),
-        ("Sub", change.sub.to_string()),
-        ("Key", quoted(&key.0)),
+        ("Type", verb(change).to_uppercase()),
+        ("Revision", number(change.revision)),
+        ("Sub", sub(change)),
+        ("Key", quoted(&change.key.as_ref().unwrap_or(key).0)),
         ("NotBefore", time(change.written.not_before)),
         ("NotAfter", time(change.written.not_after)),
         ("RaftIndex", change.raft_index.map(|index| index.to_string()).unwrap_or_default()),
@@ -230,15 +272,17 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
     if change.uncommitted {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
+    pairs.extend(change.from_wal.as_ref().map(|wal| ("Outcome", wal.outcome.to_string())));
+    pairs.extend(range_end(change, values).map(|end| ("RangeEnd", format!("\"{end}\""))));
     if change.missing_versions > 0 {
         pairs.push(("MissingVersions", change.missing_versions.to_string()));
     }
     if let Some(put) = &change.record {
         pairs.extend([
-            ("CreateRevision", put.create_revision.to_string()),
-            ("ModRevision", put.mod_revision.to_string()),
-            ("Version", put.version.to_string()),
-            ("Lease", put.lease.to_string()),
+            ("CreateRevision", number(put.create_revision)),
+            ("ModRevision", number(put.mod_revision)),
+            ("Version", number(put.version)),
+            ("Lease", lease(change, || put.lease.to_string())),
             ("ValueBytes", put.value_bytes.to_string()),
         ]);
         pairs.extend(put.value.as_ref().map(|value| ("Value", quoted(value))));
@@ -263,19 +307,23 @@ fn headers(values: Values) -> Vec<&'static str> {
 
 fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {
     let put = change.record.as_ref();
-    let of = |number: &dyn Fn(&Record) -> String| put.map(number).unwrap_or_default();
+    let of = |cell: &dyn Fn(&Record) -> String| put.map(cell).unwrap_or_default();
     let mut cells = vec![
         at(change),
         output::short_interval(&change.written),
-        (if put.is_none() { "delete" } else { "put" }).to_owned()
-            + if change.uncommitted { " ?" } else { "" },
-        shown_key(&key.0, values.hex),
-        of(&|put| put.create_revision.to_string()),
+        verb(change).to_owned()
+            + if change.uncommitted { " ?" } else { "" }
+            + &past::marks(change.from_wal.as_ref()),
+        match (&change.key, range_end(change, values)) {
+            (Some(start), Some(end)) => format!("{} up to {end}", shown_key(&start.0, values.hex)),
+            _ => shown_key(&key.0, values.hex),
+        },
+        of(&|put| number(put.create_revision)),
         of(&|put| match change.missing_versions {
-            0 => put.version.to_string(),
+            0 => number(put.version),
             missing => format!("{} ({missing} missing)", put.version),
         }),
-        of(&|put| format!("{:x}", put.lease)),
+        of(&|put| lease(change, || format!("{:x}", put.lease))),
         of(&|put| put.value_bytes.to_string()),
     ];
     if values.values {

@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, deletion::Lost};
+use super::{Context, deletion::Lost, past::number};
 use crate::{
     args::{Choosing, Format, Get, Input, Keys, Showing},
     exit::{Answer, Exit},
@@ -53,7 +53,7 @@ enum Parts {
 /// Lists keys.
 pub fn keys(context: &Context, args: &Keys) -> Result<Answer> {
     let which = Which::Prefix(args.prefix.bytes()?);
-    run(context, &args.input, &args.showing, args.choosing, which, Parts::Keys)
+    run(context, &args.input, &args.showing, args.choosing, (which, false), Parts::Keys)
 }
 
 /// Prints keys with their values.
@@ -62,7 +62,7 @@ pub fn get(context: &Context, args: &Get) -> Result<Answer> {
     let which = if args.prefix { Which::Prefix(key) } else { Which::Key(key) };
     let parts = if args.print_value_only { Parts::Values } else { Parts::Both };
     let parts = if args.choosing.keys_only { Parts::Keys } else { parts };
-    run(context, &args.input, &args.showing, args.choosing, which, parts)
+    run(context, &args.input, &args.showing, args.choosing, (which, args.past), parts)
 }
 
 fn run(
@@ -70,14 +70,15 @@ fn run(
     input: &Input,
     showing: &Showing,
     choosing: Choosing,
-    which: Which,
+    (which, past): (Which, bool),
     parts: Parts,
 ) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &input.reading)?.keeping_open();
-    (options.which, options.limit) = (which, choosing.limit);
+    (options.which, options.limit, options.past) = (which, choosing.limit, past);
     let revision = (showing.rev, showing.at);
-    options.revision = input::revision(context, &input.path, &mut options.reading, revision)?;
+    options.revision =
+        input::past_revision(context, &input.path, &mut options.reading, revision, past)?;
     let (format, hex) = (context.global.format, showing.hex);
     options.count_only = choosing.count_only;
     options.keys_only = match format {
@@ -143,9 +144,9 @@ fn fields(kv: &KeyValue, hex: bool) -> String {
     let quoted = |bytes: &[u8]| format!("\"{}\"", shown_key(bytes, hex));
     output::fields(&[
         ("Key", quoted(&kv.key)),
-        ("CreateRevision", kv.create_revision.to_string()),
-        ("ModRevision", kv.mod_revision.to_string()),
-        ("Version", kv.version.to_string()),
+        ("CreateRevision", number(kv.create_revision)),
+        ("ModRevision", number(kv.mod_revision)),
+        ("Version", number(kv.version)),
         ("Value", quoted(&kv.value)),
         ("Lease", kv.lease.to_string()),
     ])
@@ -154,9 +155,9 @@ fn fields(kv: &KeyValue, hex: bool) -> String {
 fn cells(kv: &KeyValue, hex: bool) -> Vec<String> {
     vec![
         shown_key(&kv.key, hex),
-        kv.create_revision.to_string(),
-        kv.mod_revision.to_string(),
-        kv.version.to_string(),
+        number(kv.create_revision),
+        number(kv.mod_revision),
+        number(kv.version),
         format!("{:x}", kv.lease),
         kv.value_bytes.to_string(),
     ]

@@ -34,6 +34,7 @@ mod node;
 mod node_files;
 mod page;
 mod pages;
+mod past;
 mod put_back;
 mod recover;
 mod redact;

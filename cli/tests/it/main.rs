@@ -53,6 +53,7 @@ mod outputs;
 mod packed;
 mod parts;
 mod passphrases;
+mod past;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
 mod periods;

@@ -3,12 +3,16 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
-    jobs::kube_audit::{Event, Options, audit},
+    jobs::{
+        Answered,
+        kube_audit::{Event, Head, Options, audit},
+    },
 };
 
 use super::{Context, objects};
 use crate::{
     args::kube::Audit,
+    commands::past::Beginning,
     exit::{Answer, Exit},
     output::{LongText, Piece, for_terminal},
 };
@@ -16,13 +20,15 @@ use crate::{
 /// Prints one event per line, in every format.
 pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     let mut options = Options::default();
-    (options.objects, options.since) = objects::during(context, &args.survey.input, args.period)?;
+    (options.objects, options.since) =
+        objects::during_past(context, &args.survey.input, args.period, args.past)?;
+    options.past = args.past;
     options.objects.within.clone_from(&args.survey.within.namespace);
     options.secrets = args.show_secrets;
     let render = |event: Event| Piece::json(&event);
     let found =
         audit(&args.survey.input.path, &options, &context.ui, render, |_| LongText::lines())?;
-    let found = objects::told(context, found).answer;
+    let Answered { answer: found, state, .. } = objects::told(context, found);
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = for_terminal(reason.as_bytes());
@@ -45,11 +51,9 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
         let changes = counted(found.timeless, "change", "changes");
         context.warn(&format!("left out: {changes}, of whose time nothing is known"));
     }
-    if options.since.is_none() && found.events.head.compact_revision > 0 {
-        context.warn(&format!(
-            "note: the history is compacted to revision {}: of changes before it, only the last one of each object is left",
-            found.events.head.compact_revision
-        ));
+    if options.since.is_none() {
+        let Head { compact_revision, wal, .. } = found.events.head;
+        Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);
     }
     let exit = if found.unreadable.is_empty() { Exit::Sound } else { Exit::Damage };
     Ok(Answer::long(found.events.sink.finish("", false)?, exit))

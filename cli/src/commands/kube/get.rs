@@ -25,7 +25,8 @@ use crate::{
 /// Prints objects.
 pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let mut options = GetOptions::new(Time::from(SystemTime::now()));
-    options.objects = objects::options(context, &args.input)?;
+    options.objects = objects::options_at(context, &args.input, args.input.objects.at, args.past)?;
+    options.past = args.past;
     options.objects.managed_fields = args.show_managed_fields;
     options.arguments.clone_from(&args.asked);
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    jobs::Answered,
     jobs::kube_history::{Compared, Head, Options, Verb, Version, history},
     jobs::trace::{self, ObjectChange, Shelf},
 };
@@ -13,7 +14,11 @@ use crate::{
         Format, When,
         kube::{History, Input},
     },
-    commands::{changes::missing_versions, traced},
+    commands::{
+        changes::missing_versions,
+        past::{self, Beginning, Row, Rows, number},
+        traced,
+    },
     exit::{Answer, Exit},
     output::{self, LongText, Piece, for_terminal, short_interval},
 };
@@ -35,24 +40,33 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     if let Some(shelf) = traced::shelf(context, path, &how.reading, moments, args.past)? {
         return on_shelf(context, args, format, &shelf, options);
     }
-    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
+    (options.objects, options.since) =
+        objects::during_past(context, &args.input, args.period, args.past)?;
+    options.past = args.past;
     let render = |version: Version| match format {
-        Format::Json => Piece::json(&version),
-        Format::Simple => Piece::text(simple(&version)),
-        Format::Table => Piece::Row(cells(&version)),
-        Format::Fields => Piece::text(pairs(&version)),
+        Format::Json => Row::json(&version, version.has_revision()),
+        Format::Simple => Row::Listed(Piece::text(simple(&version))),
+        Format::Table => Row::Listed(Piece::Row(cells(&version))),
+        Format::Fields => Row::Listed(Piece::text(pairs(&version))),
     };
-    let begin = |head: &Head| match format {
-        Format::Json => LongText::list(head, "versions"),
-        Format::Table => LongText::table(&HEADERS, true),
-        _ => LongText::lines(),
+    let begin = |head: &Head| {
+        Rows::new(match format {
+            Format::Json => LongText::list(head, "versions"),
+            Format::Table => LongText::table(&HEADERS, true),
+            _ => LongText::lines(),
+        })
     };
     let found = history(&args.input.path, &options, &context.ui, render, begin)?;
     let tail = match format {
         Format::Json => output::json_about(&serde_json::Map::new(), [&found.state])?,
         _ => String::new(),
     };
-    let found = objects::told(context, found).answer;
+    let Answered { answer: found, state, .. } = objects::told(context, found);
+    let tail = found.versions.sink.with_unproven(&tail).unwrap_or(tail);
+    if options.since.is_none() {
+        let Head { compact_revision, wal, .. } = found.versions.head;
+        Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);
+    }
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
         let name = for_terminal(name.as_bytes());
@@ -87,7 +101,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
     let exit = if is_whole { Exit::Sound } else { Exit::Damage };
-    Ok(Answer::long(found.versions.sink.finish(&tail, true)?, exit))
+    Ok(Answer::long(found.versions.sink.text.finish(&tail, true)?, exit))
 }
 
 fn on_shelf(
@@ -158,16 +172,22 @@ fn object(version: &Version) -> String {
     for_terminal(version.object.to_string().as_bytes())
 }
 
+/// Names the WAL entry of a version that has no revision.
+fn entry(version: &Version) -> Option<String> {
+    version.raft_index.filter(|_| !version.has_revision()).map(|index| format!("entry {index}"))
+}
+
 fn simple(version: &Version) -> String {
     let by = version.author.as_ref().map(|author| format!(" by {}", fields::client(author)));
     let mut text = format!(
-        "{} revision {}: {} {}{}{}\n",
+        "{} {}: {} {}{}{}{}\n",
         short_interval(&version.written),
-        version.revision,
+        entry(version).unwrap_or_else(|| format!("revision {}", version.revision)),
         object(version),
         verb(version),
         by.unwrap_or_default(),
-        if version.uncommitted { " (not known to be committed)" } else { "" }
+        if version.uncommitted { " (not known to be committed)" } else { "" },
+        past::marks(version.from_wal.as_ref())
     );
     let indent = "    ";
     if let Some(missing) = missing_versions(version.missing_versions) {
@@ -188,8 +208,11 @@ fn simple(version: &Version) -> String {
         text += &format!("{indent}{NOT_COMPARED}\n");
     }
     if !version.owned.is_empty() {
-        let why =
-            if version.missing_versions > 0 { "" } else { "The versions before are compacted. " };
+        let why = match (version.missing_versions, &version.from_wal) {
+            (0, None) => "The versions before are compacted. ",
+            (0, Some(_)) => "The previous version is not known. ",
+            _ => "",
+        };
         text += &format!("{indent}{why}What each client last wrote:\n");
     }
     version.owned.iter().for_each(|owned| text += &fields::owned(owned, indent));
@@ -199,7 +222,7 @@ fn simple(version: &Version) -> String {
 fn pairs(version: &Version) -> String {
     let author = version.author.as_ref().map(fields::client).unwrap_or_default();
     let mut pairs = vec![
-        ("Revision", version.revision.to_string()),
+        ("Revision", number(version.revision)),
         ("Written", short_interval(&version.written)),
         ("Change", verb(version).to_owned()),
         ("Object", object(version)),
@@ -208,6 +231,8 @@ fn pairs(version: &Version) -> String {
     if version.uncommitted {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
+    pairs.extend(version.raft_index.map(|index| ("RaftIndex", index.to_string())));
+    pairs.extend(version.from_wal.as_ref().map(|wal| ("Outcome", wal.outcome.to_string())));
     if version.missing_versions > 0 {
         pairs.push(("MissingVersions", version.missing_versions.to_string()));
     }
@@ -219,9 +244,9 @@ fn cells(version: &Version) -> Vec<String> {
     let paths = version.fields.iter().flatten().map(|field| field.path.clone());
     let mark = if version.uncommitted { " ?" } else { "" };
     vec![
-        version.revision.to_string(),
+        entry(version).unwrap_or_else(|| version.revision.to_string()),
         short_interval(&version.written),
-        verb(version).to_owned() + mark,
+        verb(version).to_owned() + mark + &past::marks(version.from_wal.as_ref()),
         object(version),
         version.author.as_ref().map(fields::client).unwrap_or_default(),
         missing_versions(version.missing_versions)

@@ -27,7 +27,7 @@ pub const PREFIXES: usize = 5;
 
 /// Converts the arguments to the engine's options.
 pub fn options(context: &Context, args: &Input) -> Result<Options> {
-    options_at(context, args, args.objects.at)
+    options_at(context, args, args.objects.at, false)
 }
 
 /// Like [`options`], for the objects of a survey.
@@ -44,15 +44,27 @@ pub fn format(context: &Context, form: Output) -> Format {
 
 /// Returns the options for the end of a period, and its beginning.
 pub fn during(context: &Context, args: &Input, period: Period) -> Result<(Options, Option<Time>)> {
-    let (since, at) = input::period(context, period, args.objects.at)?;
-    Ok((options_at(context, args, at)?, since))
+    during_past(context, args, period, false)
 }
 
-fn options_at(context: &Context, args: &Input, at: At) -> Result<Options> {
+/// Like [`during`]. With `past`, the period may end before the last compaction.
+pub fn during_past(
+    context: &Context,
+    args: &Input,
+    period: Period,
+    past: bool,
+) -> Result<(Options, Option<Time>)> {
+    let (since, at) = input::period(context, period, args.objects.at)?;
+    Ok((options_at(context, args, at, past)?, since))
+}
+
+/// Like [`options`], at the time `at`.
+pub fn options_at(context: &Context, args: &Input, at: At, past: bool) -> Result<Options> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.objects.reading)?;
     let revision = (args.objects.rev, at);
-    options.revision = input::revision(context, &args.path, &mut options.reading, revision)?;
+    options.revision =
+        input::past_revision(context, &args.path, &mut options.reading, revision, past)?;
     options.encryption_config = args.objects.encryption_config.clone();
     options.prefix = args.objects.etcd_prefix.clone();
     Ok(options)
