@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use etcdsnap_engine::{
     archive::Unpacking,
     diagnose,
-    finding::{Finding, Severity},
+    finding::{Code, Finding, Severity},
     jobs::{Answered, StateRead},
 };
 
@@ -24,8 +24,14 @@ pub struct Context {
     pub ui: Ui,
     /// Keys for encrypted inputs, and object stores.
     pub unpacking: Unpacking,
-    /// Whether an answer comes from a damaged WAL or archive. The exit code is then 1.
+    /// Whether the command answers from what is left of a damaged input.
+    pub salvage: bool,
+    /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is then 1.
     damaged: AtomicBool,
+    /// Whether an answer comes from a salvage that may lack records.
+    has_holes: AtomicBool,
+    /// Whether an answer was made without a db, because that is damaged.
+    skipped_db: AtomicBool,
     /// Whether the command itself decides which entries of a WAL it uses, and what their damage has cost.
     judges_logs: AtomicBool,
 }
@@ -37,7 +43,10 @@ impl Context {
             global,
             ui,
             unpacking,
+            salvage: false,
             damaged: AtomicBool::new(false),
+            has_holes: AtomicBool::new(false),
+            skipped_db: AtomicBool::new(false),
             judges_logs: AtomicBool::new(false),
         }
     }
@@ -68,7 +77,14 @@ impl Context {
         let uncertain = output::uncertain(state, judges_logs);
         uncertain.iter().for_each(|line| say(&named(&output::for_terminal(line.as_bytes()))));
         state.archive_damage.iter().for_each(|damage| say(&named(&output::finding(damage))));
-        let mut is_damaged = !state.archive_damage.is_empty();
+        if state.losses.as_ref().is_some_and(|losses| !losses.complete) {
+            self.has_holes.store(true, Ordering::Relaxed);
+        }
+        if state.remarks.iter().any(|remark| remark.code == Code::DbDamaged) {
+            self.skipped_db.store(true, Ordering::Relaxed);
+        }
+        let mut is_damaged =
+            !state.archive_damage.is_empty() || (self.salvage && state.rebuilt.is_some());
         // A command that judges its inputs has the remarks among its findings.
         for remark in state.remarks.iter().filter(|_| !judges_logs) {
             is_damaged |= remark.severity == Severity::Damage;
@@ -82,6 +98,16 @@ impl Context {
         if is_damaged || (state.lacking.is_some() && !judges_logs) {
             self.damaged.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// The words that limit a statement that something is absent. They are empty unless a reported state may lack records.
+    pub fn in_readable_part(&self) -> &'static str {
+        if self.has_holes.load(Ordering::Relaxed) { " in what could be read" } else { "" }
+    }
+
+    /// Whether a reported state has left out a damaged db.
+    pub fn has_skipped_db(&self) -> bool {
+        self.skipped_db.load(Ordering::Relaxed)
     }
 
     /// Leaves it to the command to say whether the damage of a WAL has cost anything.

@@ -71,6 +71,7 @@ fn say_escaped(line: &str) {
 pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     let mut options = reading.options(access(context)?);
     options.unpacking = context.unpacking.clone();
+    options.salvage = context.salvage;
     Ok(options)
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Arg;
-use etcdsnap_engine::{Cause, Error, Hint, datadir, shell};
+use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, datadir, member, shell};
 
 use crate::request::Request;
 
@@ -25,8 +25,11 @@ impl std::fmt::Display for Next {
 impl std::error::Error for Next {}
 
 /// Returns the command to try after `error`, if there is one. It corrects a path that is one level off, stops at the intact
-/// part of a WAL, recovers the input, or comes from a [`Next`].
+/// part of a WAL, salvages or recovers the input, or comes from a [`Next`].
 pub fn command(error: &anyhow::Error) -> Option<String> {
+    if let Some(command) = salvaging(error) {
+        return Some(command);
+    }
     let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
     let Some(
         hint @ (Hint::GoOnTo(_)
@@ -49,6 +52,37 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         _ => recover(&request, engine?.path()?),
     };
     Some(next.unconfirmed().to_string())
+}
+
+/// This command line with `--salvage`, if `error` refuses a damaged input that the command can read with that flag.
+pub fn salvaging(error: &anyhow::Error) -> Option<String> {
+    let error = error.chain().find_map(|cause| cause.downcast_ref::<Error>())?;
+    let is_salvageable = match error.next() {
+        Some(Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage) => true,
+        Some(Hint::StopServer) => false,
+        _ => {
+            error.kind() == ErrorKind::Damage
+                && matches!(
+                    error.cause(),
+                    Cause::NotReplayed(_) | Cause::Open(member::Error::Digest { .. })
+                )
+        }
+    };
+    is_salvageable.then(with_salvage).flatten()
+}
+
+/// This command line with `--salvage`, if the command can take that flag and lacks it.
+pub fn with_salvage() -> Option<String> {
+    let request = Request::of_process();
+    // The flag of `recover` accepts a loss, which only the user may decide.
+    let has_flag = request.argument("--salvage").is_some() && request.verb() != "recover";
+    // A salvage does not stop at a raft index, and cannot help a WAL alone.
+    let ends_at_index =
+        request.has("--to") && !["log", "diff", "kube diff"].contains(&request.verb());
+    if !has_flag || ends_at_index || request.has("--from-wal") || request.has("--salvage") {
+        return None;
+    }
+    Some(request.with_switch("--salvage", true).to_string())
 }
 
 /// The `recover` for the input at `path`, with every flag of `request` that means the same there.

@@ -326,6 +326,31 @@ impl Command {
         }
     }
 
+    /// Whether the command is to answer from what is left of a damaged input.
+    pub fn reads_damaged_input(&self) -> bool {
+        let salvaging = match self {
+            Self::Keys(args) => args.salvaging,
+            Self::Get(args) => args.salvaging,
+            Self::Find(args) => args.salvaging,
+            Self::History(args) => args.salvaging,
+            Self::Log(args) => args.salvaging,
+            Self::Diff(args) => args.sides.salvaging,
+            Self::Top(args) => args.salvaging,
+            Self::Kube(Kube::Get(args)) => args.salvaging,
+            Self::Kube(Kube::Deleted(args)) => args.salvaging,
+            Self::Kube(Kube::Check(args) | Kube::Encryption(args)) => args.salvaging,
+            Self::Kube(Kube::Top(args)) => args.survey.salvaging,
+            Self::Kube(Kube::History(args)) => args.salvaging,
+            Self::Kube(Kube::Diff(args)) => args.sides.salvaging,
+            Self::Kube(Kube::Audit(args)) => args.survey.salvaging,
+            Self::Kube(Kube::Certs(args)) => args.survey.salvaging,
+            Self::Kube(Kube::WhoCan(args)) => args.salvaging,
+            Self::Kube(Kube::CanI(args)) => args.salvaging,
+            _ => return false,
+        };
+        salvaging.salvage
+    }
+
     /// Whether the command writes what it reads to an output that is not encrypted.
     pub fn writes_in_clear(&self) -> bool {
         let is_plain = |packing: &super::Packing| packing.encrypt.is_empty() && !packing.passphrase;

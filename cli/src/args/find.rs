@@ -63,4 +63,7 @@ pub struct Find {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }

@@ -120,6 +120,9 @@ pub struct Survey {
     /// The input.
     #[command(flatten)]
     pub input: Input,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// One namespace, or by default all objects.
@@ -218,6 +221,9 @@ pub struct Get {
     /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `kube deleted`.
@@ -247,6 +253,9 @@ pub struct Deleted {
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Formats of `kube deleted`.
@@ -297,6 +306,9 @@ pub struct History {
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `kube diff`.
@@ -419,6 +431,9 @@ pub struct WhoCan {
     /// The format.
     #[command(flatten)]
     pub form: Output,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `kube can-i`.
@@ -451,6 +466,9 @@ pub struct CanI {
     /// The format.
     #[command(flatten)]
     pub form: Output,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Where something is to be done.

@@ -69,6 +69,14 @@ pub struct Reading {
     pub any_program: bool,
 }
 
+/// The flag of the commands that only print keys, history or objects.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Salvaging {
+    /// Answer from what is left of a damaged input, and say what is missing. The exit code is then 1.
+    #[arg(long)]
+    pub salvage: bool,
+}
+
 /// Selects the WAL entries to apply, and the db to which they are applied.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Until {
@@ -174,6 +182,9 @@ pub struct Sides {
     /// Revision of the second input or the second revision of the only one, or a time. Every change that may be earlier is listed. [default: the latest]
     #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
     pub to: Option<When>,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: Salvaging,
 }
 
 /// Parses a revision or a time.

@@ -102,7 +102,8 @@ impl Lost<'_> {
 
     /// `before` and the flags of `moment` both select the keys before their deletion.
     fn say_command(&self, before: &put_back::Options, moment: &[&str]) {
-        if self.context.global.quiet {
+        // `put-back` refuses a damaged input.
+        if self.context.global.quiet || !self.context.in_readable_part().is_empty() {
             return;
         }
         // `put-back` refuses Kubernetes objects.

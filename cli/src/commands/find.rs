@@ -8,6 +8,7 @@ use etcdsnap_engine::{
     jobs::{
         find::{Location, Match, Options, Place, Unopened, find},
         trace::{self, Matches, Shelf},
+        wal::Outcome,
     },
 };
 
@@ -24,7 +25,10 @@ const HEADERS: [&str; 4] = ["KEY", "PLACE", "FIELD", "TEXT"];
 /// Prints the matches. Exit code 1 says that the text is absent, so damage gives 2 here.
 pub fn run(context: &Context, args: &Find) -> Result<Answer> {
     search(context, args).map_err(|error| match fail_code(&error) {
-        Exit::Damage => anyhow!(sentence(&error)),
+        Exit::Damage => match crate::suggest::salvaging(&error) {
+            Some(command) => crate::suggest::Next { message: sentence(&error), command }.into(),
+            None => anyhow!(sentence(&error)),
+        },
         _ => error,
     })
 }
@@ -171,7 +175,15 @@ fn place(at: &Location) -> String {
         Place::Current => "current".to_owned(),
         Place::History if file.is_empty() => format!("revision {revision}"),
         Place::History => format!("revision {revision} in {file}"),
-        Place::Wal => format!("WAL entry {}", output::or_dash(at.raft_index)),
+        Place::Wal => match at.outcome {
+            None | Some(Outcome::Applied) => {
+                format!("WAL entry {}", output::or_dash(at.raft_index))
+            }
+            Some(Outcome::Unknown) => {
+                format!("WAL entry {}, outcome unknown", output::or_dash(at.raft_index))
+            }
+            Some(outcome) => format!("WAL entry {}, {outcome}", output::or_dash(at.raft_index)),
+        },
         Place::FreePages => format!("revision {revision} on a free page of {file}"),
         _ => format!("byte {} of {file}", output::or_dash(at.offset)),
     }

@@ -13,8 +13,8 @@ use super::{
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot},
     context::Context,
-    exit::Answer,
-    input, output,
+    exit::{Answer, say_whole},
+    input, output, suggest,
     ui::Ui,
 };
 
@@ -28,7 +28,8 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     let note = arguments.connection.decide(&arguments.command)?;
     let unpacking = input::unpacking(&arguments.global, &ui)?;
     output::spool_with(unpacking.clone());
-    let context = Context::new(arguments.global, ui, unpacking);
+    let mut context = Context::new(arguments.global, ui, unpacking);
+    context.salvage = arguments.command.reads_damaged_input();
     note.iter().for_each(|note| context.warn(note));
     let writes_in_clear = arguments.command.writes_in_clear();
     // Its exit codes are those of grep.
@@ -43,7 +44,12 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     if writes_in_clear && context.unpacking.has_plaintext() {
         context.warn("note: the input is encrypted, and the output is not");
     }
-    if !is_search {
+    if context.has_skipped_db()
+        && let Some(line) = suggest::with_salvage()
+    {
+        say_whole(&format!("next: {}", output::for_terminal(line.as_bytes())));
+    }
+    if !is_search || context.salvage {
         answer.exit = context.exit(answer.exit);
     }
     policy.judge(&context, answer)

@@ -6,7 +6,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::{
-        compacted,
+        StateRead, compacted,
         top::{After, Key, Options, Prediction, Records, Sums, Top, top},
     },
     mvcc::stats::{Account, Grouping, MAX_PREFIXES},
@@ -34,6 +34,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     options.compaction = args.compaction;
     options.limit = args.limit;
     let answered = context.told(top(&args.input.path, &options, &context.ui)?);
+    say_salvaged_sizes(context, &answered.state);
     let (answer, hex) = (&answered.answer, args.hex);
     if answer.depth < args.depth {
         context.warn(&format!(
@@ -47,6 +48,13 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
         Format::Simple => simple(answer, hex),
         Format::Table => table(answer, hex),
     }))
+}
+
+/// Warns that a salvaged db has other pages than the file.
+pub fn say_salvaged_sizes(context: &Context, state: &StateRead) {
+    if state.losses.is_some() {
+        context.warn("warning: the total size and the free space are those of the salvaged data, not of the damaged file");
+    }
 }
 
 /// Returns how the bytes of the database are used, as names with sizes.

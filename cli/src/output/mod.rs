@@ -24,7 +24,11 @@ pub use times::{interval, short_interval};
 pub use wrap::{error_line, finding_line, within, wrapped};
 
 use anyhow::Result;
-use etcdsnap_engine::{finding::Finding, jobs::StateRead, member::Rebuilt};
+use etcdsnap_engine::{
+    finding::Finding,
+    jobs::StateRead,
+    member::{Losses, Rebuilt},
+};
 use serde::Serialize;
 
 /// Formats one JSON document on one line.
@@ -46,11 +50,14 @@ pub fn json_about<'s>(
         input_findings: Vec<Finding>,
         #[serde(skip_serializing_if = "Option::is_none")]
         rebuilt: Option<Rebuilt>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        losses: Vec<Losses>,
     }
     let states = Vec::from_iter(states);
     let rebuilt = states.iter().find_map(|state| state.rebuilt.clone());
+    let losses = states.iter().filter_map(|state| state.losses.clone()).collect();
     let input_findings = states.into_iter().flat_map(StateRead::findings).collect();
-    json(&About { value, input_findings, rebuilt })
+    json(&About { value, input_findings, rebuilt, losses })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.

@@ -149,6 +149,9 @@ pub fn offer(context: &Context, args: &Input, why: &str, command: &str, words: &
     let prefix = objects.etcd_prefix.iter().map(|it| ["--etcd-prefix".into(), OsString::from(it)]);
     line.extend(keys.chain(prefix).flatten());
     line.extend(opening(context, objects.reading.wal_dir.as_deref()));
+    if context.salvage {
+        line.push("--salvage".into());
+    }
     if !context.global.quiet {
         say_whole(&format!("{why}: {}", for_terminal(shell::line(line).as_bytes())));
     }

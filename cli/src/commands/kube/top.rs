@@ -13,7 +13,7 @@ use etcdsnap_engine::{
 use super::{Context, objects};
 use crate::{
     args::{Format, kube},
-    commands::top::{predictions, shares},
+    commands::top::{predictions, say_salvaged_sizes, shares},
     exit::Answer,
     output::{self, bytes, escape, shown_key},
 };
@@ -24,6 +24,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     options.objects = objects::surveyed(context, &args.survey)?;
     (options.limit, options.writers) = (args.limit, true);
     let answered = objects::told(context, top(&args.survey.input.path, &options, &context.ui)?);
+    say_salvaged_sizes(context, &answered.state);
     if answered.answer.lacks_namespaces {
         context.warn("note: there are too many namespaces: some objects are counted under none");
     }
