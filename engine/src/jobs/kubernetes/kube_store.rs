@@ -57,7 +57,7 @@ impl<'k> Layout<'k> {
         chosen: Option<&str>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let mut layout = Self::survey(view.keys(b""), chosen, |keys| {
+        Self::survey(view.keys(b""), chosen, |keys| {
             progress.go_on()?;
             let record = |key: &&'k [u8]| {
                 Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
@@ -65,15 +65,7 @@ impl<'k> Layout<'k> {
             let records: Vec<_> = keys.par_iter().map(record).collect::<Result<_, Error>>()?;
             let held = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
             Ok(input.values().map(&records, |(_, value)| value, progress, held)?)
-        })?;
-        // If all objects are lost, no key shows the prefix of those that the WAL still has.
-        if input.has_holes()
-            && layout.runs.is_empty()
-            && let Some(prefix) = default_prefix(b"/registry/namespaces/default")
-        {
-            layout.prefixes.add(&prefix);
-        }
-        Ok(layout)
+        })
     }
 
     /// Surveys sorted keys. `look` tells what some of them hold; it is only asked about keys that no known prefix explains.
