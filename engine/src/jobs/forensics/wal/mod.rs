@@ -15,6 +15,6 @@ mod without_db;
 pub use list::{Head, Options, wal, wal_with};
 pub use record::{Line, Mark, MarkType, Record, TYPES};
 #[cfg(feature = "kube")]
-pub(in crate::jobs) use without_db::{empty_input, unusable_db};
+pub(in crate::jobs) use without_db::{empty_input, may_blame_db, unusable_db};
 
 pub use crate::input::wal_changes::{Branch, Outcome};

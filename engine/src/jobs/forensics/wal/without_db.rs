@@ -3,11 +3,22 @@
 use crate::{
     base::finding::{Code, Finding, Place},
     base::source::Source,
-    error::{Error, ErrorKind},
+    error::{Cause, Error, ErrorKind},
+    formats::bolt,
     input::member::{self, DbState},
     input::replay::empty_db,
     jobs::Input,
 };
+
+/// Whether a damaged db can be the cause of `error`. Without its meta pages, a db looks like any other file.
+pub(in crate::jobs) fn may_blame_db(error: &Error) -> bool {
+    let is_no_db = matches!(
+        error.cause(),
+        Cause::NotDatabase { .. }
+            | Cause::Bolt(bolt::Error::NotBolt { .. } | bolt::Error::TooSmall { .. })
+    );
+    is_no_db || (error.kind() == ErrorKind::Damage && !error.has_moved())
+}
 
 /// If a job has failed with `error` because of the db of `input`, and there is a WAL: what is wrong with the db. The finding
 /// ends with the `consequence` for the answer.
@@ -17,7 +28,7 @@ pub(in crate::jobs) fn unusable_db(
     consequence: &str,
 ) -> Option<Finding> {
     let has_entries = input.wal().is_some_and(|wal| wal.last_index.is_some());
-    if error.kind() != ErrorKind::Damage || error.has_moved() || !has_entries {
+    if !may_blame_db(error) || !has_entries {
         return None;
     }
     let (code, state) = match input.db_state()? {

@@ -29,10 +29,10 @@ use super::{
 };
 use crate::{
     base::{progress::Progress, time::Time},
-    error::{Error, ErrorKind},
+    error::Error,
     input::clock::{Bounds, Clock},
     input::wal_changes::WalChanges,
-    jobs::{Answered, Long, Sink, at::Since},
+    jobs::{Answered, Long, Sink, at::Since, forensics::wal::may_blame_db},
     kubernetes::kube::{Object, PREFIX},
 };
 use search::{Search, Sources};
@@ -216,7 +216,7 @@ pub fn deleted<T: Send, S: Sink<T>>(
             Ok((list(store, sources, Some((&clock, since.first)))?, since))
         });
     match answered {
-        Err(error) if error.kind() == ErrorKind::Damage && options.objects.revision == 0 => {
+        Err(error) if may_blame_db(&error) && options.objects.revision == 0 => {
             let list = |store: &Store<'_>, sources: Sources<'_>| list(store, sources, None);
             wal_only::ask_wal(path, (options, &reading), error, progress, list)
         }

@@ -1,6 +1,6 @@
 //! Finds deleted objects in the WAL of a member whose db is missing, empty or damaged.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{cell::Cell, collections::BTreeMap, path::Path};
 
 use super::{Options, search::Sources};
 use crate::{
@@ -27,7 +27,9 @@ pub(super) fn ask_wal<T>(
     progress: &dyn Progress,
     question: impl Fn(&Store<'_>, Sources<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
+    let is_open = Cell::new(false);
     let answered = ask(path, reading, progress, |input| {
+        is_open.set(true);
         let Some(finding) = unusable_db(input, &error, CONSEQUENCE) else { return Ok(None) };
         let wal = WalChanges::read(input, progress)?;
         let deleted = wal.deleted_keys().iter();
@@ -40,8 +42,11 @@ pub(super) fn ask_wal<T>(
             question(store, Sources { wal: &wal, layout: &layout, has_db: false })
         })?;
         Ok(Some((answer, finding)))
-    })?;
-    let Answered { answer, committed, state } = answered;
+    });
+    if !is_open.get() {
+        return Err(error);
+    }
+    let Answered { answer, committed, state } = answered?;
     let (answer, finding) = answer.ok_or(error)?;
     Ok(Answered { answer: (answer, Some(finding)), committed, state }.remarked())
 }
