@@ -1,4 +1,4 @@
-//! Arguments of the commands that show contents: keys, changes, pages, the WAL.
+//! Arguments of the commands that show contents: keys, changes, pages.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -44,6 +44,9 @@ pub struct Keys {
     /// Which of them to print.
     #[command(flatten)]
     pub choosing: Choosing,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `get`.
@@ -69,6 +72,9 @@ pub struct Get {
     /// Which of them to print.
     #[command(flatten)]
     pub choosing: Choosing,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// How to print keys.
@@ -139,6 +145,9 @@ pub struct History {
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `log`.
@@ -176,6 +185,9 @@ pub struct Log {
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `diff`.
@@ -246,6 +258,9 @@ pub struct Top {
     /// Print keys in hex, like etcdctl.
     #[arg(long)]
     pub hex: bool,
+    /// Whether to read a damaged input.
+    #[command(flatten)]
+    pub salvaging: super::Salvaging,
 }
 
 /// Arguments of `page`.
@@ -259,34 +274,6 @@ pub struct Page {
     /// Print keys and values in hex, like etcdctl.
     #[arg(long)]
     pub hex: bool,
-}
-
-/// Arguments of `wal`.
-#[derive(Debug, Args)]
-pub struct Wal {
-    /// A data dir, a member dir, a WAL dir or a segment file.
-    pub path: PathBuf,
-    /// WAL directory, if it is outside the member dir.
-    #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
-    pub wal_dir: Option<PathBuf>,
-    /// First raft index to list.
-    #[arg(long, value_name = "INDEX")]
-    pub from: Option<u64>,
-    /// Last raft index to list.
-    #[arg(long, value_name = "INDEX")]
-    pub to: Option<u64>,
-    /// Only these record or entry types, separated by commas.
-    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-    pub types: Vec<String>,
-    /// Only entries that touch a key with this prefix.
-    #[arg(long, visible_alias = "prefix", value_name = "PREFIX")]
-    pub key_prefix: Option<OsString>,
-    /// Show passwords, password hashes and tokens instead of masking them.
-    #[arg(long)]
-    pub show_passwords: bool,
-    /// Show the length of each value instead of the value.
-    #[arg(long)]
-    pub no_values: bool,
 }
 
 /// Arguments of `carve`.

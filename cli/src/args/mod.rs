@@ -26,6 +26,7 @@ mod shelf;
 mod snapshots;
 mod time;
 mod undo;
+mod wal;
 
 pub use bench::Bench;
 pub use code::Question;
@@ -34,7 +35,7 @@ pub use connection::Connection;
 pub use find::Find;
 pub use global::{Format, Global, ProgressKind};
 pub use inside::{
-    Carve, Choosing, Diff, Events, Get, HashKv, History, Keys, Log, Page, Showing, Top, Values, Wal,
+    Carve, Choosing, Diff, Events, Get, HashKv, History, Keys, Log, Page, Showing, Top, Values,
 };
 pub use judging::{Doctor, Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
@@ -43,7 +44,7 @@ pub use node::{Apply, Machine, Node};
 pub use node::{Rejoin, Start};
 pub use owner::owner;
 pub use parse::{accepted_words, parse};
-pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Sides, Until, Which};
+pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which};
 pub use recover::Recover;
 #[cfg(feature = "serve")]
 pub use serve::{Clients, Serve};
@@ -51,3 +52,4 @@ pub use shelf::{Keep, List, Prune};
 pub use snapshots::{Compact, Convert, Packing, Redact, Save};
 pub use time::{At, Period, When};
 pub use undo::{Archive, PutBack};
+pub use wal::Wal;

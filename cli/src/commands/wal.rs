@@ -3,8 +3,10 @@
 use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::wal::{Line, Mark, MarkType, Options, Record, wal_with};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use etcdsnap_engine::jobs::wal::{Branch, Line, Mark, MarkType, Options, Record, wal_with};
 use serde::Serialize;
+use serde_json::{Map, Value};
 
 use super::Context;
 use crate::{
@@ -16,6 +18,8 @@ use crate::{
 
 /// Maximum number of characters of a request to print, unless the terminal is narrower.
 const SHOWN: usize = 200;
+/// The first line on a terminal.
+const HEADER: &str = "  INDEX TERM OUTCOME           REQUEST\n";
 
 /// Lists the records in order. Records after damage are listed too, and marked.
 pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
@@ -25,6 +29,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     (options.from, options.to, options.types) = (args.from, args.to, args.types.clone());
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);
+    options.tail = args.tail;
     let columns = output::columns();
     let render = |of: Line| match (context.global.format, of) {
         (Format::Json, of) => Piece::json(&of),
@@ -32,7 +37,15 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
         (_, Line::Record(record)) => Piece::text(line(&record, columns) + "\n"),
         (_, Line::Mark(of)) => Piece::text(output::wrapped("", &mark(&of))),
     };
-    let listed = wal_with(&args.path, &context.unpacking, &options, render, LongText::lines)?;
+    let has_header =
+        columns.is_some() && matches!(context.global.format, Format::Simple | Format::Table);
+    let begin = || if has_header { LongText::after(HEADER) } else { LongText::lines() };
+    let listed = wal_with(&args.path, &context.unpacking, &options, render, begin)?;
+    if listed.head.contradicts_db {
+        say(
+            "warning: the db cannot be the result of this WAL, so some outcomes are unknown; `etcdsnap verify` compares them",
+        );
+    }
     if let Some(alone) = &listed.head.alone {
         context.warn(&format!("a log without a db: {alone}"));
     }
@@ -57,6 +70,10 @@ fn number(value: Option<u64>) -> String {
     value.map_or_else(String::new, |value| value.to_string())
 }
 
+fn quoted(word: Option<impl ToString>) -> String {
+    format!("\"{}\"", word.map(|word| word.to_string()).unwrap_or_default())
+}
+
 fn fields(record: &Record) -> String {
     output::fields(&[
         ("Segment", format!("\"{}\"", record.segment)),
@@ -64,56 +81,110 @@ fn fields(record: &Record) -> String {
         ("Type", format!("\"{}\"", record.r#type)),
         ("Index", number(record.index)),
         ("Term", number(record.term)),
+        ("Outcome", quoted(record.outcome)),
+        ("Branch", quoted(record.branch)),
+        ("Revision", record.revision.map(|revision| revision.to_string()).unwrap_or_default()),
         ("Kind", format!("\"{}\"", record.kind.unwrap_or_default())),
         ("Proposer", record.proposer.map(|member| member.to_string()).unwrap_or_default()),
         ("ProposerStart", record.proposer_start.map(|time| time.to_string()).unwrap_or_default()),
         ("Written", record.written.as_ref().map(short_interval).unwrap_or_default()),
-        ("Request", for_terminal(json_text(&record.request).as_bytes())),
+        ("Request", for_terminal(json_text(&readable(&record.request)).as_bytes())),
     ])
 }
 
-/// Formats a record as a line of at most `columns` characters. On a terminal, the position is short and the proposer
-/// comes last, because the request needs the space. On a narrow one, the time also follows the request.
+/// Formats a record as a line of at most `columns` characters. What happened comes first, and the fields of the request last.
 fn line(record: &Record, columns: Option<usize>) -> String {
-    let request = cut(for_terminal(changes_first(record).as_bytes()), SHOWN);
+    let outcome = record.outcome.map(|outcome| outcome.to_string()).unwrap_or_default();
+    let (index, term) = (number(record.index), number(record.term));
     let segment = record.segment.split('-').next().unwrap_or_default();
-    let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
-    let proposer = record.proposer_start.map(|start| format!("by {proposer} up since {start:.0}"));
-    let time = record.written.as_ref().map(short_interval).filter(|time| time != "?");
-    let (place, words) = match columns {
-        Some(columns) => {
-            let sequence = segment.trim_start_matches('0');
-            let sequence = if sequence.is_empty() { "0" } else { sequence };
-            let words = match columns {
-                ..120 => [Some(request), time, proposer],
-                _ => [time, Some(request), proposer],
-            };
-            (format!("{sequence}+{:#x}", record.offset), words)
-        }
-        None => (format!("{segment:016}+{:#09x}", record.offset), [time, proposer, Some(request)]),
+    let gap = if record.behind { "(after the gap) " } else { "" };
+    let words = words(record).join(" ");
+    let Some(columns) = columns else {
+        let place = format!("{segment:016}+{:#09x}", record.offset);
+        return format!(
+            "{place} {:<8} {index:>8} {term:>4} {outcome:<17} {gap}{words}",
+            record.r#type
+        );
     };
+    // The request needs the space, so the position of the record comes last.
+    let sequence = segment.trim_start_matches('0');
+    let sequence = if sequence.is_empty() { "0" } else { sequence };
+    let r#type = if record.kind.is_some() { String::new() } else { format!("{} ", record.r#type) };
     let line = format!(
-        "{place:<9} {:<8} {:>8} {:>4} {:<12} {}{}{}",
-        record.r#type,
-        number(record.index),
-        number(record.term),
-        record.kind.unwrap_or_default(),
-        if record.behind { "(after the gap) " } else { "" },
-        if record.overridden { "(overridden) " } else { "" },
-        words.into_iter().flatten().collect::<Vec<_>>().join(" "),
+        "{index:>7} {term:>4} {outcome:<17} {gap}{type}{words} at {sequence}+{:#x}",
+        record.offset
     );
-    match columns {
-        Some(columns) => cut(line, columns.saturating_sub(1)),
-        None => line,
-    }
+    cut(line, columns.saturating_sub(1))
 }
 
-/// Formats the request as JSON text. A transaction begins with its changes, because the line is cut.
+/// Describes a record, beginning with what matters most.
+fn words(record: &Record) -> Vec<String> {
+    let mut words = Vec::from_iter(record.kind.map(str::to_owned));
+    words.extend(record.branch.map(|branch| format!("({branch})")));
+    if !record.keys.is_empty() {
+        words.push(record.keys.clone());
+    }
+    if let Some(user) = record.request.get("username").and_then(Value::as_str) {
+        words.push(format!("user {}", for_terminal(user.as_bytes())));
+    }
+    words.extend(record.revision.map(|revision| format!("revision {revision}")));
+    if record.overridden {
+        words.push("(overridden)".to_owned());
+    }
+    words.extend(record.written.as_ref().map(short_interval).filter(|time| time != "?"));
+    if let Some(start) = record.proposer_start {
+        let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
+        words.push(format!("by {proposer} up since {start:.0}"));
+    }
+    words.push(cut(for_terminal(changes_first(record).as_bytes()), SHOWN));
+    words
+}
+
+/// Formats the request as JSON text. A transaction begins with the branch that ran, because the line is cut.
 fn changes_first(record: &Record) -> String {
-    let mut fields = Vec::from_iter(&record.request);
-    fields.sort_by_key(|(name, _)| *name != "success");
+    let first = match record.branch {
+        Some(Branch::Success) => "success",
+        Some(Branch::Failure) => "failure",
+        _ => "compare",
+    };
+    let mut fields = Vec::from_iter(readable(&record.request));
+    fields.sort_by_key(|(name, _)| name != first);
     let fields = fields.iter().map(|(name, value)| format!("{}:{value}", json_text(name)));
     format!("{{{}}}", Vec::from_iter(fields).join(","))
+}
+
+/// Replaces base64 by text. A value that is binary or belongs to a Secret is replaced by its length. The engine limits the
+/// nesting of transactions, and with it this recursion.
+fn readable(fields: &Map<String, Value>) -> Map<String, Value> {
+    let is_secret =
+        fields.get("key").and_then(Value::as_str).is_some_and(|key| key.contains("/secrets/"));
+    let mut readable = Map::new();
+    for (name, value) in fields {
+        let (Some(name), Some(encoded)) = (name.strip_suffix("Base64"), value.as_str()) else {
+            readable.insert(name.clone(), readable_value(value));
+            continue;
+        };
+        let bytes = STANDARD.decode(encoded).unwrap_or_default();
+        let is_binary = |text: &str| text.chars().any(|it| it.is_control() && !it.is_whitespace());
+        let (name, value) = match str::from_utf8(&bytes) {
+            Ok(text) if matches!(name, "key" | "rangeEnd") => (name.to_owned(), text.into()),
+            Err(_) if matches!(name, "key" | "rangeEnd") => {
+                (name.to_owned(), for_terminal(&bytes).into())
+            }
+            Ok(text) if !is_secret && !is_binary(text) => (name.to_owned(), text.into()),
+            _ => (format!("{name}Bytes"), bytes.len().into()),
+        };
+        readable.insert(name, value);
+    }
+    readable
+}
+
+fn readable_value(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => readable(fields).into(),
+        Value::Array(items) => items.iter().map(readable_value).collect(),
+        other => other.clone(),
+    }
 }
 
 /// Cuts `text` after `most` characters, and marks the cut.

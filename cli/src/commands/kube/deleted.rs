@@ -109,7 +109,8 @@ fn place(deleted: &Deleted) -> String {
     };
     let outdated = deleted.outdated.then_some("an older version");
     let again = deleted.exists_again.then_some("exists again");
-    let more = [deleted.reason.as_deref(), outdated, again].into_iter().flatten();
+    let unverified = deleted.unverified.then_some("deletion unverified");
+    let more = [deleted.reason.as_deref(), outdated, unverified, again].into_iter().flatten();
     [place].into_iter().chain(more).collect::<Vec<_>>().join(", ")
 }
 
@@ -137,9 +138,13 @@ fn document(deleted: &Deleted) -> String {
 /// Reports what is missing from the answer, and returns the exit code.
 fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let since = args.period.since.map(|it| format!(" since {}", it.time)).unwrap_or_default();
+    let since = since + context.in_readable_part();
     for missing in &summary.missing {
         let name = for_terminal(missing.name.as_bytes());
         context.warn(&match missing.exists {
+            true if !context.in_readable_part().is_empty() => {
+                format!("warning: {name} has no deletion{}", context.in_readable_part())
+            }
             true => format!("warning: {name} is not deleted: `kube get --clean` prints it"),
             false => format!("warning: {name}: no deleted object with this name was found{since}"),
         });
