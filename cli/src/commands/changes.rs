@@ -59,7 +59,12 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let changes = Vec::from_iter(answered.answer.in_order());
     if changes.is_empty() {
         let when = since.map(|since| format!(" since {since}")).unwrap_or_default();
-        context.warn(&format!("there is no record of this key{when}"));
+        let part = context.in_readable_part();
+        context.warn(&format!("there is no record of this key{when}{part}"));
+    }
+    if since.is_none() {
+        let of_key::History { compact_revision, wal, .. } = answered.answer;
+        Beginning { state: &answered.state, compact_revision, past: args.past, wal }.say(context);
     }
     lost.after_history(&answered.state, &answered.answer);
     let key = &answered.answer.key;

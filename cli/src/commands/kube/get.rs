@@ -44,7 +44,8 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let begin = || Text { spool: Spool::default(), escapes };
     let got = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?).answer;
     for name in &got.missing {
-        context.warn(&format!("warning: {} not found", for_terminal(name.as_bytes())));
+        let (name, part) = (for_terminal(name.as_bytes()), context.in_readable_part());
+        context.warn(&format!("warning: {name} not found{part}"));
     }
     objects::offer_deleted(context, &args.input, &got.missing, options.namespace.as_deref());
     for (reason, objects) in &got.unreadable {

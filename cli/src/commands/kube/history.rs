@@ -70,7 +70,8 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
         let name = for_terminal(name.as_bytes());
-        context.warn(&format!("warning: no version of {name} found{place}"));
+        let part = context.in_readable_part();
+        context.warn(&format!("warning: no version of {name} found{part}{place}"));
     }
     objects::offer_deleted(context, &args.input, &found.missing, options.namespace.as_deref());
     for (reason, versions) in &found.unreadable {
