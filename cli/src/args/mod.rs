@@ -44,7 +44,9 @@ pub use node::{Apply, Machine, Node};
 pub use node::{Rejoin, Start};
 pub use owner::owner;
 pub use parse::{accepted_words, parse};
-pub use reading::{File, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which};
+pub use reading::{
+    File, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which,
+};
 pub use recover::Recover;
 #[cfg(feature = "serve")]
 pub use serve::{Clients, Serve};

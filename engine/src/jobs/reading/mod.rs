@@ -6,8 +6,8 @@ pub(super) mod change;
 pub(super) mod coverage;
 pub(super) mod input;
 pub(super) mod json;
-pub(super) mod salvage;
 pub(super) mod past;
+pub(super) mod salvage;
 pub(super) mod sibling_backups;
 pub(super) mod sink;
 #[cfg(feature = "kube")]

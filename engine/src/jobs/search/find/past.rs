@@ -53,7 +53,9 @@ pub(super) fn search(
         Some(files) => {
             paths.extend((input.db_state() != Some(DbState::Missing)).then(|| files.db.clone()))
         }
-        None => File::new(finder, space, &input.located().db, input.carvable_bytes()).search(report)?,
+        None => {
+            File::new(finder, space, &input.located().db, input.carvable_bytes()).search(report)?
+        }
     }
     let unpacking = &input.unpacking;
     // The inventory has the content of a folder.
