@@ -5,9 +5,7 @@ use std::{iter::Peekable, vec};
 use super::{Error, Line, Outcome, State, kv::KeyValues, txn::Chosen};
 use crate::{
     base::ids::MemberId,
-    formats::pb::{
-        entry::Decoded, raftpb::ConfState, requestpb::KeyWrite, txnpb::TxnId, wire::EntryRef,
-    },
+    formats::pb::{entry::Decoded, raftpb::ConfState, txnpb::TxnId, wire::EntryRef},
     formats::wal::Log,
     keyspace::schema::Store,
 };
@@ -20,12 +18,12 @@ pub(crate) struct FromStart<'s> {
 }
 
 /// What a request did.
-pub(crate) struct Executed<'r> {
+pub(crate) struct Executed {
     pub outcome: Outcome,
     /// For a transaction that was not refused, whether its comparisons were true.
     pub succeeded: Option<bool>,
-    /// The puts and deletions that ran, in order.
-    pub writes: Vec<KeyWrite<'r>>,
+    /// For each put and deletion in the request, whether it ran. Empty if the request was refused.
+    pub writes: Vec<bool>,
 }
 
 impl<'s> FromStart<'s> {
@@ -62,11 +60,11 @@ impl<'s> FromStart<'s> {
     }
 
     /// Applies the next entry. Returns `None` if members disagree on its result, which leaves all later results open too.
-    pub fn apply<'r>(
+    pub fn apply(
         &mut self,
         entry: &EntryRef<'_>,
-        decoded: &'r Decoded,
-    ) -> Result<Option<Executed<'r>>, Error> {
+        decoded: &Decoded,
+    ) -> Result<Option<Executed>, Error> {
         while let Some((_, line)) = self.starts.next_if(|(at, _)| *at <= entry.index) {
             self.state.start(line, self.starts.peek().map(|(_, next)| *next));
         }
@@ -75,9 +73,9 @@ impl<'s> FromStart<'s> {
             if let Some(txn) = &request.txn {
                 let chosen = Chosen::of(self.state.keys(), txn)?;
                 succeeded = Some(chosen.succeeds(TxnId::OUTERMOST));
-                writes.extend(chosen.writes());
+                writes = chosen.writes_that_run();
             } else {
-                writes.extend(request.writes());
+                writes.extend(request.writes().map(|_| true));
             }
         }
         let revision = self.state.keys().revision();

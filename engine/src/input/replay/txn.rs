@@ -14,7 +14,6 @@ use super::{
 use crate::{
     formats::pb::{
         kvpb::{PutRequest, RangeRequest},
-        requestpb::KeyWrite,
         txnpb::{Request, RequestOp, Txn, TxnId, TxnRequest},
     },
     keyspace::mvcc,
@@ -195,13 +194,29 @@ impl<'t> Chosen<'t> {
         Ok(Ok(()))
     }
 
-    /// The puts and deletions to execute, in order.
-    pub(super) fn writes(&self) -> impl Iterator<Item = KeyWrite<'t>> {
-        self.walk().filter_map(|(_, op)| match op.request.as_ref()? {
-            Request::Put(put) => Some(KeyWrite::Put(put)),
-            Request::DeleteRange(delete) => Some(KeyWrite::Delete(delete)),
-            Request::Range(_) | Request::Txn(_) => None,
-        })
+    /// For each put and deletion in both branches, in the order of the encoded request, whether it is executed.
+    pub(super) fn writes_that_run(&self) -> Vec<bool> {
+        let ops = |id: TxnId, txn: &'t Txn, is_reached: bool| {
+            let succeeds = self.succeeds(id);
+            let success = txn.success.iter().map(move |op| (id, op, is_reached && succeeds));
+            success.chain(txn.failure.iter().map(move |op| (id, op, is_reached && !succeeds)))
+        };
+        let mut open = vec![ops(TxnId::OUTERMOST, self.txn.outermost(), true)];
+        let mut writes = Vec::new();
+        while let Some(current) = open.last_mut() {
+            let Some((id, op, runs)) = current.next() else {
+                open.pop();
+                continue;
+            };
+            match op.request {
+                Some(Request::Put(_) | Request::DeleteRange(_)) => writes.push(runs),
+                Some(Request::Txn(nested)) => {
+                    open.extend(self.txn.nested(id, nested).map(|inner| ops(nested, inner, runs)));
+                }
+                Some(Request::Range(_)) | None => {}
+            }
+        }
+        writes
     }
 
     /// The operations to execute, in order, including those of nested transactions.

@@ -13,8 +13,9 @@ use super::{
 use crate::{
     base::limits::Limits,
     base::progress::{Interrupted, Progress},
-    formats::pb::{entry::Decoded, requestpb::KeyWrite, wire::KeyValueRef},
+    formats::pb::{entry::Decoded, wire::KeyValueRef},
     formats::{bolt::Db, wal::Log},
+    input::clock::Sender,
     input::replay::{
         self, Executed, FromStart, Line, Refusal, empty_db,
         kv::{Interval, Written},
@@ -59,8 +60,9 @@ pub(super) fn prove<'a>(
     };
     let db_state = stored.and_then(|stored| Some((stored.index, stored.revisions?.current)));
     let (mut values, mut replayed) = (LatestValues::default(), Replayed::FirstRun);
-    // From this position on, the results only count if the db confirms them.
+    // The first position that depends on the rules of a running server, until the db confirms the replay.
     let mut undecided = None;
+    let (mut alarms, mut doubts_rules) = (0_usize, false);
     'run: for batch in run.positions.chunks(BATCH) {
         progress.go_on()?;
         let decode = |position: &usize| {
@@ -80,7 +82,10 @@ pub(super) fn prove<'a>(
             }
             match db_state.filter(|(index, _)| *index == entry.index) {
                 Some((_, stored)) if stored == revision => undecided = None,
-                Some(_) if undecided.is_some() => break 'run,
+                Some(_) if undecided.is_some() => {
+                    doubts_rules = true;
+                    break 'run;
+                }
                 Some(_) => {
                     // The db did not begin empty, or it has lost writes.
                     proofs.forget_from(0);
@@ -90,6 +95,15 @@ pub(super) fn prove<'a>(
             }
             let records = server.keys().written().get(known..).unwrap_or_default();
             let parsed = Parsed::of(entry);
+            match parsed.kind {
+                Kind::RaiseAlarm => alarms += 1,
+                Kind::DisarmAlarm => alarms = alarms.saturating_sub(1),
+                // A server that starts during an alarm checks permissions, and the running ones up to 3.5 do not.
+                Kind::NeverRefused if alarms > 0 => {
+                    doubts_rules |= Sender::of(0, entry.data).is_some_and(|it| it.publishes);
+                }
+                _ => {}
+            }
             let request = RequestProof {
                 outcome: outcome(parsed.kind, &executed),
                 branch: executed.succeeded.map(Branch::of),
@@ -98,9 +112,11 @@ pub(super) fn prove<'a>(
             proofs.add(*position, request, values.writes(&parsed, &executed, records));
         }
     }
-    let Some(undecided) = undecided else { return Ok(replayed) };
-    proofs.forget_from(undecided);
-    Ok(Replayed::Partly)
+    if doubts_rules && let Some(undecided) = undecided {
+        proofs.forget_from(undecided);
+        return Ok(Replayed::Partly);
+    }
+    Ok(replayed)
 }
 
 /// Whether the result of a request depends on a stored value.
@@ -110,7 +126,7 @@ fn reads_values(parsed: &Parsed<'_>) -> bool {
         || parsed.operations.iter().any(|it| it.kind == WriteKind::Put && it.value.is_none())
 }
 
-fn outcome(kind: Kind, executed: &Executed<'_>) -> Outcome {
+fn outcome(kind: Kind, executed: &Executed) -> Outcome {
     match executed.outcome {
         _ if kind == Kind::V2 => Outcome::Unknown,
         // The number of learners is a setting that no file contains.
@@ -130,15 +146,12 @@ impl<'a> LatestValues<'a> {
     fn writes(
         &mut self,
         parsed: &Parsed<'a>,
-        executed: &Executed<'_>,
+        executed: &Executed,
         mut records: &[Written],
     ) -> Vec<WriteProof<'a>> {
-        let mut ran = executed.writes.iter().peekable();
-        let branch = executed.succeeded.map(Branch::of);
+        let mut ran = executed.writes.iter();
         let proof = |operation: &Operation<'a>| {
-            let has_run = operation.kind == WriteKind::RevokeLease
-                || (operation.place.map(|place| place.outermost) == branch
-                    && ran.next_if(|write| is_same(operation, write)).is_some());
+            let has_run = operation.kind == WriteKind::RevokeLease || ran.next() == Some(&true);
             match operation.kind {
                 _ if !has_run => WriteProof::of(Effect::Unchanged),
                 WriteKind::Put => self.put(operation, records.split_off_first()),
@@ -194,20 +207,4 @@ impl<'a> LatestValues<'a> {
 
 fn decode(record: &Written) -> Option<KeyValueRef<'_>> {
     KeyValueRef::decode(&record.value).ok()
-}
-
-fn is_same(operation: &Operation<'_>, write: &KeyWrite<'_>) -> bool {
-    match write {
-        KeyWrite::Put(put) => {
-            operation.kind == WriteKind::Put
-                && operation.key == put.key
-                && operation.lease == (!put.ignore_lease).then_some(put.lease)
-                && operation.value == (!put.ignore_value).then_some(put.value.as_slice())
-        }
-        KeyWrite::Delete(delete) => {
-            operation.kind != WriteKind::Put
-                && operation.key == delete.key
-                && operation.range_end == delete.range_end
-        }
-    }
 }

@@ -87,6 +87,12 @@ impl<'r, 'a> WriteReader<'r, 'a> {
             Some(revision) if is_path_known => Some(self.solver.history.tombstones_at(revision)),
             _ => None,
         };
+        // After a put of the same key, a later deletion may have made it.
+        let tombstones = tombstones.filter(|tombstones| {
+            let deleted: HashSet<&[u8]> = tombstones.iter().map(|it| it.key).collect();
+            let mut puts = parsed.operations.iter().filter(|it| it.kind == WriteKind::Put);
+            !puts.any(|put| deleted.contains(put.key) && has_run(put) == Some(true))
+        });
         let is_only_cause = may_run == 1 && step.creates_revision == Some(true);
         let proof = |operation: &Operation<'a>| match (has_run(operation), operation.kind) {
             (Some(false), _) => WriteProof::of(Effect::Unchanged),

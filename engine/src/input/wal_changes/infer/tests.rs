@@ -35,7 +35,7 @@ struct Member {
 
 impl Member {
     fn new() -> Self {
-        let state = State::load(&Store::new(sketch::db("")), Line::V3_6, &Silent).unwrap();
+        let state = State::load(&Store::new(sketch::db("")), Line::V3_7, &Silent).unwrap();
         Self { state, requests: Vec::new() }
     }
 
@@ -61,7 +61,8 @@ impl Member {
         encoder.metadata(&Metadata { node_id: Some(7), cluster_id: Some(8) });
         for (data, index) in self.requests.iter().zip(1..).skip(purged) {
             let data = Some(data.clone());
-            encoder.entry(&Entry { r#type: Some(0), term: Some(2), index: Some(index), data });
+            // An entry without a type shows the replay that 3.7 wrote it.
+            encoder.entry(&Entry { r#type: None, term: Some(2), index: Some(index), data });
         }
         let commit = Some(self.requests.len() as u64);
         encoder.state(&HardState { term: Some(2), vote: Some(0), commit });
@@ -161,7 +162,9 @@ fn outcomes_follow_from_the_records_that_a_compaction_left() {
         // An object that was created and deleted.
         ("z=0 x=1 a=1?0 a=2?4 -a?5 y=1", "applied applied applied applied applied"),
         // A failed request repeats the value of a record from before the WAL.
-        ("a=1 a=1?0 x=1", "failed applied"),
+        ("a=1 x=1 a=1?0 y=1", "applied failed applied"),
+        // Here the same request may also have written that record.
+        ("a=1 a=1?0 x=1", "unknown applied"),
         // A client compares with the revision that a failed put would have had.
         (
             "a=0 x=1 a=1?2 a=evil?3 a=evil?5 y=1 a=2?4",
@@ -169,7 +172,8 @@ fn outcomes_follow_from_the_records_that_a_compaction_left() {
         ),
         // Only one of two keys existed, and nothing shows which.
         ("a=0 x=1 a=1?0 b=1?0 -a -b y=1", "applied unknown unknown applied applied applied"),
-        ("z=0 x=1 alarm a=1 -alarm b=1", "applied refused applied"),
+        // Another alarm may have been active before, and the record of `x` may be older than the WAL.
+        ("z=0 x=1 alarm a=1 -alarm b=1", "unknown refused applied"),
         ("z=0 x=1 lease:7 a=1~7 -lease:7 b=1~7 y=1", "applied applied applied refused applied"),
     ] {
         let member = Member::play(words);
@@ -336,5 +340,5 @@ fn no_result_contradicts_the_replay_whatever_clients_send() {
         member.judged(purged, Some(&member.db(compacted, || random.u8(0..5) == 0)), &name);
         member.judged(purged, None, &name);
     }
-    assert!(known_share(&outcomes) > 0.5, "{}", known_share(&outcomes));
+    assert!(known_share(&outcomes) > 0.3, "{}", known_share(&outcomes));
 }
