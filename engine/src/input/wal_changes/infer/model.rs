@@ -178,6 +178,23 @@ impl<'a> Model<'a> {
             .map(move |action| (touches[action.touch].key, action))
     }
 
+    /// For each key, whether a request can change it again after putting it.
+    pub fn keys_written_twice(&self) -> Vec<bool> {
+        let mut is_written_twice = vec![false; self.keys.len()];
+        for step in self.steps.iter().filter(|step| step.actions.range().len() > 1) {
+            let touches = self.touches_of(step);
+            let mut put_on: Vec<PathSet> = vec![0; touches.len()];
+            for action in self.actions_of(step) {
+                is_written_twice[touches[action.touch].key] |=
+                    put_on[action.touch] & action.paths != 0;
+                if matches!(action.change, Change::Put { .. }) {
+                    put_on[action.touch] |= action.paths;
+                }
+            }
+        }
+        is_written_twice
+    }
+
     /// Whether a path of `step` that is not excluded has a write.
     pub fn may_write(&self, step: &Step) -> bool {
         step.deletes_unnamed & step.possible != 0

@@ -107,7 +107,12 @@ impl<'a> Task<'_, 'a> {
                 Trust::Everything if history.complete.is_none() => continue,
                 Trust::Everything => {}
                 Trust::MatchingRecords => {
-                    history.distrust(|it| puts.anchor(it).is_some_and(|it| !it.equal.is_empty()));
+                    // A record need not be the last one of its key in its revision, if the others can be lost.
+                    let is_written_twice = model.keys_written_twice();
+                    history.distrust(|it| {
+                        !is_written_twice[it.key]
+                            && puts.anchor(it).is_some_and(|it| !it.equal.is_empty())
+                    });
                     if history.versions().is_empty() {
                         continue;
                     }
