@@ -349,7 +349,7 @@ fn keys(
     let difference = if is_apart { None } else { compare(&ours, &theirs, progress)? };
     let Some(difference) = difference else {
         let moved = moved_record(&ours, &theirs, marks[0].min(marks[1]))?;
-        let moved = moved.map(|changed| Found { from: None, finding: changed.finding() });
+        let moved = moved.map(|finding| Found { from: None, finding });
         return Ok(newest(newest_ours, newest_theirs).or(moved));
     };
     let from = difference.first_revision;
@@ -395,7 +395,7 @@ fn moved_record(
     ours: &KeySpace<'_>,
     theirs: &KeySpace<'_>,
     mark: i64,
-) -> Result<Option<Changed>, mvcc::Error> {
+) -> Result<Option<Finding>, mvcc::Error> {
     let (Some(ours), Some(theirs)) = (ours.bucket(), theirs.bucket()) else { return Ok(None) };
     let (mut ours, mut theirs) = (ours.items(), theirs.items());
     let (mut stored, mut logged) = (ours.next().transpose()?, theirs.next().transpose()?);
@@ -407,7 +407,9 @@ fn moved_record(
         // The value of a put has its revision. All deletions of a key have the same value.
         let order = one.key.cmp(other.key);
         if order.is_ne() && one.value == other.value && kv.version > 0 {
-            return Ok(Some(Changed { count: 1, first: vec![name(kv.key, key.revision.main)] }));
+            let changed = Changed { count: 1, first: vec![name(kv.key, key.revision.main)] };
+            let place = Place::Record { bucket: bucket::KEY, key: one.key.to_vec() };
+            return Ok(Some(Finding { place, ..changed.finding() }));
         }
         // A compaction need not have removed the same records from both.
         if order.is_le() {

@@ -119,11 +119,10 @@ fn unopenable_db(opened: &Opened, server: Server) -> Option<Hindrance> {
 }
 
 /// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics on a page of the wrong type.
-/// The bbolt of etcd 3.4 does not compare page ids.
+/// The bbolt of etcd 3.4 does not compare page ids, and accepts a page with further flags.
 fn stops_page_walk(opened: &Opened, server: Server) -> bool {
     let is_fatal = |finding: &Finding| match finding.code {
-        Code::PageType => true,
-        Code::PageId => server > Server::V3_4,
+        Code::PageType | Code::PageId => server > Server::V3_4,
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
         _ => false,
     };
@@ -183,8 +182,10 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
 /// Finds any other sign that the server's data would be wrong or incomplete.
 fn damage(findings: &[Finding]) -> Option<Hindrance> {
     let serious = || findings.iter().filter(|finding| finding.severity != Severity::Note);
+    // A finding with a narrower place is about a compaction mark or a sub revision, which need not change any answer.
     let is_wrong_value = |finding: &Finding| {
         finding.severity == Severity::Damage
+            && (finding.code != Code::ValueChanged || finding.place == Place::File)
             && matches!(finding.code, Code::ValueChanged | Code::WriteNotInDb | Code::RevisionsLost)
     };
     if serious().any(is_wrong_value) {
