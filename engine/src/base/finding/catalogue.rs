@@ -472,10 +472,6 @@ catalogue! {
     SenderBehind("sender-behind", Snapshot, [Warning],
         "The snapshot is intact, but it only has what this member had applied. The member is behind its leader, has no leader or is a learner, or its leader could not be asked.",
         "A few revisions are normal under load. Otherwise take the snapshot from the leader, and find out why this member is behind.", []),
-    /// The member that sent the snapshot and another member have diverged.
-    SenderDiverged("sender-diverged", Snapshot, [Warning],
-        "Two members have applied the same raft entries, but have different revisions. This is not lag, and it does not go away. The snapshot is intact, but it only has the right data if a quorum agrees with its member.",
-        "Keep your older backups. Take a snapshot of each member, name each file after its member, and diagnose them together.", [DiagnoseAll]),
     /// The data dirs belong to different clusters.
     SeveralClusters("several-clusters", Cluster, [Damage],
         "The data dirs belong to different clusters, whose data is unrelated. They are not compared.",
@@ -768,4 +764,8 @@ catalogue! {
     Salvaged("salvaged", Member, [Damage, Warning],
         "The damage is the cause, and each warning names something that the answer may lack or have wrong. A key, object or change that is absent may still have existed. The files were not changed.",
         "Ask another member or a backup the same question. To get a cluster back, give doctor the data dirs and your backups.", [Verify, Diagnose]),
+    /// The member that sent the snapshot and another member have diverged.
+    SenderDiverged("sender-diverged", Snapshot, [Warning],
+        "Two members have applied the same raft entries, but have different revisions. This is not lag, and it does not go away. The snapshot is intact, but it only has the right data if a quorum agrees with its member.",
+        "Keep your older backups. Take a snapshot of each member, name each file after its member, and diagnose them together.", [DiagnoseAll]),
 }
