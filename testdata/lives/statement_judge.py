@@ -190,7 +190,9 @@ class Judge:
         drawn = html_section(answer, "map")
         if not (pages := re.search(r'data-pages="(\d+)"', drawn)):
             return
-        shows_damage = says(r"<title>(damaged|unreachable|beyond the end)|mark damage", drawn)
+        shows_damage = says(
+            r"<title>(damaged|unreachable|beyond the end)|mark damage", drawn
+        )
         if self.damage.breaks_db and not shows_damage:
             self.fault("page map is not of the disk", answer, "no page is damaged")
         elif self.damage.part != "db":
