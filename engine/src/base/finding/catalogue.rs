@@ -763,7 +763,7 @@ catalogue! {
     /// The answer comes from what is left of a damaged input.
     Salvaged("salvaged", Member, [Damage, Warning],
         "The damage is the cause, and each warning names something that the answer may lack or have wrong. A key, object or change that is absent may still have existed. The files were not changed.",
-        "Ask another member or a backup the same question. To get a cluster back, give doctor the data dirs and your backups.", [Verify, Diagnose]),
+        "Ask another member or a backup the same question. To get a cluster back, give doctor the data dirs and your backups.", [Diagnose, Verify]),
     /// The member that sent the snapshot and another member have diverged.
     SenderDiverged("sender-diverged", Snapshot, [Warning],
         "Two members have applied the same raft entries, but have different revisions. This is not lag, and it does not go away. The snapshot is intact, but it only has the right data if a quorum agrees with its member.",
