@@ -74,7 +74,10 @@ fn the_output_for_a_damaged_file_is_reproducible() {
         ];
         for command in commands {
             let run = |more: &[&str]| {
-                let said = said(&[command, more].concat());
+                let (code, stdout, stderr) = said(&[command, more].concat());
+                // A refusal repeats the command line, with the number of threads.
+                let typed = String::from_iter(more.iter().map(|word| format!(" {word}")));
+                let said = (code, stdout, String::from_utf8(stderr).unwrap().replace(&typed, ""));
                 let made = fs::read(&target).ok();
                 fs::remove_file(&target).unwrap_or_default();
                 (said, made)
