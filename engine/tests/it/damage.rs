@@ -152,13 +152,28 @@ fn read_all(bytes: &[u8]) -> String {
     if let Ok(db) = image.db(Limits::default()) {
         let findings = check(&db, &Silent).unwrap();
         crate::fuzzed::targets::bolt::check(bytes);
-        out += &format!("{findings:?}{:?}", status(&db, &Silent));
+        let mut hashes = format!("{:?}", status(&db, &Silent));
         if let Ok(space) = KeySpace::open(&Store::new(db)) {
-            out += &format!("{:?}", hash_kv(&space, None, &Silent));
+            hashes += &format!("{:?}", hash_kv(&space, None, &Silent));
+        }
+        out += &format!("{findings:?}");
+        // Each part of a scan has its own limit of pages, which only a tree that shares pages can reach. Jobs refuse such a tree.
+        if !out.contains("MultipleReferences") {
+            out += &hashes;
         }
     }
     assert!(began.elapsed().as_secs() < 10, "took {:?}", began.elapsed());
     out
+}
+
+#[test]
+fn a_pointer_to_an_old_root_gives_the_same_findings_at_any_number_of_threads() {
+    let mut bytes = snapshot().to_vec();
+    // A child of the root of the bucket `key` becomes page 24, which was that root earlier.
+    bytes[123_400..123_408].copy_from_slice(&24_u64.to_le_bytes());
+    let [one, eight] = [1, 8].map(|count| threads(count).install(|| read_all(&bytes)));
+    assert!(one.contains("MultipleReferences"), "{one}");
+    assert_eq!(one, eight);
 }
 
 /// Recomputes the checksums of both metas, so that damage is not detected there.
