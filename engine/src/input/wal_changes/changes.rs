@@ -3,7 +3,8 @@
 use super::{
     DeletedKey, Effect, Outcome, Request,
     committed::{Commitment, Entries},
-    generations, infer,
+    generations::{self, Followed},
+    infer,
     parse::Parsed,
     proofs::Proofs,
     replayed,
@@ -24,6 +25,8 @@ pub(crate) struct WalChanges<'a> {
     processes: Processes,
     times: LogTimes,
     deleted: Vec<DeletedKey<'a>>,
+    /// For each entry, its key if it has one write of one key.
+    only_keys: Vec<Option<&'a [u8]>>,
     contradicts_db: bool,
 }
 
@@ -59,7 +62,8 @@ impl<'a> WalChanges<'a> {
         let contradicts_db = infer::prove(&entries, stored, replayed, &mut proofs, progress)?;
         let processes = Processes::of_log(log);
         let mut changes = Self { entries, proofs, processes, contradicts_db, ..Self::default() };
-        (changes.times, changes.deleted) = generations::follow(&changes, progress)?;
+        let Followed { times, deleted, only_keys } = generations::follow(&changes, progress)?;
+        (changes.times, changes.deleted, changes.only_keys) = (times, deleted, only_keys);
         Ok(changes)
     }
 
@@ -75,8 +79,21 @@ impl<'a> WalChanges<'a> {
 
     /// The entry at `position` in [`WalChanges::requests`]. Threads may call this at the same time.
     pub(crate) fn get(&self, position: usize) -> Option<Request<'a>> {
+        self.get_wanted(position, &|_| true)
+    }
+
+    /// Like [`WalChanges::get`]. An entry that only writes a key which is not `wanted` is not decoded, and has no writes and no user.
+    pub(crate) fn get_wanted(
+        &self,
+        position: usize,
+        wanted: &dyn Fn(&'a [u8]) -> bool,
+    ) -> Option<Request<'a>> {
         let entry = self.entries.all.get(position)?.entry;
-        let mut request = self.proofs.request(position, &entry, &Parsed::of(&entry));
+        let parsed = match self.only_keys.get(position) {
+            Some(Some(key)) if !wanted(key) => Parsed::default(),
+            _ => Parsed::of(&entry),
+        };
+        let mut request = self.proofs.request(position, &entry, &parsed);
         match self.entries.commitment.get(position)? {
             Commitment::Committed => {}
             Commitment::Uncertain => request.outcome = Outcome::PossiblyUncommitted,

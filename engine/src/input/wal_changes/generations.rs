@@ -8,15 +8,12 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 use rayon::prelude::*;
 
-use super::{Effect, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment};
+use super::{BATCH, Effect, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment};
 use crate::{
     base::progress::{Interrupted, Progress},
     input::clock::{LogClock, LogTimes, PutTimes, Signed},
     input::replay::kv::Interval,
 };
-
-/// Number of entries that are decoded in parallel.
-const BATCH: usize = 1024;
 
 /// A key that the WAL deletes, or whose lease may have ended in a part of the WAL that is lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,11 +60,19 @@ struct Follower<'p, 'a> {
     deleted: Vec<DeletedKey<'a>>,
 }
 
-/// Returns the times of the entries of `changes`, and the keys that they delete.
+/// What one pass over a WAL has found.
+pub(super) struct Followed<'a> {
+    pub times: LogTimes,
+    pub deleted: Vec<DeletedKey<'a>>,
+    /// For each entry, its key if it has one write of one key.
+    pub only_keys: Vec<Option<&'a [u8]>>,
+}
+
+/// Follows all keys through `changes`.
 pub(super) fn follow<'a>(
     changes: &WalChanges<'a>,
     progress: &dyn Progress,
-) -> Result<(LogTimes, Vec<DeletedKey<'a>>), Interrupted> {
+) -> Result<Followed<'a>, Interrupted> {
     let entries = changes.entries();
     let read = |position: usize| {
         if matches!(entries.commitment[position], Commitment::Replaced(_)) {
@@ -75,7 +80,7 @@ pub(super) fn follow<'a>(
         }
         let request = changes.get(position)?;
         let times: Vec<_> = request.writes.iter().map(put_times).collect();
-        Some((Signed::of_entry(entries.all[position]), request, times))
+        Some((position, Signed::of_entry(entries.all[position]), request, times))
     };
     let mut follower = Follower {
         puts: BTreeMap::new(),
@@ -84,11 +89,17 @@ pub(super) fn follow<'a>(
         highest: 0,
         deleted: Vec::new(),
     };
+    let mut only_keys = vec![None; changes.len()];
     for first in (0..changes.len()).step_by(BATCH) {
         progress.go_on()?;
         let positions = first..changes.len().min(first + BATCH);
         let batch: Vec<_> = positions.into_par_iter().filter_map(read).collect();
-        for (signed, request, times) in &batch {
+        for (position, signed, request, times) in &batch {
+            if let [Write { kind: WriteKind::Put | WriteKind::Delete, key, .. }] =
+                request.writes[..]
+            {
+                only_keys[*position] = Some(key);
+            }
             follower.clock.add(request.index, *signed);
             for (write, times) in request.writes.iter().zip(times) {
                 follower.write(request, write, times.as_ref());
@@ -101,7 +112,7 @@ pub(super) fn follow<'a>(
     }
     let leased = puts.iter().filter(|(_, put)| put.lease != 0);
     deleted.extend(leased.map(|(key, put)| DeletedKey::with_last_put(key, Some(put))));
-    Ok((clock.finish(), deleted))
+    Ok(Followed { times: clock.finish(), deleted, only_keys })
 }
 
 fn put_times<'a>(write: &Write<'a>) -> Option<PutTimes<'a>> {

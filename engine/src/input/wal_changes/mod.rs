@@ -23,3 +23,6 @@ pub(crate) use generations::DeletedKey;
 pub(crate) use parse::{named_keys, operations};
 pub use request::{Branch, Outcome};
 pub(crate) use request::{Effect, RemovedKey, Request, Write, WriteKind};
+
+/// Number of entries that are decoded in parallel.
+pub(crate) const BATCH: usize = 4096;

@@ -301,12 +301,21 @@ struct Value<'a> {
 
 /// The fields 1 to `N` of a message, or `None` if it is not valid.
 fn first_fields<const N: usize>(message: &[u8]) -> Option<[Value<'_>; N]> {
+    fields_and_others(message, |_, _| {})
+}
+
+/// Like [`first_fields`], and passes each field with a higher number to `take_other`.
+fn fields_and_others<'a, const N: usize>(
+    message: &'a [u8],
+    mut take_other: impl FnMut(u32, Stored<'a>),
+) -> Option<[Value<'a>; N]> {
     let (mut values, mut fields) = ([Value::default(); N], Reader::new(message, 0));
     while let Some(Field { number, stored }) = fields.next().ok()? {
         let slot = usize::try_from(number).ok()?.checked_sub(1)?;
         match (values.get_mut(slot), stored) {
             (Some(value), Stored::Integer(number)) => value.number = number.cast_signed(),
             (Some(value), Stored::Bytes(bytes)) => value.bytes = bytes.bytes(),
+            (None, stored) => take_other(number, stored),
             _ => {}
         }
     }
@@ -333,13 +342,13 @@ fn delete(message: &[u8], place: Option<Place>) -> Option<Operation<'_>> {
 
 fn comparison(message: &[u8], txn: usize) -> Option<Comparison<'_>> {
     const RANGE_END: u32 = 64;
-    let [result, target, key, version, created, modified, value, lease] = first_fields(message)?;
-    let (mut fields, mut is_range) = (Reader::new(message, 0), false);
-    while let Some(Field { number, stored }) = fields.next().ok()? {
-        if let (RANGE_END, Stored::Bytes(end)) = (number, stored) {
-            is_range = !end.bytes().is_empty();
-        }
-    }
+    let mut is_range = false;
+    let [result, target, key, version, created, modified, value, lease] =
+        fields_and_others(message, |number, stored| {
+            if let (RANGE_END, Stored::Bytes(end)) = (number, stored) {
+                is_range = !end.bytes().is_empty();
+            }
+        })?;
     let target = CompareTarget::try_from(target.number as i32).ok().map(|target| match target {
         CompareTarget::Version => Target::Version(version.number),
         CompareTarget::Create => Target::CreateRevision(created.number),

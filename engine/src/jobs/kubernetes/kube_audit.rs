@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     kube as objects,
-    kube_changes::{Change, Scope, Verb, Verbs, read_past},
-    kube_compared::{Compared, changed_values},
+    kube_changes::{Background, Change, Scope, Verb, Verbs},
+    kube_compared::Compared,
     kube_read::configuration,
     kube_store::{Store, ask_past_store},
 };
@@ -159,9 +159,9 @@ pub fn audit<T: Send, S: Sink<T>>(
         if options.objects.prefix.is_none() && !(options.past && input.has_holes()) {
             store.require_objects()?;
         }
-        let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
         let is_wanted = |key: &ObjectKey<'_>| !key.is_internal() && options.objects.is_within(key);
-        let past = read_past(store, options.past, is_wanted, progress)?;
+        let Background { compared_with_wal, changed_values: changed, past, clock } =
+            Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
         let head = Head {
             revision: if last == 0 { view.revision() } else { last },
@@ -170,7 +170,7 @@ pub fn audit<T: Send, S: Sink<T>>(
             wal: past.period,
         };
         let reader = Reader {
-            clock: Clock::read(input, progress)?,
+            clock,
             committed: input.committed(),
             by: by.as_ref(),
             secrets: options.secrets,

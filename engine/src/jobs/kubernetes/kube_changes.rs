@@ -6,13 +6,22 @@ use std::sync::OnceLock;
 use rayon::prelude::*;
 use serde::Serialize;
 
-use super::{kube_leases::Leases, kube_read::Stored, kube_store::Store, kube_versions::Chains};
+use super::{
+    kube_compared::{Compared, changed_values},
+    kube_leases::Leases,
+    kube_read::Stored,
+    kube_store::Store,
+    kube_versions::Chains,
+};
 use crate::{
-    base::progress::Progress,
+    base::{
+        finding::Finding,
+        progress::{Beside, Progress},
+    },
     error::Error,
     input::{
         clock::{Bounds, Clock},
-        member::Committed,
+        member::{self, Committed},
         wal_changes::Outcome,
     },
     jobs::reading::past::{Listed, Logged, Merge, Merged, Past},
@@ -195,20 +204,48 @@ pub(super) struct Scope<'s, 'a> {
     pub listed: Listed,
 }
 
-/// Reads the changes of the `wanted` objects from the WAL. Without `past`, they are only needed after a compaction: the previous
-/// version of an object shows which client changed it.
-pub(super) fn read_past<'a>(
+/// What a job needs to know about a store before it lists changes.
+pub(super) struct Background<'a> {
+    pub compared_with_wal: Compared,
+    /// The values that were changed without etcd.
+    pub changed_values: Vec<Finding>,
+    pub past: Past<'a>,
+    pub clock: Clock,
+}
+
+impl<'a> Background<'a> {
+    /// Reads it for the `wanted` objects. `reading` must be the options that `store` was opened with.
+    pub(super) fn read(
+        store: &Store<'a>,
+        reading: &member::Options,
+        shows_wal: bool,
+        wanted: &(dyn Fn(&ObjectKey<'a>) -> bool + Sync),
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        // Most of the inference of outcomes runs on one thread, so the other threads check the values meanwhile.
+        let (past, (compared, clock)) = rayon::join(
+            || read_past(store, shows_wal, wanted, &Beside(progress)),
+            || (changed_values(store.input, reading, progress), Clock::read(store.input, progress)),
+        );
+        let (compared_with_wal, changed_values) = compared?;
+        Ok(Self { compared_with_wal, changed_values, past: past?, clock: clock? })
+    }
+}
+
+/// Reads the changes of the `wanted` objects from the WAL. Without `shows_wal`, they are only needed after a compaction: the
+/// previous version of an object shows which client changed it.
+fn read_past<'a>(
     store: &Store<'a>,
-    past: bool,
-    wanted: impl Fn(&ObjectKey<'a>) -> bool + Sync,
+    shows_wal: bool,
+    wanted: &(dyn Fn(&ObjectKey<'a>) -> bool + Sync),
     progress: &dyn Progress,
 ) -> Result<Past<'a>, Error> {
     let Store { input, space, layout, .. } = *store;
     let is_wanted = |key: &'a [u8]| layout.prefixes.parse(key).is_some_and(|key| wanted(&key));
-    let mut found =
-        Past::read_if(past || space.compact_revision() > 0, input, space, &is_wanted, progress)?;
+    let is_needed = shows_wal || space.compact_revision() > 0;
+    let mut found = Past::read_if(is_needed, input, space, &is_wanted, progress)?;
     found.retain_ranges(|_, _| false);
-    if !past {
+    if !shows_wal {
         found.period = None;
     }
     Ok(found)

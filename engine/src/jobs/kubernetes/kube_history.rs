@@ -10,8 +10,7 @@ use serde::Serialize;
 
 use super::{
     kube::{self as objects, known_resources},
-    kube_changes::{Change, Scope, Verbs, read_past},
-    kube_compared::changed_values,
+    kube_changes::{Background, Change, Scope, Verbs},
     kube_read::configuration,
     kube_store::{Store, ask_past_store},
     kube_wanted::{Wanted, names},
@@ -207,9 +206,9 @@ pub fn history<T: Send, S: Sink<T>>(
             store.require_objects()?;
         }
         let chosen = Chosen::new(store, options, by.as_ref())?;
-        let (compared_with_wal, changed) = changed_values(input, &reading, progress)?;
-        let past =
-            read_past(store, options.past, |key| chosen.request_for(key).is_some(), progress)?;
+        let is_wanted = |key: &ObjectKey<'_>| chosen.request_for(key).is_some();
+        let Background { compared_with_wal, changed_values: changed, past, clock } =
+            Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
         let head = Head {
             revision: if last == 0 { view.revision() } else { last },
@@ -218,7 +217,7 @@ pub fn history<T: Send, S: Sink<T>>(
             wal: past.period,
         };
         let reader = Reader {
-            clock: Clock::read(input, progress)?,
+            clock,
             verbs: Verbs::new(store),
             committed: input.committed(),
             by: by.as_ref(),

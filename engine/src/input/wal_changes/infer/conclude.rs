@@ -1,6 +1,7 @@
 //! Reads the results of requests from a solved model.
 
 use hashbrown::HashSet;
+use rayon::prelude::*;
 
 use super::{
     history::Tombstone,
@@ -11,7 +12,7 @@ use super::{
 use crate::{
     input::replay::kv::Interval,
     input::wal_changes::{
-        Branch, Effect, Outcome, RemovedKey, WriteKind,
+        BATCH, Branch, Effect, Outcome, RemovedKey, WriteKind,
         committed::Entries,
         parse::{Operation, Parsed},
         proofs::{Details, Proofs, RequestProof, WriteProof},
@@ -22,31 +23,46 @@ use crate::{
 pub(super) fn conclude<'a>(
     solver: &Solver<'_, 'a>,
     entries: &Entries<'a>,
-    is_open: impl Fn(u64) -> bool,
+    is_open: impl Fn(u64) -> bool + Sync,
     proofs: &mut Proofs<'a>,
 ) {
-    for (at, step) in solver.model.steps.iter().enumerate() {
-        let Origin::Entry(position) = step.origin else { continue };
+    let steps = &solver.model.steps;
+    let read = |at: usize| {
+        let Origin::Entry(position) = steps[at].origin else { return None };
         if is_open(entries.index(position)) {
-            continue;
+            return None;
         }
-        let parsed = Parsed::of(&entries.all[position].entry);
-        let paths = Paths::of(&parsed);
-        let is_within = |set: PathSet| step.possible & !set == 0;
-        let mut branches = [Branch::Success, Branch::Failure].into_iter();
-        let branch = branches.find(|branch| is_within(paths.branch(0, *branch)));
-        let outcome = match branch {
-            Some(Branch::Failure) => Outcome::ComparisonFailed,
-            Some(Branch::Success) => Outcome::Applied,
-            None if is_within(REFUSED) => Outcome::Refused,
-            None if is_within(paths.all) && parsed.txns.is_empty() => Outcome::Applied,
-            None => Outcome::Unknown,
-        };
-        let creates_revision = step.creates_revision == Some(true);
-        let revision = if creates_revision { solver.revisions[at + 1].exact() } else { None };
-        let writes = WriteReader::new(solver, step, revision).read(&parsed, &paths);
-        proofs.add(position, RequestProof { outcome, branch, revision }, writes);
+        Some((position, read_step(solver, at, &Parsed::of(&entries.all[position].entry))))
+    };
+    for first in (0..steps.len()).step_by(BATCH) {
+        let batch = (first..steps.len().min(first + BATCH)).into_par_iter().map(read);
+        for (position, (request, writes)) in batch.collect::<Vec<_>>().into_iter().flatten() {
+            proofs.add(position, request, writes);
+        }
     }
+}
+
+/// Reads the results of the step `at`, whose request is `parsed`.
+fn read_step<'a>(
+    solver: &Solver<'_, 'a>,
+    at: usize,
+    parsed: &Parsed<'a>,
+) -> (RequestProof, Vec<WriteProof<'a>>) {
+    let (step, paths) = (&solver.model.steps[at], Paths::of(parsed));
+    let is_within = |set: PathSet| step.possible & !set == 0;
+    let mut branches = [Branch::Success, Branch::Failure].into_iter();
+    let branch = branches.find(|branch| is_within(paths.branch(0, *branch)));
+    let outcome = match branch {
+        Some(Branch::Failure) => Outcome::ComparisonFailed,
+        Some(Branch::Success) => Outcome::Applied,
+        None if is_within(REFUSED) => Outcome::Refused,
+        None if is_within(paths.all) && parsed.txns.is_empty() => Outcome::Applied,
+        None => Outcome::Unknown,
+    };
+    let creates_revision = step.creates_revision == Some(true);
+    let revision = if creates_revision { solver.revisions[at + 1].exact() } else { None };
+    let writes = WriteReader::new(solver, step, revision).read(parsed, &paths);
+    (RequestProof { outcome, branch, revision }, writes)
 }
 
 /// Reads the results of the writes of one step, in their order.

@@ -15,7 +15,7 @@ use crate::{
     input::{
         clock::Bounds,
         member::WalFacts,
-        wal_changes::{Effect, Outcome, Request, WalChanges, Write, WriteKind},
+        wal_changes::{BATCH, Effect, Outcome, Request, WalChanges, Write, WriteKind},
     },
     jobs::Input,
     keyspace::{
@@ -23,9 +23,6 @@ use crate::{
         schema::{RecordKey, Revision},
     },
 };
-
-/// Number of requests that are decoded in parallel.
-const BATCH: usize = 4096;
 
 /// What the WAL shows about a change, apart from its record.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,8 +108,8 @@ impl<'a> Past<'a> {
         for start in (0..wal.len()).step_by(BATCH) {
             progress.go_on()?;
             let positions = (start..wal.len().min(start + BATCH)).into_par_iter();
-            let requests =
-                positions.filter_map(|position| Some(narrowed(wal.get(position)?, wanted)));
+            let requests = positions
+                .filter_map(|position| Some(narrowed(wal.get_wanted(position, wanted)?, wanted)));
             for request in requests.collect::<Vec<_>>() {
                 let is_left_out = last_index.is_some_and(|last| request.index > last);
                 if request.outcome != Outcome::Overruled && !is_left_out {
