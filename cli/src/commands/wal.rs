@@ -46,6 +46,12 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
             "warning: the db cannot be the result of this WAL, so some outcomes are unknown; `etcdsnap verify` compares them",
         );
     }
+    if let Some(reason) = &listed.head.unused_db {
+        let warning = format!(
+            "warning: the WAL was not compared with its db, so outcomes can be unknown and entries can be missing at its end: {reason}"
+        );
+        say(&for_terminal(warning.as_bytes()));
+    }
     if let Some(alone) = &listed.head.alone {
         context.warn(&format!("a log without a db: {alone}"));
     }

@@ -67,12 +67,13 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
 /// The first fields of the answer in JSON.
 #[derive(Serialize)]
 struct Begin {
-    revision: i64,
+    /// Unknown if only the WAL could be read.
+    revision: Option<i64>,
 }
 
 impl Begin {
     fn of(head: &Head) -> Self {
-        Self { revision: head.revision }
+        Self { revision: (head.revision > 0).then_some(head.revision) }
     }
 }
 

@@ -52,10 +52,13 @@ pub struct Head {
     pub damage: Option<String>,
     /// Whether the db beside the WAL cannot be its result. Outcomes that would rest on that db are then unknown.
     pub contradicts_db: bool,
+    /// Why the db beside the WAL could not be read. It then proves no outcome, and does not show whether the WAL is complete.
+    pub unused_db: Option<String>,
 }
 
 /// Lists the records of a data dir, a member dir, a WAL dir or a segment file. Records after damage are listed too, and
-/// marked. The outcomes in a WAL without its beginning need the db of a data dir or member dir. Calls `begin` to create a sink, and `render`, from several threads at once, to convert each line for it.
+/// marked. The outcomes in a WAL without its beginning need the db of a data dir or member dir. Calls `begin` to create a
+/// sink, and `render`, from several threads at once, to convert each line for it.
 ///
 /// # Errors
 /// If there are no segments, the file is not a WAL segment, a file cannot be read or changes during the read, a type is
@@ -95,7 +98,14 @@ pub fn wal_with<T: Send, S: Sink<T>>(
         files.check()?;
         return Err(error);
     }
-    let opened = if files.is_file { None } else { member::open(path, unpacking, options, &log) };
+    let (mut opened, mut unused_db) = (None, None);
+    if !files.is_file {
+        match member::open(path, unpacking, options, &log) {
+            Ok(member) => opened = Some(member),
+            Err(_) if files.is_alone => {}
+            Err(reason) => unused_db = Some(reason),
+        }
+    }
     let (input, rejoined) =
         (opened.map(Input::from), log.behind.is_some().then(|| log.clone().rejoined()));
     let changes = match &input {
@@ -118,6 +128,7 @@ pub fn wal_with<T: Send, S: Sink<T>>(
             _ => input.as_ref().and_then(|input| member::lost_end(input)),
         },
         contradicts_db: changes.contradicts_db(),
+        unused_db,
     };
     files.check()?;
     input.iter().try_for_each(Input::settle)?;

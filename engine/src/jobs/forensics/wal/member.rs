@@ -13,22 +13,26 @@ use crate::{
     keyspace::snapshot::Depth,
 };
 
-/// Opens the member at `path`. Returns `None` if that fails or gives another WAL than `log`; the listing does not need it.
+/// Opens the member at `path`, whose WAL must be `log`. The listing does not need it, so a failure only gives a sentence.
 pub(super) fn open(
     path: &Path,
     unpacking: &Unpacking,
     options: &Options,
     log: &Log<'_>,
-) -> Option<Opened> {
+) -> Result<Opened, String> {
     let reading = member::Options {
         unpacking: unpacking.clone(),
         wal_dir: options.wal_dir.clone(),
         depth: Depth::Small,
         ..member::Options::new(options.access)
     };
-    let opened = member::open(path, &reading, &Silent).ok()?;
-    let own = opened.raft_files()?.as_log();
-    (own.segments == log.segments && own.metadata == log.metadata).then_some(opened)
+    let opened = member::open(path, &reading, &Silent).map_err(|error| error.to_string())?;
+    let own = opened.raft_files().map(|files| files.as_log());
+    if own.is_some_and(|own| own.segments == log.segments && own.metadata == log.metadata) {
+        Ok(opened)
+    } else {
+        Err("the db belongs to other WAL segments than those that are listed".to_owned())
+    }
 }
 
 /// A sentence if the other files of the member show that the WAL once had more entries.

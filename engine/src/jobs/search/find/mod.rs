@@ -129,7 +129,8 @@ pub struct Found<S> {
     /// The sink with the matches: first those of the key space by key and revision, then those of each file.
     #[serde(skip)]
     pub sink: S,
-    /// The revision that was searched; 0 if the db of a member could not be used.
+    /// The revision that was searched; 0, and `null` in JSON, if the db of a member could not be used.
+    #[serde(serialize_with = "crate::jobs::reading::change::zero_as_null")]
     pub revision: i64,
     /// Number of matches.
     pub count: u64,
