@@ -19,6 +19,7 @@ pub fn said(hint: Hint) -> String {
         Hint::VerifyAndSalvage => format!("see `etcdsnap verify`; {SALVAGE}"),
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and read the objects before you apply them".to_owned(),
         Hint::DiskImage => "if this is the image of a disk, `etcdsnap salvage IMAGE --output NEW.db` saves the keys in it".to_owned(),
+        Hint::Doctor => "run `etcdsnap doctor` on the data dir for the next step".to_owned(),
         Hint::Verify => "see `etcdsnap verify`".to_owned(),
         Hint::DbAlone => "--no-wal reads only the db".to_owned(),
         Hint::DbOrLog => "--no-wal reads only the db; --from-wal reads only the log".to_owned(),

@@ -126,6 +126,8 @@ pub enum Hint {
     Past,
     /// List the versions of a key or object that the WAL still has.
     PastVersions,
+    /// Diagnose the data dir, which finds the next step.
+    Doctor,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of

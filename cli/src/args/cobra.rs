@@ -13,11 +13,11 @@ use clap::{Arg, Command, ValueEnum as _};
 use super::Format;
 
 const RESTORE: &[&str] = &["restore"];
-const EVERY: &[&str] = &["save", "status", "restore", "hashkv"];
+const EVERY: &[&str] = &["save", "status", "restore", "hashkv", "defrag"];
 
 /// The flags of etcd's tools, and the commands that have them there. `Connection` follows their rules itself.
-const FLAGS: [(&str, Type, &[&str]); 14] = [
-    ("data-dir", Type::Directory, RESTORE),
+const FLAGS: [(&str, Type, &[&str]); 15] = [
+    ("data-dir", Type::Directory, &["restore", "defrag"]),
     ("wal-dir", Type::Directory, RESTORE),
     ("name", Type::Text, RESTORE),
     ("initial-cluster", Type::Text, RESTORE),
@@ -31,7 +31,8 @@ const FLAGS: [(&str, Type, &[&str]); 14] = [
     ("write-out", Type::Text, EVERY),
     // etcdctl prints keys in hex with this, and these commands print none.
     ("hex", Type::Idle { has_value: false }, EVERY),
-    // How long etcdutl waits for the lock of a db. Nothing here takes a lock.
+    // How long etcdutl waits for the lock of a db. Only `defrag` takes that lock.
+    ("timeout", Type::Text, &["defrag"]),
     ("timeout", Type::Idle { has_value: true }, &["status", "restore", "hashkv"]),
 ];
 

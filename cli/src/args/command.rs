@@ -6,6 +6,7 @@ use super::{
     Archive, Bench, Carve, Compact, Connection, Convert, Diff, Doctor, Explain, File, Get, Global,
     HashKv, History, Input, InputAt, Keys, List, Log, Node, Page, Prune, PutBack, Recover, Redact,
     RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    defrag::{DEFRAG_HELP, Defrag},
     find::{FIND_HELP, Find},
     kube::Kube,
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
@@ -119,9 +120,12 @@ pub enum Command {
     Restore(Box<Restore>),
     /// Write a smaller copy without free pages, and optionally with compacted history.
     #[command(
-        after_help = "The copy of a snapshot is a snapshot. The copy of a db or a data dir is a db.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
+        after_help = "The copy of a snapshot is a snapshot. The copy of a db or a data dir is a db. Do not replace a member's db with it, because it may contain uncommitted writes from the WAL: use `defrag` for that.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
     )]
     Compact(Compact),
+    /// Defragment the db of a stopped member in place, like `etcdutl defrag`.
+    #[command(after_help = DEFRAG_HELP)]
+    Defrag(Defrag),
     /// Compress, encrypt or unpack a snapshot. Unpacking gives back exactly the same bytes.
     #[command(after_help = "Example:\n  etcdsnap convert backup.db backup.db.zst")]
     Convert(Convert),

@@ -8,6 +8,7 @@ mod cobra;
 mod code;
 mod command;
 mod connection;
+mod defrag;
 mod find;
 mod global;
 mod inside;
@@ -32,6 +33,7 @@ pub use bench::Bench;
 pub use code::Question;
 pub use command::{Arguments, Command, Snapshot};
 pub use connection::Connection;
+pub use defrag::Defrag;
 pub use find::Find;
 pub use global::{Format, Global, ProgressKind};
 pub use inside::{

@@ -43,6 +43,7 @@ const GROUPS: [Group; 9] = [
             ("prune", "Remove the backups that no rule keeps"),
             ("convert", "Compress, encrypt or unpack a snapshot"),
             ("compact", "Write a smaller copy of a snapshot or a db"),
+            ("defrag", "Defragment the db of a stopped member in place"),
             ("snapshot", "Run save, status or restore as in etcdctl and etcdutl"),
         ],
     ),

@@ -22,7 +22,7 @@ const MEANT: [(&[&str], &[&str]); 12] = [
     (&["validate", "fsck", "test"], &["verify"]),
     (&["import", "load", "rollback"], &["restore"]),
     (&["undelete", "undo"], &["put-back", "carve", "deleted"]),
-    (&["defrag", "defragment", "shrink"], &["compact"]),
+    (&["defragment", "shrink"], &["defrag", "compact"]),
     (&["compress", "decompress", "encrypt", "decrypt", "unpack"], &["convert"]),
     (&["inspect", "describe", "show"], &["info", "get"]),
     (&["grep", "search"], &["find"]),

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use etcdsnap_engine::{
+    datadir::Kind,
     finding::counted,
     jobs::compact::{Compacted, Options, compact},
 };
@@ -9,7 +10,7 @@ use etcdsnap_engine::{
 use super::{Context, written::DRY_RUN};
 use crate::{
     args::{self, Format},
-    exit::Answer,
+    exit::{Answer, say},
     input,
     output::{self, Table, escape},
 };
@@ -28,6 +29,9 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     if compacted.output.to_standard_output {
         // Standard output has the snapshot, so nothing else is printed there.
         return Ok(Answer::sound(String::new()));
+    }
+    if compacted.kind == Kind::Db {
+        warn_against_replacing(context, &compacted);
     }
     let path = escape(&args.out.display().to_string());
     let Compacted {
@@ -61,4 +65,16 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
         Format::Fields => output::fields(&shown()),
         Format::Json => output::json(&compacted)?,
     }))
+}
+
+/// The copy of a member looks like its db, but can have entries that the cluster has overruled, or another history.
+fn warn_against_replacing(context: &Context, compacted: &Compacted) {
+    let warning = "warning: do not replace a member's db with this copy, because the member could then diverge from its cluster. \
+                   To shrink the db of a stopped member, run `etcdsnap defrag --data-dir DIR`";
+    if compacted.committed.entries_uncommitted > 0 {
+        // This copy has possibly uncommitted entries, so --quiet does not hide the warning.
+        say(warning);
+    } else {
+        context.warn(warning);
+    }
 }

@@ -24,11 +24,11 @@ pub(super) struct Policy {
 
 impl Policy {
     pub(super) fn of(command: &Command) -> Self {
-        use Command::{Doctor, PutBack, Recover, Report, Salvage};
+        use Command::{Defrag, Doctor, PutBack, Recover, Report, Salvage};
         let changes_node = command.is_on_node() && !matches!(command, Doctor(_));
         Self {
             stops: matches!(command, Doctor(_) | Recover(_) | Report(_) | Salvage(_)),
-            has_effects: changes_node || matches!(command, PutBack(_)),
+            has_effects: changes_node || matches!(command, Defrag(_) | PutBack(_)),
         }
     }
 

@@ -14,6 +14,7 @@ mod changes;
 mod check;
 mod compact;
 mod completion;
+mod defrag;
 mod deletion;
 mod demo;
 mod diff;

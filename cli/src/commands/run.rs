@@ -5,10 +5,10 @@ use anyhow::{Context as _, Result};
 #[cfg(feature = "live")]
 use super::node::{self, Source};
 use super::{
-    alarms, auth, bench, buckets, carve, changes, check, compact, completion, demo, diff, doctor,
-    explain, export_v2, hashkv, info, keys, kube, leases, members, memory::Policy, page, pages,
-    recover, redact, repair_membership, report, restore, salvage, save, shelf, status, top, verify,
-    wal,
+    alarms, auth, bench, buckets, carve, changes, check, compact, completion, defrag, demo, diff,
+    doctor, explain, export_v2, hashkv, info, keys, kube, leases, members, memory::Policy, page,
+    pages, recover, redact, repair_membership, report, restore, salvage, save, shelf, status, top,
+    verify, wal,
 };
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot},
@@ -99,6 +99,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         }
         Command::Verify(args) => verify::run(context, &args),
         Command::Compact(args) => compact::run(context, &args),
+        Command::Defrag(args) => defrag::run(context, &args),
         Command::Hashkv(args) => hashkv::run(context, &args),
         Command::Check(args) => check::run(context, &args),
         Command::Info(args) => info::run(context, &args),

@@ -78,7 +78,7 @@ fn a_word_for_a_task_suggests_its_command() {
         ("help backup", "exists: 'save'\n"),
         ("snapshot backup out.db", "exists: 'save'\n"),
         ("kube backup", "exists: 'export'\n"),
-        ("defrag", "exists: 'compact'\n"),
+        ("shrink", "exist: 'defrag', 'compact'\n"),
         ("fix", "exist: 'doctor', 'recover', 'salvage'\n"),
         ("undo", "'put-back'"),
         ("docter", "'doctor'"),
@@ -87,7 +87,7 @@ fn a_word_for_a_task_suggests_its_command() {
         assert_eq!((code, stdout.as_str()), (Some(2), ""), "{words}");
         assert!(stderr.contains(suggested), "{words}: {stderr}");
     }
-    assert!(!run("snapshot defrag", "100").2.contains("compact"));
+    assert!(!run("snapshot shrink", "100").2.contains("compact"));
 }
 
 /// The first half of a wrapped `prune … --dry-run` would remove backups.

@@ -27,6 +27,7 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         "verify",
         "restore",
         "compact",
+        "defrag",
         "hashkv",
         "check",
         "info",

@@ -34,7 +34,7 @@ mod guard;
 mod pieces;
 mod shortage;
 pub use error::{Change, Error, Kind};
-pub use guard::FaultGuard;
+pub use guard::{FaultGuard, is_open_elsewhere};
 pub(crate) use guard::{
     begin_writeback, evict, exceeds_cache, is_cached, load, prefer_huge_pages, read_in_blocks,
     read_single_pages, will_need,
@@ -525,6 +525,31 @@ mod guard {
         let (offset, len) = (offset.cast_signed(), len_bytes.cast_signed());
         // SAFETY: the call takes no memory of ours, and the caller's borrow keeps the descriptor open.
         unsafe { libc::sync_file_range(file, offset, len, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
+    /// Whether the file is also open in another process, in any container, or was opened a second time in this one. Asks for a
+    /// write lease, which the kernel grants only for the sole open file, and gives it up at once.
+    ///
+    /// # Errors
+    /// If the file system has no leases, or this process neither owns the file nor has `CAP_LEASE`.
+    pub fn is_open_elsewhere(file: &File) -> io::Result<bool> {
+        /// `libc` lacks this constant.
+        const F_SETSIG: c_int = 10;
+        let fcntl = |command: c_int, argument: c_int| {
+            let file = std::os::fd::AsRawFd::as_raw_fd(file);
+            // SAFETY: the commands below take a number and no memory, and the caller's borrow keeps the descriptor open.
+            match unsafe { libc::fcntl(file, command, argument) } {
+                -1 => Err(io::Error::last_os_error()),
+                _ => Ok(()),
+            }
+        };
+        // An `open` during the lease sends us a signal. The default, SIGIO, ends a process, whereas SIGURG is ignored.
+        fcntl(F_SETSIG, libc::SIGURG)?;
+        match fcntl(libc::F_SETLEASE, libc::F_WRLCK) {
+            Ok(()) => fcntl(libc::F_SETLEASE, libc::F_UNLCK).map(|()| false),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Whether the page cache may be too small to keep this many bytes.

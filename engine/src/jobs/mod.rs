@@ -43,7 +43,7 @@ pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
 #[cfg(feature = "kube")]
 pub use backup::node_files;
 pub use backup::{
-    compact, convert, list, metrics, moments, prune, receive, save, verify, verify_many,
+    compact, convert, defrag, list, metrics, moments, prune, receive, save, verify, verify_many,
 };
 pub use forensics::{carve, pages, redact, salvage, wal};
 pub use inspect::{

@@ -22,6 +22,14 @@ pub fn prefer_huge_pages(_: &[u8]) {}
 
 pub fn begin_writeback(_: &File, _: u64, _: u64) {}
 
+/// Would tell whether another process has the file open, which needs the leases of Linux.
+///
+/// # Errors
+/// Always [`io::ErrorKind::Unsupported`].
+pub fn is_open_elsewhere(_: &File) -> io::Result<bool> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub fn exceeds_cache(_: u64) -> bool {
     false
 }

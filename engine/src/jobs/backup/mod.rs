@@ -4,6 +4,7 @@ mod agreement;
 pub(super) mod catalog;
 pub mod compact;
 pub mod convert;
+pub mod defrag;
 mod freshness;
 pub mod list;
 mod listing;

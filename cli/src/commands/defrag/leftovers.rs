@@ -1,0 +1,87 @@
+//! Removes the files that a killed `defrag` has left beside the db.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::{
+    jobs::info::info,
+    member,
+    shell::quote,
+    staging::{parent, remains, sync_directory},
+};
+
+use super::{
+    Context,
+    lock::{LockedDb, open, try_lock},
+    openers::Openers,
+    swap::invalidate,
+};
+use crate::{input, output::escape};
+
+/// A file that has nothing that the db lacks.
+pub struct Leftover {
+    path: PathBuf,
+    /// The locked file, if it was the db before a swap.
+    old_db: Option<File>,
+}
+
+/// Removes the leftovers. No other run can be using them, because each run has the lock of the db.
+pub fn remove(context: &Context, db: &LockedDb) -> Result<()> {
+    for Leftover { path, old_db } in find(context, db)? {
+        // The rename of the killed run must be on the disk before the old db goes.
+        sync_directory(parent(&path))?;
+        let removed = fs::remove_file(&path).and_then(|()| old_db.iter().try_for_each(invalidate));
+        removed.with_context(|| format!("{}: remove", path.display()))?;
+        let path = escape(&path.display().to_string());
+        context.warn(&format!("note: removed {path}, which an interrupted run had left"));
+    }
+    Ok(())
+}
+
+/// Lists the leftovers. Fails if etcd has gone on to use one of them.
+pub fn find(context: &Context, db: &LockedDb) -> Result<Vec<Leftover>> {
+    let (copy_path, old_path) = (db.copy_path(), db.old_path());
+    let mut copies = remains(&copy_path);
+    if copy_path.symlink_metadata().is_ok() {
+        copies.push(copy_path);
+    }
+    let mut leftovers =
+        Vec::from_iter(copies.into_iter().map(|path| Leftover { path, old_db: None }));
+    if old_path.symlink_metadata().is_ok() {
+        let old_db = if db.is_at(&old_path)? { None } else { Some(lock_old_db(context, db)?) };
+        leftovers.push(Leftover { path: old_path, old_db });
+    }
+    Ok(leftovers)
+}
+
+/// Locks the db from before an interrupted swap, and checks that the present db has all its entries.
+fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
+    let path = db.old_path();
+    let shown = path.display();
+    let file = open(&path).with_context(|| format!("{shown}: open"))?;
+    ensure!(
+        try_lock(&file)? && !Openers::for_file(&file).exist(&file)?,
+        "an interrupted run has left {shown}, and another process has it open, such as etcd. Stop that process, and run this command again before you start etcd"
+    );
+    let unknown =
+        || format!("an interrupted run has left {shown}, which could not be compared with the db");
+    let old_index = consistent_index(context, &path).with_context(unknown)?;
+    let db_index = consistent_index(context, db.path()).with_context(unknown)?;
+    ensure!(
+        old_index <= db_index,
+        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, and that of the db is {db_index}. Make it the db again while etcd is stopped: mv {} {}",
+        quote(path.as_os_str()),
+        quote(db.path().as_os_str())
+    );
+    Ok(file)
+}
+
+/// The raft index of the last entry in the db file at `path`. As for etcd, it is 0 if the db records none.
+fn consistent_index(context: &Context, path: &Path) -> Result<u64> {
+    let mut options = member::Options::new(input::access(context)?);
+    options.no_wal = true;
+    Ok(info(path, &options, &context.ui)?.answer.consistent_index.unwrap_or(0))
+}

@@ -1,0 +1,116 @@
+//! Takes bbolt's lock on a member's db, and names the files that `defrag` creates beside it.
+
+use std::{
+    fs::{self, File, Metadata},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use etcdsnap_engine::{
+    Error,
+    datadir::{self, MemberFiles},
+    progress::Progress,
+};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+
+const STOP_ETCD: &str = "Stop etcd first, or defragment the running member with `etcdctl defrag`";
+
+/// A db that no etcd can use until this value is dropped. An etcd that starts meanwhile opens the file and waits.
+pub struct LockedDb {
+    file: File,
+    path: PathBuf,
+}
+
+impl LockedDb {
+    /// Locks the db at `path`. Waits up to `timeout` for the lock, and without a limit if that is zero, as etcdutl does.
+    pub fn acquire(
+        path: &Path,
+        member_dir: &Path,
+        timeout: Option<Duration>,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let path = if path.is_symlink() {
+            path.canonicalize().with_context(|| format!("{}: follow the link", path.display()))?
+        } else {
+            path.to_path_buf()
+        };
+        let start = Instant::now();
+        let file = loop {
+            // etcd replaces the file when it defragments it or receives a snapshot, so each attempt opens it again.
+            let file =
+                open(&path).with_context(|| format!("{}: open for writing", path.display()))?;
+            if try_lock(&file).with_context(|| format!("{}: lock", path.display()))? {
+                break file;
+            }
+            if timeout.is_none_or(|timeout| !timeout.is_zero() && start.elapsed() >= timeout) {
+                bail!(
+                    "{} is locked by another process, such as a running etcd, and was not changed. {STOP_ETCD}",
+                    path.display()
+                );
+            }
+            progress.go_on().map_err(Error::from)?;
+            std::thread::sleep(Duration::from_millis(50));
+        };
+        // While etcd replaces its db, it only has the lock on its WAL.
+        let mut wal_files = MemberFiles::list(member_dir, None).map_err(Error::from)?;
+        wal_files.db = PathBuf::new();
+        ensure!(
+            datadir::is_running(&wal_files) != Some(true),
+            "{} is locked by another process, such as a running etcd, so the db was not changed. {STOP_ETCD}",
+            wal_files.wal_dir.display()
+        );
+        Ok(Self { file, path })
+    }
+
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// The path of the db. If etcd's path is a symbolic link, this is its target.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The path of the defragmented copy. etcd up to 3.6 deletes files with such a name when it starts.
+    pub fn copy_path(&self) -> PathBuf {
+        self.path_with(".tmp.etcdsnap")
+    }
+
+    /// A second name of the old db during the swap. etcd does not delete it.
+    pub fn old_path(&self) -> PathBuf {
+        self.path_with(".before-defrag")
+    }
+
+    fn path_with(&self, suffix: &str) -> PathBuf {
+        let mut path = self.path.clone().into_os_string();
+        path.push(suffix);
+        path.into()
+    }
+
+    /// Whether `path` is a name of the locked file.
+    pub fn is_at(&self, path: &Path) -> io::Result<bool> {
+        Ok(is_same_file(&self.file.metadata()?, &fs::symlink_metadata(path)?))
+    }
+}
+
+/// Opens a file for reading and writing, unless `path` is a symbolic link.
+pub fn open(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Takes the lock that bbolt takes. Returns `false` if another process has it.
+pub fn try_lock(file: &File) -> io::Result<bool> {
+    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(true),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
+    one.dev() == other.dev() && one.ino() == other.ino()
+}
