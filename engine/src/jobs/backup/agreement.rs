@@ -3,6 +3,8 @@
 //! A raft entry makes at most one revision, so members at the same applied index have the same revision. Different values at the
 //! same revision do not show here.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::MemberId,
@@ -10,7 +12,7 @@ use crate::{
 };
 
 /// The revision of a running member, and the raft indexes between which it had that revision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Reading {
     /// The member that answered.
@@ -104,12 +106,12 @@ impl Disagreement {
     }
 
     /// Whether a quorum agrees with the sender.
-    pub(super) fn has_quorum(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         self.right == Right::Sender
     }
 
     /// Whether the member `id` has diverged from the sender.
-    pub(super) fn includes(&self, id: MemberId) -> bool {
+    pub fn includes(&self, id: MemberId) -> bool {
         self.differing.iter().any(|other| other.member_id == id)
     }
 

@@ -77,6 +77,18 @@ pub enum Phase {
     Finished,
 }
 
+/// Which cluster a node serves before its rejoin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Serving {
+    /// Its etcd has no leader.
+    Nothing,
+    /// The cluster that it is to rejoin.
+    SameCluster,
+    /// Another cluster.
+    OtherCluster,
+}
+
 const KUBELET: &str = "kubelet";
 
 /// All of a node that the order of its actions depends on.
@@ -138,6 +150,22 @@ impl Layout {
         let pods = [Action::Hold(KUBELET.to_owned()), Action::StopContainers];
         let pods = pods.into_iter().filter(|_| self.has_kubelet);
         pods.chain(self.unit.clone().map(Action::Hold)).collect()
+    }
+
+    /// All actions of a rejoin.
+    pub fn rejoin(&self, serving: Serving) -> Vec<Action> {
+        let mut actions = match serving {
+            Serving::Nothing => [self.stop(), vec![Action::RemoveMember]].concat(),
+            // Only etcd itself can guard its majority against another node that does the same.
+            Serving::SameCluster => [vec![Action::RemoveMember], self.stop()].concat(),
+            // It takes writes until its stop.
+            Serving::OtherCluster => {
+                [self.stop(), vec![Action::Confirm, Action::RemoveMember]].concat()
+            }
+        };
+        let all = self.exchange(Goal::Rejoin, Phase::Planned, false);
+        actions.extend(all.into_iter().skip_while(|action| *action != Action::AddLearner));
+        actions
     }
 
     /// What remains of an exchange in `phase`. `is_serving` is whether etcd answers, and no unit is held.

@@ -176,17 +176,7 @@ impl Node {
         progress: &dyn Progress,
         question: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
     ) -> Option<T> {
-        if datadir::is_in_use(&self.member_dir()) {
-            return glance(&self.member_dir().join("snap/db"), reading, |store| {
-                question(store, None)
-            });
-        }
-        let question = |input: &Input| {
-            question(&Store::new(input.db()?), input.committed().revision_committed)
-        };
-        ask_about_few(&self.member_dir(), &self.reading(reading), progress, question, |_| false)
-            .ok()
-            .map(|asked| asked.answer)
+        ask_member(&self.member_dir(), &self.reading(reading), progress, question)
     }
 
     /// Counts the node's writes after `revision`. Returns `None` if its files are damaged, or etcd changes them too fast.
@@ -240,6 +230,21 @@ impl Node {
     }
 }
 
+/// Like [`Node::ask`], for the member dir `member`.
+pub(super) fn ask_member<T>(
+    member: &Path,
+    reading: &Options,
+    progress: &dyn Progress,
+    question: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
+) -> Option<T> {
+    if datadir::is_in_use(member) {
+        return glance(&member.join("snap/db"), reading, |store| question(store, None));
+    }
+    let question =
+        |input: &Input| question(&Store::new(input.db()?), input.committed().revision_committed);
+    ask_about_few(member, reading, progress, question, |_| false).ok().map(|asked| asked.answer)
+}
+
 /// Asks the db at `path` without its log. The answer counts only if no commit came between.
 pub(super) fn glance<T>(
     path: &Path,
@@ -259,7 +264,8 @@ pub(super) fn glance<T>(
     attempts.flatten().next()?
 }
 
-pub(super) fn revision_in(db: &Path, reading: &Options) -> Option<i64> {
+/// The revision of the plain db or snapshot `db`, without its WAL. Returns `None` if it cannot be read.
+pub fn revision_in(db: &Path, reading: &Options) -> Option<i64> {
     glance(db, reading, |store| Ok(KeySpace::open(store)?.current_revision()))
 }
 

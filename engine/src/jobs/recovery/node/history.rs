@@ -3,11 +3,12 @@
 use std::{
     collections::HashSet,
     hash::{DefaultHasher, Hasher as _},
+    path::Path,
 };
 
 use super::{
-    Node,
-    data::glance,
+    Node, OldDir,
+    data::{ask_member, glance},
     old_dirs::modified,
     unasked::{is_routine, is_unasked},
 };
@@ -79,15 +80,23 @@ impl Write {
 impl Node {
     /// Reads what it can of the db and of the log.
     pub fn history(&self, reading: &Options, progress: &dyn Progress) -> History {
-        let mut history = self
-            .ask(reading, progress, |store, committed| self.stored(store, committed))
-            // A member without a usable log cannot be opened as a whole.
-            .or_else(|| {
-                let db = self.member_dir().join("snap/db");
-                glance(&db, reading, |store| self.stored(store, None))
-            })
-            .unwrap_or_default();
-        let Ok(files) = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()) else {
+        self.history_in(&self.member_dir(), &self.reading(reading), progress)
+    }
+
+    /// Like [`Node::history`], for one of the node's old data dirs.
+    pub fn history_of(&self, dir: &OldDir, reading: &Options, progress: &dyn Progress) -> History {
+        self.history_in(&dir.path, &Options::new(reading.access), progress)
+    }
+
+    fn history_in(&self, member: &Path, reading: &Options, progress: &dyn Progress) -> History {
+        let mut history =
+            ask_member(member, reading, progress, |store, committed| self.stored(store, committed))
+                // A member without a usable log cannot be opened as a whole.
+                .or_else(|| {
+                    glance(&member.join("snap/db"), reading, |store| self.stored(store, None))
+                })
+                .unwrap_or_default();
+        let Ok(files) = MemberFiles::list(member, reading.wal_dir.as_deref()) else {
             return history;
         };
         let of_db = files.db.metadata().and_then(|it| it.modified()).ok().map(Time::from);
@@ -151,7 +160,7 @@ impl Node {
 }
 
 /// The writes that `entry` asks for.
-fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
+pub(super) fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
     let Some(asked) = request(entry) else { return Vec::new() };
     let write = |request: &Request, is_conditional| {
         let (key, value) = match request {

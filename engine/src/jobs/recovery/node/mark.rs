@@ -13,7 +13,7 @@ const RESTORE: u64 = 1 << 51;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {
-    /// It was meant to keep every write.
+    /// Nobody chose to drop a write.
     Recovered {
         /// The last entry that it has.
         index: u64,
@@ -22,7 +22,7 @@ pub enum Mark {
     },
     /// The user chose to go back.
     Restored {
-        /// The last entry that the restoring node set aside.
+        /// The last entry that the restoring node set aside. Release 0.1.5 wrote 0 on a node without data, where nobody chose.
         index: u64,
         /// When that was.
         time: Time,
@@ -47,6 +47,12 @@ impl Mark {
             }
         };
         ClusterId(check(payload) << PAYLOAD_BITS | payload)
+    }
+
+    /// Whether `id`, which has the mark of a recovery, says which cluster was recovered. A backup alone does not show that, so the
+    /// index in such a mark may belong to any cluster.
+    pub fn names_old_cluster(id: ClusterId) -> bool {
+        low(id.0 >> 14, 7) != 0
     }
 
     /// Reads `id` on a node of the cluster `own`, whose log ends near this `term` and `index`. Returns `None` if it has no mark, or

@@ -14,32 +14,38 @@ mod history;
 mod joining;
 mod kubelet;
 mod kubelet_settings;
+mod last_restore;
 mod managed;
 mod mark;
 mod old_dirs;
 mod processes;
+mod relation;
 mod settings;
 mod space;
 mod stage;
 mod unasked;
+mod versions;
 
 use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 pub use self::{
-    action::{Action, Goal, Layout, Phase},
+    action::{Action, Goal, Layout, Phase, Serving},
     content::content_of,
-    data::{Data, NewerWrites, Voter},
+    data::{Data, NewerWrites, Voter, revision_in},
     find::find,
     going_back::{GoingBack, Objects},
     history::{History, Write},
     joining::write_joining,
     kubelet::{ApiServer, Kubelet, StaticPod},
     kubelet_settings::KubeletStart,
+    last_restore::LastRestore,
     managed::Managed,
     mark::Mark,
     old_dirs::{Founding, OldDir},
     processes::is_running,
+    relation::Relation,
     stage::{Order, Staged},
+    versions::Versions,
 };
 use crate::{
     base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Server,

@@ -1,6 +1,7 @@
 //! Finds the data that somebody has moved away, and recognises the cluster that etcd then founds by itself.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
@@ -9,9 +10,17 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Voter, data::revision_in, unasked::is_unasked};
+use super::{
+    Node, Relation, Voter, data::revision_in, processes::open_dbs, relation::MemberLog,
+    settings::DEFAULT_PEER_URL, unasked::is_unasked,
+};
 use crate::{
-    base::{ids::ClusterId, progress::Progress, staging::parent, time::Time},
+    base::{
+        ids::{ClusterId, MemberId},
+        progress::Progress,
+        staging::parent,
+        time::Time,
+    },
     formats::wal::LogEnd,
     input::datadir::{self, MemberFiles},
     input::member::Options,
@@ -36,6 +45,18 @@ pub struct OldDir {
     /// Whether it was moved while etcd ran, which still writes to it.
     #[serde(default)]
     pub is_running: bool,
+    /// The raft index of the last entry that it has.
+    #[serde(default)]
+    pub last_index: u64,
+    /// Whether a restore began its WAL.
+    #[serde(default)]
+    pub is_restored: bool,
+    /// Whether no client has written to it since its cluster was founded or restored.
+    #[serde(default)]
+    pub is_unused: bool,
+    /// How it relates to the node's present data.
+    #[serde(default)]
+    pub relation: Relation,
 }
 
 /// A cluster that etcd has founded on an empty data dir, and whose log is still in its first segment.
@@ -54,9 +75,37 @@ pub struct Founding {
 }
 
 impl Node {
-    /// The old dirs in and beside the data dir that have the cluster of the newest, which comes first. What a command has set aside on
-    /// request is not among them.
+    /// The other data dirs of this member, in and beside its data dir, whatever their clusters. The one that most likely has the
+    /// newest writes comes first. What a command has set aside on request is not among them.
     pub fn old_dirs(&self, reading: &Options) -> Vec<OldDir> {
+        let paths = self.other_member_dirs();
+        if paths.is_empty() {
+            return Vec::new();
+        }
+        let files =
+            MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).unwrap_or_default();
+        let voters = self.voters(&files, reading).unwrap_or_default();
+        let raft = reading.raft_files(&files).ok();
+        let wal = raft.as_ref().map(|raft| raft.as_log());
+        let present = MemberLog::new(&files, wal, ids(&voters), reading);
+        let mut all = Vec::from_iter(
+            paths.into_iter().filter_map(|path| self.old_dir(path, &present, reading)),
+        );
+        // A copy may be newer than its original, so within a cluster the raft index decides.
+        let times = Vec::from_iter(all.iter().map(|dir| (dir.cluster, dir.modified)));
+        let last_write_of = |cluster| {
+            times.iter().filter(|(other, _)| *other == cluster).map(|(_, time)| *time).max()
+        };
+        all.sort_by_key(|dir| {
+            let is_empty = dir.revision == Some(1) && dir.is_unused;
+            let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
+            (is_empty, dir.is_unused, age)
+        });
+        all
+    }
+
+    /// The member dirs in and beside the data dir, and the one that the unit's process uses. They may belong to any etcd.
+    fn other_member_dirs(&self) -> BTreeSet<PathBuf> {
         let name =
             |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let is_alike =
@@ -70,44 +119,70 @@ impl Node {
         places.extend(Vec::from_iter(
             places.iter().filter(|it| is_alike(it)).flat_map(|it| subfolders(it)),
         ));
+        if let Some(unit) = &self.unit {
+            let of_unit = open_dbs().into_iter().filter(|db| db.is_of_unit(unit) && !db.is_deleted);
+            let known = BTreeSet::from_iter(places.iter().filter_map(|it| it.canonicalize().ok()));
+            let members = of_unit.map(|db| parent(parent(&db.path)).to_owned());
+            places.extend(members.filter(|it| !known.contains(it) && !known.contains(parent(it))));
+        }
         let own = self.member_dir().canonicalize().ok();
         let is_set_aside =
             |path: &Path| path.ancestors().take(2).any(|it| name(it).contains("etcdsnap-"));
         let members = places.into_iter().flat_map(|place| [place.join("member"), place]);
-        let members = BTreeSet::from_iter(members.filter(|it| {
+        BTreeSet::from_iter(members.filter(|it| {
             datadir::is_member(it) && it.canonicalize().ok() != own && !is_set_aside(it)
-        }));
-        let mut all =
-            Vec::from_iter(members.into_iter().filter_map(|path| self.old_dir(path, reading)));
-        all.sort_by_key(|it| (it.revision == Some(1), -it.modified));
-        let newest = all.first().and_then(|it| it.cluster);
-        all.retain(|it| it.cluster == newest);
-        all
+        }))
     }
 
-    fn old_dir(&self, path: PathBuf, reading: &Options) -> Option<OldDir> {
+    fn old_dir(&self, path: PathBuf, present: &MemberLog<'_>, reading: &Options) -> Option<OldDir> {
         let files = MemberFiles::list(&path, None).ok()?;
+        let voters = self.voters(&files, reading).unwrap_or_default();
+        if !self.is_of_this_member(&files, &voters) {
+            return None;
+        }
         let identity = datadir::raft_identity(&files.wal_dir);
-        let (member, voters) =
-            (identity.map(|it| it.member), self.voters(&files, reading).unwrap_or_default());
-        let owners = Vec::from_iter(
-            voters
-                .iter()
-                .filter(|it| !it.peer_urls.is_empty() && (member.is_none() || it.id == member))
-                .cloned(),
-        );
-        let is_own = match owners.len() {
-            0 => path.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy()),
-            count => self.others(owners, None).len() < count,
-        };
-        is_own.then(|| OldDir {
+        let raft = reading.raft_files(&files).ok();
+        let wal = raft.as_ref().map(|raft| raft.as_log());
+        let log = MemberLog::new(&files, wal, ids(&voters), reading);
+        Some(OldDir {
             cluster: identity.map(|it| it.cluster),
             revision: revision_in(&files.db, reading),
             modified: modified(&files).map_or(0, Time::seconds),
-            others: self.others(voters, member),
+            others: self.others(voters, identity.map(|it| it.member)),
             is_running: datadir::is_running(&files) == Some(true),
+            last_index: log.last_index(),
+            is_restored: log.is_restored(),
+            is_unused: self.is_unused(&log),
+            relation: self.relation(&log, present),
             path,
         })
+    }
+
+    /// Whether `files`, which list `voters`, were written for this member and not for another etcd of the machine.
+    fn is_of_this_member(&self, files: &MemberFiles, voters: &[Voter]) -> bool {
+        let member = datadir::raft_identity(&files.wal_dir).map(|it| it.member);
+        let is_owner = |voter: &&Voter| {
+            !voter.peer_urls.is_empty() && (member.is_none() || voter.id == member)
+        };
+        let has_own_url = |urls: &[String], own: &[String]| urls.iter().any(|it| own.contains(it));
+        let owners = Vec::from_iter(voters.iter().filter(is_owner));
+        if owners.iter().any(|owner| has_own_url(&owner.peer_urls, &self.peer_urls)) {
+            return true;
+        }
+        let has_own_name =
+            files.member.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy());
+        match owners[..] {
+            [] => has_own_name && datadir::is_running(files) != Some(true),
+            // A restore without flags leaves this peer URL. A server publishes its own name and client URLs at its start.
+            [only] if only.peer_urls == [DEFAULT_PEER_URL] => {
+                only.client_urls.is_empty() || has_own_url(&only.client_urls, &self.client_urls)
+            }
+            // The machine may have got another address since.
+            _ => {
+                member.is_some()
+                    && member == datadir::raft_identity(&self.log_dir()).map(|it| it.member)
+            }
+        }
     }
 
     /// Describes the node's data if it is such a cluster. `old` are its [`Node::old_dirs`].
@@ -160,6 +235,10 @@ impl Node {
             })
         })
     }
+}
+
+fn ids(voters: &[Voter]) -> Vec<MemberId> {
+    voters.iter().filter_map(|voter| voter.id).collect()
 }
 
 /// When the log was last written, or else the db.

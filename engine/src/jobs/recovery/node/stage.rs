@@ -1,13 +1,14 @@
 //! Writes the next data of a node beside its present data, and checks that its etcd can use it.
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::Read as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-use super::{GoingBack, Mark, Node, Objects, Voter};
+use super::{GoingBack, Mark, Node, Objects, Versions, Voter};
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::os,
@@ -45,6 +46,8 @@ pub struct Order {
     pub earlier_revision: i64,
     /// Whether the user has chosen an earlier state, or a part of one. The next data is then compared with the present one.
     pub goes_back: bool,
+    /// The keys for [`Staged::versions`].
+    pub compared_keys: BTreeSet<Vec<u8>>,
 }
 
 /// The next data of a node, in [`Node::staging_dir`].
@@ -67,6 +70,8 @@ pub struct Staged {
     pub release: Option<Server>,
     /// With [`Order::goes_back`], unless the present data cannot be read.
     pub going_back: Option<GoingBack>,
+    /// The records of [`Order::compared_keys`].
+    pub versions: Versions,
 }
 
 /// What [`Staged`] says about the state.
@@ -77,6 +82,7 @@ struct Survey {
     time: Option<Time>,
     release: Option<Server>,
     going_back: Option<GoingBack>,
+    versions: Versions,
 }
 
 impl Node {
@@ -100,11 +106,12 @@ impl Node {
                 restore::restore_adjusted(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
                     survey = self.survey(input, plan.contents.revision, order, progress);
-                    if order.goes_back || !self.is_own(path) {
+                    if order.goes_back {
                         plan.cluster.id = self.restored_id(order, progress);
                     } else {
                         // Nobody has chosen to drop what the other members wrote later.
-                        let old = raft_identity(&self.log_dir()).map(|it| it.cluster);
+                        let own = self.is_own(path).then(|| raft_identity(&self.log_dir()));
+                        let old = own.flatten().map(|it| it.cluster);
                         match self.recovered_id(input, old) {
                             Ok(id) => plan.cluster.id = id,
                             Err(error) => survey = Err(error),
@@ -198,7 +205,9 @@ impl Node {
         let restored = self.stage(&order, recovery.db_bytes, |options| {
             found.restore(options, Some(id), Vec::new(), progress)
         })?;
-        let survey = self.survey(state, order.restore.plan.contents.revision, &order, progress)?;
+        let mut survey =
+            self.survey(state, order.restore.plan.contents.revision, &order, progress)?;
+        survey.versions.cluster = found.cluster;
         Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), survey))
     }
 
@@ -221,7 +230,7 @@ impl Node {
         let index = index
             .flatten()
             .unwrap_or_else(|| self.history(&order.restore.reading, progress).committed.1);
-        self.new_id(Mark::Restored { index, time: now() }, None)
+        self.new_id(Mark::Restored { index: index.max(1), time: now() }, None)
     }
 
     fn new_id(&self, mark: Mark, old: Option<ClusterId>) -> ClusterId {
@@ -256,6 +265,7 @@ impl Node {
                 .goes_back
                 .then(|| self.going_back(input, revision, &order.restore.reading, progress))
                 .flatten(),
+            versions: Versions::read(input, &order.compared_keys, progress)?,
         })
     }
 
@@ -334,7 +344,7 @@ impl Node {
 
 impl Staged {
     fn new(restored: Restored, bump: u64, voters: Vec<Voter>, survey: Survey) -> Self {
-        let Survey { fit, landmarks, time, release, going_back } = survey;
+        let Survey { fit, landmarks, time, release, going_back, versions } = survey;
         Self {
             revision: restored.revision.saturating_sub_unsigned(bump),
             restored,
@@ -344,6 +354,7 @@ impl Staged {
             time,
             release,
             going_back,
+            versions,
         }
     }
 }

@@ -1,0 +1,181 @@
+//! Compares an old data dir with the node's present data by their raft logs. This works with a damaged db, and while etcd runs.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Node,
+    data::glance,
+    history::requested,
+    old_dirs::modified,
+    unasked::{is_routine, is_unasked},
+};
+use crate::{
+    base::{
+        ids::{ClusterId, MemberId},
+        time::Time,
+    },
+    formats::{pb::wire::EntryRef, wal::Log},
+    input::{
+        clock::Processes,
+        datadir::{MemberFiles, raft_identity},
+        member::Options,
+    },
+    keyspace::schema::MetaRecords,
+    recovery::ledger::log_entries::{LogEntries, split},
+};
+
+/// How an old data dir relates to the node's present data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Relation {
+    /// It is an earlier state of the same raft log.
+    Behind,
+    /// It continues the same raft log with more writes, and the present data has taken none since.
+    Ahead,
+    /// Both continue the same raft log, each with writes of its own.
+    Forked,
+    /// After its last write, another cluster was restored or founded in its place, and clients have written to that.
+    Replaced,
+    /// The files do not show it.
+    #[default]
+    Unknown,
+}
+
+/// What the files of one member dir show of its raft log.
+pub(super) struct MemberLog<'a> {
+    wal: Option<&'a Log<'a>>,
+    entries: LogEntries<'a>,
+    /// The consistent index of its db, or 0 if that cannot be read.
+    applied: u64,
+    cluster: Option<ClusterId>,
+    member: Option<MemberId>,
+    voters: Vec<MemberId>,
+    /// When it was last written, in Unix seconds.
+    modified: i64,
+    /// When its first segment was created, in Unix seconds.
+    created: Option<i64>,
+}
+
+impl<'a> MemberLog<'a> {
+    /// `wal` is the log in `files`, and `voters` are those that they list.
+    pub fn new(
+        files: &MemberFiles,
+        wal: Option<&'a Log<'a>>,
+        voters: Vec<MemberId>,
+        reading: &Options,
+    ) -> Self {
+        let identity = raft_identity(&files.wal_dir);
+        let applied =
+            glance(&files.db, reading, |store| Ok(MetaRecords::read(store)?.0.consistent_index));
+        Self {
+            wal,
+            entries: wal.map(|wal| LogEntries::of(wal, voters.len() == 1)).unwrap_or_default(),
+            applied: applied.flatten().unwrap_or_default(),
+            cluster: identity.map(|identity| identity.cluster),
+            member: identity.map(|identity| identity.member),
+            voters,
+            modified: modified(files).map_or(0, Time::seconds),
+            created: created(files).map(Time::seconds),
+        }
+    }
+
+    /// The last entry that its WAL or its db has.
+    pub fn last_index(&self) -> u64 {
+        self.last_logged().max(self.applied)
+    }
+
+    pub fn is_restored(&self) -> bool {
+        self.entries.restored.is_some()
+    }
+
+    fn last_logged(&self) -> u64 {
+        self.entries.entries.last().map_or(0, |entry| entry.index)
+    }
+
+    /// Without a WAL, only the members in the db tell the cluster.
+    fn has_cluster_of(&self, other: &Self) -> bool {
+        match (self.cluster, other.cluster) {
+            (Some(own), Some(theirs)) => own == theirs,
+            (Some(_), None) => self.member.is_some_and(|id| other.voters.contains(&id)),
+            (None, _) => self.voters.iter().any(|id| other.voters.contains(id)),
+        }
+    }
+
+    /// Whether its WAL began at `time` or later. A copy has new files, so the ids of the requests must show it too.
+    fn began_after(&self, time: i64) -> bool {
+        let Some(wal) = self.wal else { return false };
+        self.created >= Some(time)
+            && Processes::of_log(wal).starts().iter().all(|start| start.time.seconds() >= time)
+    }
+}
+
+/// When the first segment of the WAL was created. A copy that keeps the times of its files is as old as its original.
+pub(super) fn created(files: &MemberFiles) -> Option<Time> {
+    let (_, first) = files.segments.first()?;
+    let file = first.metadata().ok()?;
+    [file.created(), file.modified()].into_iter().flatten().min().map(Time::from)
+}
+
+impl Node {
+    pub(super) fn relation(&self, old: &MemberLog<'_>, present: &MemberLog<'_>) -> Relation {
+        if let Some(shared) = present.entries.shared(&old.entries.entries) {
+            return self.relation_after(shared, old, present);
+        }
+        let is_same_log =
+            old.has_cluster_of(present) && present.entries.rival(&old.entries.entries, 0).is_none();
+        let is_behind = old.last_index() <= present.last_index();
+        let may_be_earlier_state = is_same_log && is_behind && !present.is_restored();
+        if !may_be_earlier_state && present.began_after(old.modified) {
+            return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
+        }
+        if !is_same_log || old.last_index() == 0 || present.last_index() == 0 {
+            Relation::Unknown
+        } else if is_behind && old.modified <= present.modified {
+            Relation::Behind
+        } else if !is_behind && old.modified >= present.modified {
+            Relation::Ahead
+        } else {
+            Relation::Unknown
+        }
+    }
+
+    /// The relation of two logs that are equal up to the entry `shared`.
+    fn relation_after(
+        &self,
+        shared: u64,
+        old: &MemberLog<'_>,
+        present: &MemberLog<'_>,
+    ) -> Relation {
+        let has_rival = present.entries.rival(&old.entries.entries, shared).is_some();
+        let (first, last) = if has_rival {
+            // A later leader may have overruled the entries that were not committed.
+            (shared, old.entries.committed.max(old.applied))
+        } else {
+            (shared.max(present.applied), u64::MAX)
+        };
+        let (_, later) = split(old.entries.to(last), first);
+        let is_db_further = old.applied > old.last_logged().max(present.last_index());
+        if !is_db_further && !self.has_write(later, is_routine) {
+            Relation::Behind
+        } else if self.has_write(present.entries.after(shared), is_unasked) {
+            Relation::Forked
+        } else {
+            Relation::Ahead
+        }
+    }
+
+    /// Whether the WAL shows that no client has written since the cluster was founded or restored.
+    pub(super) fn is_unused(&self, log: &MemberLog<'_>) -> bool {
+        log.entries.has(1)
+            && log.applied <= log.last_logged()
+            && log.entries.promised <= log.last_logged()
+            && !self.has_write(&log.entries.entries, is_unasked)
+    }
+
+    /// Whether one of `entries` asks for a write of a key that `is_ignored` does not accept.
+    fn has_write(&self, entries: &[EntryRef<'_>], is_ignored: fn(&str, &[u8]) -> bool) -> bool {
+        let mut writes = entries.iter().flat_map(|entry| requested(entry, false));
+        writes.any(|write| !is_ignored(self.prefix(), &write.key))
+    }
+}
