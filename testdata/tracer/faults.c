@@ -93,6 +93,16 @@ static void shut_down(struct stop *stop, int journal) {
     if (ioctl(fd, SHUT_DOWN, &journal)) err(BROKEN, "shut down");
 }
 
+/* Creates ../paused, and waits until the test has removed it. With a signal, the program gets that right after the call. */
+static void await_test(struct stop *stop, int number) {
+    int fd = creat("../paused", 0600);
+    if (fd < 0 || close(fd)) err(BROKEN, "pause");
+    while (!access("../paused", F_OK)) usleep(10000);
+    if (!number) return;
+    finish(stop, stop->regs);
+    kill(stop->thread, number);
+}
+
 static const struct fault FAULTS[] = {
     /* For runs in which N is 0. */
     {""},
@@ -111,6 +121,8 @@ static const struct fault FAULTS[] = {
     {"replace", replace, .applies = is_file},
     /* Just before the call. */
     {"fill", fill},
+    {"pause", await_test},
+    {"pause-and-kill", await_test, SIGKILL},
     {"shut-down", shut_down, DROP_JOURNAL, .follows_exit = 1},
     {"commit-and-shut-down", shut_down, COMMIT_JOURNAL, .follows_exit = 1},
 };

@@ -21,6 +21,7 @@
 //! Start reading at `suite.rs`, which runs the tests, and `dataset.rs`, which creates the data for most of them.
 
 mod backup;
+mod defrag;
 mod deploy;
 mod faults;
 mod forensics;
@@ -49,6 +50,7 @@ fn main() {
     kubernetes::trials(&mut suite);
     search::trials(&mut suite);
     serve::trials(&mut suite);
+    defrag::trials(&mut suite);
     faults::trials(&mut suite);
     deploy::trials(&mut suite);
     manual::trials(&mut suite);

@@ -136,6 +136,8 @@ const WITHOUT_ROW: &[&str] = &[
     "snapshot", "bench", "kube-up",
     // One never ends, and the other writes to a server. `undo::failures` tests them.
     "archive", "put-back",
+    // It changes its input. `defrag::faults` makes its reads fail.
+    "defrag",
     // They only run on the real nodes of `testdata/lab`, where no read fails.
     "node", "node-stop", "node-start", "node-rejoin",
 ];

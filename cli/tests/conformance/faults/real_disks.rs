@@ -78,9 +78,13 @@ impl Namespace {
         let namespace = Self::new(&prepared.desk.dir)?;
         prepared.tracer.launcher.clone_from(&namespace.launcher);
         prepared.tracer.scope = "out";
-        // This path shows the mounts of the namespace to the test.
-        prepared.desk.dir = PathBuf::from(format!("/proc/{}/cwd", namespace.holder.id()));
+        prepared.desk.dir = namespace.working_dir();
         Ok((namespace, prepared))
+    }
+
+    /// A path to the working directory that shows the mounts of the namespace to the test.
+    pub fn working_dir(&self) -> PathBuf {
+        PathBuf::from(format!("/proc/{}/cwd", self.holder.id()))
     }
 
     pub fn ok(&self, script: &str) -> Result<()> {
@@ -95,7 +99,7 @@ impl Namespace {
     }
 
     /// Mounts the image again, so that only what reached it is left.
-    fn reboot(&self) -> Result<()> {
+    pub fn reboot(&self) -> Result<()> {
         self.patiently("umount out")?;
         self.patiently(EXT4)
     }

@@ -253,6 +253,10 @@ impl Member {
         bail!("{} does not come to rest", self.spec.line)
     }
 
+    pub fn process_id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns whether the process has ended by itself.
     pub fn has_ended(&mut self) -> Result<bool> {
         Ok(self.child.try_wait()?.is_some())
