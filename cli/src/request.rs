@@ -1,6 +1,7 @@
 //! A parsed command line. A suggestion changes one part of it, and so keeps all others.
 
 use std::{
+    any::TypeId,
     ffi::{OsStr, OsString},
     fmt,
     path::{Path, PathBuf},
@@ -166,13 +167,28 @@ impl Request {
         self.without(&["--yes", "--accept-loss"])
     }
 
-    /// Puts `new` wherever the path `old` stands. Returns `None` if it stands nowhere.
-    pub fn with_path(&self, old: &Path, new: &Path) -> Option<Self> {
+    /// Puts `new` in place of the input `old`. Returns `None` if no input has that path. A key, a name or an output may be the same word.
+    pub fn with_input(&self, old: &Path, new: &Path) -> Option<Self> {
+        let is_path =
+            |argument: &Arg| argument.get_value_parser().type_id() == TypeId::of::<PathBuf>();
+        let positionals = Vec::from_iter(self.arguments().filter(|it| it.is_positional()));
         let mut changed = self.clone();
-        let values = changed.flags.iter_mut().filter_map(|flag| flag.value.as_mut());
-        let all = values.chain(changed.operands.iter_mut().map(PathBuf::as_mut_os_string));
-        all.filter(|word| Path::new(word) == old).for_each(|word| *word = new.into());
-        (changed != *self).then_some(changed)
+        for (at, operand) in changed.operands.iter_mut().enumerate() {
+            // The last argument takes all remaining operands.
+            let argument = positionals.get(at).or(positionals.last());
+            if operand == old && (at == 0 || argument.is_some_and(|it| is_path(it))) {
+                *operand = new.into();
+            }
+        }
+        if changed != *self {
+            return Some(changed);
+        }
+        let names_input = |flag: &&mut Flag| {
+            flag.value.as_deref().map(Path::new) == Some(old)
+                && self.argument(&flag.name).is_some_and(is_path)
+        };
+        changed.flags.iter_mut().find(names_input)?.value = Some(new.into());
+        Some(changed)
     }
 
     /// The words after the name of the program. They have no password, so the command asks for it.
@@ -264,12 +280,22 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_replaced_where_it_stands_and_nowhere_else() {
-        let request = Request::parse(["diff", "/a/", "/a/c", "--identity=/a"]).unwrap();
-        assert_eq!(
-            request.with_path("/a".as_ref(), "/b".as_ref()).unwrap().to_string(),
-            "etcdsnap diff /b /a/c --identity /b"
-        );
-        assert_eq!(request.with_path("/c".as_ref(), "/b".as_ref()), None);
+    fn only_the_input_is_replaced() {
+        for (typed, expected) in [
+            ("diff a/ a/c --identity=a", Some("diff b a/c --identity a")),
+            ("diff a a", Some("diff b b")),
+            ("restore a --name a --data-dir new", Some("restore b --name a --data-dir new")),
+            ("keys a --prefix a", Some("keys b --prefix a")),
+            ("get a a", Some("get b a")),
+            ("save --data-dir a out", Some("save out --data-dir b")),
+            ("keys c --prefix a", None),
+        ] {
+            let changed =
+                Request::parse(typed.split(' ')).unwrap().with_input("a".as_ref(), "b".as_ref());
+            assert_eq!(
+                changed.map(|it| it.to_string()),
+                expected.map(|it| format!("etcdsnap {it}"))
+            );
+        }
     }
 }

@@ -148,7 +148,7 @@ fn elsewhere(error: &anyhow::Error) -> Option<String> {
         None => cause.downcast_ref(),
     });
     let Some(datadir::Error::NoDatabase { path, nearby }) = located else { return None };
-    Some(Request::of_process().with_path(path, nearby.meant()?)?.unconfirmed().to_string())
+    Some(Request::of_process().with_input(path, nearby.meant()?)?.unconfirmed().to_string())
 }
 
 #[cfg(test)]

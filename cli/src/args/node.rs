@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 const HEADING: &str = "On this node";
 
-const START_HELP: &str = "Start refuses a node without data, and one whose cluster has gone on without it. With --from, it deletes nothing, and the \
+const START_HELP: &str = "Start refuses a node without data, one whose cluster has gone on without it, and an outdated copy of a data dir. With --from, it deletes nothing, and the \
 same command finishes after an interruption.
 
 Example:
@@ -67,6 +67,9 @@ pub struct Start {
     /// Where the old data goes, on the disk of the data dir. [default: DATA-DIR/etcdsnap-old-TIME]
     #[arg(long, value_name = "DIR", requires = "from")]
     pub aside: Option<PathBuf>,
+    /// Start although another data dir of this member has later writes.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 /// Arguments of `node rejoin`.
@@ -75,7 +78,7 @@ pub struct Rejoin {
     /// The node.
     #[command(flatten)]
     pub on: OnNode,
-    /// Go on although this node has writes that the cluster lacks.
+    /// Go on although a data dir on this node has writes that the cluster lacks.
     #[arg(long)]
     pub accept_loss: bool,
     /// Also remove this silent member, by name or id, whose machine is gone for good. Can be repeated.

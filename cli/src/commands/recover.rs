@@ -289,7 +289,7 @@ impl Recovering<'_> {
         let revision = chosen.filter(|it| *it > 0).unwrap_or(*revision);
         let has = |code: Code| self.warnings.iter().any(|it| it.code == code);
         let origin = origin(self.recovery);
-        let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev.is_some();
+        let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev > Some(0);
         let parts = &self.args.parts;
         let is_part = !parts.keep_prefix.is_empty() || !parts.drop_prefix.is_empty();
         let (word, what) = match self.recovery.is_whole() {

@@ -54,8 +54,8 @@ impl Run<'_> {
             .journal
             .as_ref()
             .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
-        let back = self.host.request.applying("restore", [self.aside()?]);
-        Some(if self.host.request.resuming(journal).has("--others-stopped") {
+        let back = self.host.request.line.applying("restore", [self.aside()?]);
+        Some(if self.host.request.line.resuming(journal).has("--others-stopped") {
             back.switched("--others-stopped").switched("--apply")
         } else {
             back
@@ -117,7 +117,7 @@ impl Run<'_> {
     /// What is left to do with a new cluster.
     fn afterwards(&self, journal: &Journal) -> String {
         let (request, back, mut text) =
-            (self.host.request.resuming(journal), self.back(), String::new());
+            (self.host.request.line.resuming(journal), self.back(), String::new());
         if request.has("--others-stopped") {
             text += &format!(
                 "on each other node of etcd, one at a time: {}\n",

@@ -74,6 +74,29 @@ impl Drop for Staging<'_> {
     }
 }
 
+/// The deleted db of the running etcd. While this is open, the db outlives etcd's process.
+pub struct DeletedDb(File);
+
+impl DeletedDb {
+    pub fn open(node: &Node) -> Result<Self> {
+        let link = node.deleted_db().context("etcd no longer has its deleted db open")?;
+        Ok(Self(File::open(&link).with_context(doing("open", &link))?))
+    }
+
+    /// Copies it into `directory` once etcd has stopped, and returns the path of the copy.
+    pub fn save(mut self, directory: &Path) -> Result<PathBuf> {
+        let path = directory.join("deleted.db");
+        private_directory(directory, None)?;
+        let stage = Stage::file(&path)?;
+        let mut copy = stage.handle();
+        io::copy(&mut self.0, &mut copy)
+            .and_then(|_| copy.sync_all())
+            .with_context(doing("write", &path))?;
+        stage.commit()?;
+        Ok(path)
+    }
+}
+
 /// Removes what this program has staged and no server has seen.
 pub(super) fn discard_staged(node: &Node) -> Result<()> {
     let staged = node.staging_dir();

@@ -19,7 +19,7 @@ use etcdsnap_engine::{
 };
 use rustix::fs::{FlockOperation, flock};
 
-use super::{observe::control_plane::moved, pods::Pods, systemd};
+use super::{NodeRequest, observe::control_plane::moved, pods::Pods, systemd};
 use crate::{
     args::{self, Connection, Reading},
     context::Context,
@@ -39,7 +39,7 @@ pub struct Host<'c> {
     pub dialer: Dialer,
     /// How to read the node's own files.
     pub reading: member::Options,
-    pub request: Request,
+    pub request: NodeRequest,
     _lock: Option<File>,
 }
 
@@ -77,7 +77,7 @@ impl<'c> Host<'c> {
             dialer: Dialer::new(context, connection, node.certificates.clone())?,
             reading: node.reading(&input::options(context, &Reading::default())?),
             node,
-            request: Request::of_process().absolute()?,
+            request: Request::of_process().absolute()?.into(),
         })
     }
 
@@ -94,7 +94,7 @@ impl<'c> Host<'c> {
     /// Checks the data dir of `--from`, and returns its cluster and its revision.
     pub fn examine(&self, from: &Path) -> Result<(ClusterId, i64)> {
         let mut reading = self.reading.clone();
-        reading.wal_dir = self.request.path("--from-wal");
+        reading.wal_dir = self.request.from_wal.clone();
         Ok(self.node.examine(from, &reading, &self.context.ui)?)
     }
 

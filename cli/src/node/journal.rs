@@ -13,8 +13,7 @@ use etcdsnap_engine::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Observation, files};
-use crate::request::Request;
+use super::{NodeRequest, Observation, files};
 
 pub(super) const DIRECTORY: &str = "/var/lib/etcdsnap";
 const VERSION: u32 = 1;
@@ -101,7 +100,7 @@ impl Journal {
     }
 
     /// Plans an exchange.
-    pub fn new(seen: &Observation, goal: Goal, request: &Request) -> Self {
+    pub fn new(seen: &Observation, goal: Goal, request: &NodeRequest) -> Self {
         let (last, data) = (seen.journal.as_ref(), &seen.data);
         let earlier =
             last.map(|last| last.highest_revision.max(last.revision)).or(seen.earlier_revision);
@@ -113,8 +112,8 @@ impl Journal {
         ];
         Self {
             version: VERSION,
-            request: request.identity(),
-            flags: request.repeated(),
+            request: request.line.identity(),
+            flags: request.line.repeated(),
             goal,
             phase: Phase::Planned,
             began: Time::from_seconds(seen.now).to_string(),
@@ -123,7 +122,8 @@ impl Journal {
             source: seen.settings.staging_dir.clone(),
             source_wal: None,
             aside: seen.settings.aside_dir.clone(),
-            was_unreadable: data.has_db && !data.is_running && data.revision.is_none(),
+            was_unreadable: (data.has_db && !data.is_running && data.revision.is_none())
+                || seen.has_deleted_db,
             cluster_id: None,
             revision: 0,
             highest_revision: known

@@ -107,7 +107,7 @@ impl<'h> Member<'h> {
             self.remote.ask("/etcdserverpb.Cluster/MemberList", Nothing {})?;
         let all = listed.members.into_iter().map(|it| Listed {
             id: MemberId(it.id),
-            name: if it.name.is_empty() { MemberId(it.id).to_string() } else { it.name },
+            name: if it.name.is_empty() { it.peer_urls.join(",") } else { it.name },
             peer_urls: it.peer_urls,
             client_urls: it.client_urls,
             is_learner: it.is_learner,

@@ -2,11 +2,12 @@
 //! the kubelet.
 //!
 //! [`observe`](fn@observe) turns a [`Host`] into an [`Observation`], which is plain data. [`plan`](mod@plan) decides on that alone, and [`Run`] executes its actions.
-//! `journal` lets a run go on after a crash, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
+//! `journal` lets a run go on after a crash, `dropped` lists the old data dirs that were given up, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
 //! start things, without a shell. `members` asks etcd, `membership` changes its members, and `waiting` tells a slow start from a failed one.
 
 mod answer;
 mod console;
+mod dropped;
 mod failure;
 mod files;
 mod host;
@@ -25,11 +26,13 @@ mod systemd;
 mod waiting;
 
 pub use console::Console;
-pub use files::{Staging, fingerprint};
+pub use dropped::DroppedDir;
+pub use files::{DeletedDb, Staging, fingerprint};
 pub use host::Host;
 pub use journal::Journal;
 pub use observation::Observation;
-pub use observe::{Diagnosis, lacks_address, observe};
+pub use observe::{Diagnosis, OldWrites, lacks_address, observe};
 pub use placing::place_only;
+pub use requests::{NodeRequest, Verb};
 pub use run::Run;
 pub use waiting::retry;

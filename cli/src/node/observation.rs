@@ -4,11 +4,14 @@ use std::path::PathBuf;
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::{Data, Founding, Layout, OldDir},
+    jobs::{
+        node::{Data, Founding, LastRestore, Layout, OldDir, Voter},
+        receive::Reading,
+    },
 };
 use serde::{Deserialize, Serialize};
 
-use super::Journal;
+use super::{DroppedDir, Journal};
 use crate::live::ProbeError;
 
 /// The result of a probe. One that failed is neither a yes nor a no.
@@ -33,10 +36,16 @@ pub struct Observation {
     /// Whether manifests or units still wait for the end of a start.
     pub has_waiting_clients: bool,
     pub kubelet_runs: Probed<bool>,
+    /// The restore that began the WAL, if it ran after the start of the kubelet.
+    pub restore_after_kubelet: Probed<Option<LastRestore>>,
     pub control_plane: ControlPlane,
     pub data: Data,
     pub files: Probed<Files>,
+    /// Whether etcd serves from a deleted db, which can still be read through its process.
+    pub has_deleted_db: bool,
     pub old_dirs: Vec<OldDir>,
+    /// The old dirs whose writes the user has given up.
+    pub dropped_dirs: Vec<DroppedDir>,
     pub founding: Option<Founding>,
     pub log: Probed<Log>,
     pub journal: Option<Journal>,
@@ -48,6 +57,8 @@ pub struct Observation {
     pub inputs: Inputs,
     pub local: Reply,
     pub peers: Vec<Peer>,
+    /// The answers of the members of this cluster: one round, or two if the first shows a difference.
+    pub rounds: Vec<Vec<Sample>>,
     /// The client URLs of callers that name their members only to a user who signs in.
     pub unidentified: Vec<String>,
     pub client: Client,
@@ -188,8 +199,8 @@ pub struct Client {
     pub variables: String,
     pub etcdctl: Option<PathBuf>,
     pub has_playbook: bool,
-    /// Whether the snapshot that `doctor` advises has just been saved.
-    pub has_rescued: bool,
+    /// The revision of the snapshot that `doctor` advises, if that has just been saved.
+    pub rescued_revision: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -233,11 +244,32 @@ pub struct Details {
     pub hash: Option<(i64, u32)>,
 }
 
-/// A member in the list of a cluster.
+/// What a member has answered in one round.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sample {
+    pub name: String,
+    pub member: MemberId,
+    pub reading: Option<Reading>,
+    /// The ids in its member list, in ascending order.
+    pub members: Option<Vec<MemberId>>,
+    /// Only a small db is hashed, up to the lowest revision in the round.
+    pub hash: Option<KeyHash>,
+}
+
+/// An answer to HashKV.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyHash {
+    /// The release of etcd that computed it.
+    pub version: String,
+    pub compact_revision: i64,
+    pub hash: u32,
+}
+
+/// A member in the list of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
     pub id: MemberId,
-    /// Or its id, if it has never started.
+    /// Or its peer URL, if it has never started.
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
@@ -256,6 +288,9 @@ pub struct Peer {
     pub is_listening: bool,
     pub reply: Reply,
     pub comparison: Probed<Comparison>,
+    /// The same for this node's old dirs.
+    #[serde(default)]
+    pub dirs: Vec<DirComparison>,
 }
 
 /// Who has named a peer.
@@ -269,6 +304,13 @@ pub enum Source {
     Cluster,
     /// It has only called this node.
     Caller,
+}
+
+/// The history of an old dir beside that of a running cluster or of the next data.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DirComparison {
+    pub path: PathBuf,
+    pub comparison: Comparison,
 }
 
 /// This node's history beside that of a running cluster.
@@ -285,8 +327,9 @@ pub struct Comparison {
     /// The number of keys whose last write only this node has, and the first of them.
     pub lacking: u64,
     pub keys: Vec<String>,
-    /// The number of keys for which a compaction hides that.
+    /// The number of keys for which a compaction hides that, and the first of them.
     pub hidden: u64,
+    pub hidden_keys: Vec<String>,
     /// Whether neither the db nor the log of this node shows a write.
     pub lacks_history: bool,
     /// Why the cluster's keys could not be read.
@@ -298,10 +341,13 @@ pub struct Comparison {
 pub enum Origin {
     /// It has the id of this node's data.
     Same,
+    /// It was recovered from this node's cluster.
     Recovered,
+    /// Somebody chose to go back, after this node's last write.
     Restored,
-    /// After that restore, this node has taken writes.
+    /// Somebody chose to go back, but this node may have taken writes since.
     RestoredBefore,
+    /// Its id does not show how it relates to this node's data.
     #[default]
     Unmarked,
 }
@@ -362,6 +408,38 @@ impl MemberStatus {
     pub fn is_with(&self, other: &Self) -> bool {
         self.has_member(Some(other.cluster), Some(other.member))
             && other.has_member(Some(self.cluster), Some(self.member))
+            && !self.is_twin_of(other)
+    }
+
+    /// Whether both have the same id, but are different servers. Each server publishes its own name and client URLs.
+    pub fn is_twin_of(&self, other: &Self) -> bool {
+        let own_entry = |status: &Self| {
+            status.members.as_ref()?.iter().find(|it| it.id == status.member).cloned()
+        };
+        self.member == other.member
+            && own_entry(self).zip(own_entry(other)).is_some_and(|(own, theirs)| {
+                (own.name, own.client_urls) != (theirs.name, theirs.client_urls)
+            })
+    }
+}
+
+impl Sample {
+    pub fn has_other_members(&self, other: &Self) -> bool {
+        self.members.as_ref().zip(other.members.as_ref()).is_some_and(|(own, theirs)| own != theirs)
+    }
+
+    /// Hashes are comparable only between equal releases, and at equal compact revisions.
+    pub fn has_other_hash(&self, other: &Self) -> bool {
+        self.hash.as_ref().zip(other.hash.as_ref()).is_some_and(|(own, theirs)| {
+            (&own.version, own.compact_revision) == (&theirs.version, theirs.compact_revision)
+                && own.hash != theirs.hash
+        })
+    }
+
+    pub fn differs_from(&self, other: &Self) -> bool {
+        self.reading.zip(other.reading).is_some_and(|(own, theirs)| own.contradicts(&theirs))
+            || self.has_other_members(other)
+            || self.has_other_hash(other)
     }
 }
 
@@ -378,6 +456,15 @@ impl Peer {
             .map(str::to_owned)
             .or(is_hidden
                 .then(|| format!("{} runs, but does not listen at {}", self.name, self.url)))
+    }
+}
+
+/// The name of a voter. One that has never started has none, and is known by its peer URL.
+pub fn name_of(voter: &Voter) -> String {
+    let is_unnamed = voter.id.is_some_and(|id| voter.name == id.to_string());
+    match voter.peer_urls.first() {
+        Some(url) if is_unnamed => url.clone(),
+        _ => voter.name.clone(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the parts of a request mean on a node.
+//! Turns a command line into the typed request that the planner reads, and builds the command lines that it prints.
 
 use std::path::{PathBuf, absolute};
 
@@ -18,6 +18,81 @@ pub enum Verb {
     Rejoin,
     Restore,
     Recover,
+}
+
+/// What the user asks of this node.
+#[derive(Clone, Debug)]
+pub struct NodeRequest {
+    pub verb: Verb,
+    pub inputs: Vec<PathBuf>,
+    pub is_dry_run: bool,
+    /// Whether the user agrees to the plan without a question.
+    pub has_agreed: bool,
+    pub accepts_loss: bool,
+    pub are_others_stopped: bool,
+    /// Whether a flag selects an earlier state than the newest, or only some keys.
+    pub selects_less: bool,
+    pub endpoints: Vec<String>,
+    /// The members that a rejoin removes too.
+    pub replaced: Vec<String>,
+    pub from: Option<PathBuf>,
+    pub from_wal: Option<PathBuf>,
+    pub aside: Option<PathBuf>,
+    /// The name of the user of etcd.
+    pub user: Option<String>,
+    /// The command line, only for printing and for journals.
+    pub line: Request,
+}
+
+impl From<Request> for NodeRequest {
+    fn from(mut line: Request) -> Self {
+        // Revision 0 is the newest, as without the flag.
+        if line.values("--rev").iter().all(|revision| revision.parse() == Ok(0_i64)) {
+            line = line.without(&["--rev"]);
+        }
+        let from = line.path("--from");
+        let verb = match line.verb() {
+            "node stop" => Verb::Stop,
+            "node start" if from.is_some() => Verb::StartFrom,
+            "node start" => Verb::Start,
+            "node rejoin" => Verb::Rejoin,
+            "restore" => Verb::Restore,
+            "recover" => Verb::Recover,
+            _ => Verb::Doctor,
+        };
+        let selecting = ["--rev", "--at", "--before", "--to", "--keep-prefix", "--drop-prefix"];
+        let endpoints = line.values("--endpoints");
+        let endpoints = endpoints.iter().flat_map(|list| list.split(',')).map(str::trim);
+        let user = line.values("--user").pop();
+        Self {
+            verb,
+            inputs: line.operands.clone(),
+            is_dry_run: line.has("--dry-run"),
+            has_agreed: line.has("--yes"),
+            accepts_loss: line.has("--accept-loss"),
+            are_others_stopped: line.has("--others-stopped"),
+            selects_less: selecting.iter().any(|flag| line.has(flag)),
+            endpoints: endpoints.map(str::to_owned).collect(),
+            replaced: line.values("--replace"),
+            from,
+            from_wal: line.path("--from-wal"),
+            aside: line.path("--aside"),
+            user: user.and_then(|user| Some(user.split(':').next()?.to_owned())),
+            line,
+        }
+    }
+}
+
+impl NodeRequest {
+    /// Another `command` for the same etcd, with the same connection.
+    pub fn sibling(&self, command: &str) -> Request {
+        self.line.sibling(command)
+    }
+
+    /// The same command for a person to type, who then answers its question.
+    pub fn retyped(&self) -> Request {
+        self.line.clone().without(&["--yes", "--write-out"])
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -46,19 +121,7 @@ fn role(flag: &Flag) -> Role {
 }
 
 impl Request {
-    pub fn node_verb(&self) -> Verb {
-        match self.verb() {
-            "node stop" => Verb::Stop,
-            "node start" if self.has("--from") => Verb::StartFrom,
-            "node start" => Verb::Start,
-            "node rejoin" => Verb::Rejoin,
-            "restore" => Verb::Restore,
-            "recover" => Verb::Recover,
-            _ => Verb::Doctor,
-        }
-    }
-
-    pub fn values(&self, flag: &str) -> Vec<String> {
+    fn values(&self, flag: &str) -> Vec<String> {
         self.flags
             .iter()
             .filter(|it| it.name == flag)
@@ -66,7 +129,7 @@ impl Request {
             .collect()
     }
 
-    pub fn path(&self, flag: &str) -> Option<PathBuf> {
+    fn path(&self, flag: &str) -> Option<PathBuf> {
         self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref().map(PathBuf::from)
     }
 
@@ -105,7 +168,7 @@ impl Request {
         Ok(self)
     }
 
-    /// Another `command` for the same etcd, with the same connection.
+    /// Like [`NodeRequest::sibling`].
     pub fn sibling(&self, command: &str) -> Self {
         let flags = self.flags.iter().filter(|it| role(it) == Role::Reaches).cloned().collect();
         Self { command: command.to_owned(), operands: Vec::new(), flags }
@@ -125,7 +188,7 @@ impl Request {
     pub(super) fn identity(&self) -> Vec<String> {
         let mut words = Vec::from_iter(self.verb().split(' ').map(str::to_owned));
         words.extend(self.operands.iter().map(|path| path.display().to_string()));
-        if self.node_verb() == Verb::StartFrom {
+        if self.verb() == "node start" && self.has("--from") {
             for flag in ["--from", "--from-wal", "--aside"] {
                 words.extend(
                     self.values(flag).into_iter().flat_map(|value| [flag.to_owned(), value]),

@@ -11,7 +11,7 @@ use etcdsnap_engine::{
     progress::Progress as _,
 };
 
-use super::{Console, Host, failure, files, placing, plan::Plan, pods, systemd};
+use super::{Console, Host, dropped, failure, files, placing, plan::Plan, pods, systemd};
 use crate::{
     exit::{self, Answer, Exit},
     suggest::Next,
@@ -136,6 +136,7 @@ impl<'h> Run<'h> {
         if let Some(journal) = &mut self.plan.journal {
             journal.enter(node, journal.phase)?;
         }
+        dropped::add(&self.plan.dropped_dirs)?;
         failure::note(node, None);
         self.note_containers()?;
         self.execute().map_err(|error| self.failure(error))?;
@@ -146,6 +147,7 @@ impl<'h> Run<'h> {
     pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
         outcome
             .map(|line| self.report(&line))
+            .and_then(|()| dropped::add(&self.plan.dropped_dirs))
             .and_then(|()| self.execute())
             .map_err(|error| self.failure(error))
     }
@@ -195,12 +197,11 @@ impl<'h> Run<'h> {
         let (host, node) = (self.host, &self.host.node);
         Ok(match (action, &mut self.plan.journal, &node.kubelet) {
             (Action::Hold(unit), ..) => {
-                let is_etcd = node.unit.as_ref() == Some(unit);
-                self.insist(
-                    systemd::hold(unit).and_then(|()| {
-                        if is_etcd { systemd::note_dependents(unit) } else { Ok(()) }
-                    }),
-                )?;
+                // Once the hold is in place, a unit that keeps restarting fails, and would not be noted.
+                if node.unit.as_ref() == Some(unit) {
+                    self.insist(systemd::note_dependents(unit))?;
+                }
+                self.insist(systemd::hold(unit))?;
                 systemd::stop(unit)?;
                 format!("stopped {unit}.service")
             }
@@ -449,7 +450,7 @@ impl<'h> Run<'h> {
         Next {
             message,
             command: if is_interrupted {
-                host.request.resuming(journal).to_string()
+                host.request.line.resuming(journal).to_string()
             } else {
                 doctor
             },

@@ -1,5 +1,7 @@
 //! `restore --apply` and `recover --apply`: make this node a cluster of its own, with new data.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     finding::counted,
@@ -15,7 +17,7 @@ use crate::{
     context::Context,
     exit::Answer,
     node::{
-        Console, Host, Observation, Run, Staging, fingerprint, observe,
+        Console, DeletedDb, Host, Observation, OldWrites, Run, Staging, Verb, fingerprint, observe,
         plan::{
             self,
             staged::{self, Loss, Verdict},
@@ -75,7 +77,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
         (run.undo, order.earlier_revision) = (plan::undo(&seen, journal), journal.highest_revision);
     }
     order.revision = seen.revision().filter(|_| !seen.has_founded_by_itself());
-    order.goes_back = going_back::is_chosen(&host.request, &seen);
+    order.goes_back = staged::is_choice_to_go_back(&seen, &host.request);
     Applying { host, console, source, run, order, shown: None }.carry_out(&seen)
 }
 
@@ -97,10 +99,17 @@ impl Applying<'_> {
         }
         self.run.ask()?;
         staging.into_iter().for_each(Staging::keep);
+        let rescues =
+            is_new && !self.console.is_dry_run && staged::rescues_deleted_db(seen, &host.request);
+        let deleted_db = rescues.then(|| DeletedDb::open(&host.node)).transpose()?;
         if self.run.begin()? {
-            let has_changed =
-                is_preview || self.shown.is_none() || fingerprint(&host.node).ok() != Some(before);
-            let outcome = self.confirm(uses_own, has_changed);
+            let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
+            // etcd may also have written to an old dir, or to its deleted db.
+            let is_outdated = (uses_own && has_own_changed)
+                || (!self.source.inputs().contains(&"-".into())
+                    && seen.old_dirs.iter().any(|dir| dir.is_running))
+                || rescues;
+            let outcome = self.confirm(uses_own, is_outdated, deleted_db);
             self.run.go_on(outcome)?;
         }
         self.run.finish()
@@ -108,7 +117,7 @@ impl Applying<'_> {
 
     fn preview(&mut self, seen: &Observation, uses_own: bool) -> Result<()> {
         let request = &self.host.request;
-        let next = self.source.stage(self.host, &self.order, uses_own)?;
+        let next = self.stage(seen, uses_own, None)?;
         let verdict =
             next.as_ref().map(|it| staged::judge(seen, request, &it.facts)).transpose()?;
         let Some((next, verdict)) = next.zip(verdict).filter(|(next, _)| !next.is_partial) else {
@@ -119,10 +128,14 @@ impl Applying<'_> {
             return Ok(());
         };
         self.show(&next, &verdict);
-        if self.order.goes_back {
+        if self.order.goes_back || (request.verb == Verb::Restore && !seen.inputs.has_own) {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.run);
         } else if !uses_own && seen.data.has_log {
             self.console.say("sets aside: ", "the cluster that etcd founded when it had no data");
+        }
+        if staged::rescues_deleted_db(seen, request) {
+            self.console
+                .say("later writes: ", "they are read from etcd's deleted db once it has stopped");
         }
         self.run.plan.warnings.extend(next.warnings.iter().chain(&verdict.warnings).cloned());
         verdict.require_accepted(request).inspect_err(|_| {
@@ -132,20 +145,41 @@ impl Applying<'_> {
         Ok(())
     }
 
-    /// Observes the stopped node, and decides again. The next data is written again if the node's own data is in it, and `has_changed`.
-    fn confirm(&mut self, used_own: bool, has_changed: bool) -> Result<String> {
+    /// Writes the next data, and compares it with the node's old dirs. `rescued` is one more input.
+    fn stage(
+        &mut self,
+        seen: &Observation,
+        uses_own: bool,
+        rescued: Option<PathBuf>,
+    ) -> Result<Option<NextData>> {
+        let old_writes = OldWrites::read(self.host, seen);
+        self.order.compared_keys = old_writes.keys();
+        let mut next = self.source.stage(self.host, &self.order, uses_own, rescued)?;
+        if let Some(next) = &mut next {
+            next.facts.dirs = old_writes.in_next_data(seen, &next.staged.versions);
+        }
+        Ok(next)
+    }
+
+    /// Observes the stopped node, and decides again. The next data is written again if it `is_outdated`.
+    fn confirm(
+        &mut self,
+        used_own: bool,
+        is_outdated: bool,
+        deleted_db: Option<DeletedDb>,
+    ) -> Result<String> {
+        let aside = &self.run.plan.journal.as_ref().context("no journal")?.aside;
+        let rescued = deleted_db.map(|db| db.save(aside)).transpose()?;
         let (host, seen) = (self.host, observe(self.host, None)?);
         if !self.run.plan.is_resumed {
             let uses_own = staged::uses_own_data(&seen, &host.request);
             let (next, losses) = self.shown.take().unzip();
-            let next = match next.filter(|_| uses_own == used_own && !(uses_own && has_changed)) {
+            let next = match next.filter(|_| uses_own == used_own && !is_outdated) {
                 Some(next) => next,
                 None => {
                     Staging::begin(&host.node, &[])?.keep();
                     self.order.restore.dry_run = false;
-                    self.source
-                        .stage(host, &self.order, uses_own)?
-                        .context("the data still changes")?
+                    self.stage(&seen, uses_own, rescued)?.context("the data still changes")?
                 }
             };
             let mut verdict = staged::judge(&seen, &host.request, &next.facts)?;
@@ -175,7 +209,8 @@ impl Applying<'_> {
         )?)
     }
 
-    fn adopt(&mut self, next: NextData, Verdict { losses, .. }: Verdict) {
+    fn adopt(&mut self, next: NextData, Verdict { losses, dropped_dirs, .. }: Verdict) {
+        self.run.plan.dropped_dirs = dropped_dirs;
         if let Some(journal) = &mut self.run.plan.journal {
             (journal.cluster_id, journal.revision) =
                 (Some(next.staged.restored.cluster_id), next.staged.restored.revision);

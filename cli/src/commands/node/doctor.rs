@@ -19,7 +19,7 @@ use crate::{
         Diagnosis, Host, Observation,
         observation::{FaultKind, Probed},
         observe,
-        plan::{Advice, Standing, State, Step, advise},
+        plan::{Advice, Check, CheckResult, Standing, State, Step, advise, checks},
     },
     output::{self, Table, Tone, for_terminal, wrapped},
 };
@@ -37,6 +37,7 @@ struct Report<'r> {
     seen: Observation,
     diagnosis: Diagnosis,
     advice: Advice,
+    checks: Vec<Check>,
 }
 
 /// The exit code is 0 only if the node is healthy.
@@ -79,11 +80,12 @@ pub fn doctor(
         let seen = observe(host, Some(&diagnosis))?;
         let advice = advise(&seen, &host.request);
         if advice.state != State::Starting || is_last || context.ui.interrupted() {
-            break Report { host, seen, diagnosis, advice };
+            let checks = checks(&seen, &host.request);
+            break Report { host, seen, diagnosis, advice, checks };
         }
         std::thread::sleep(Duration::from_secs(1));
     };
-    let Advice { state, cause, step } = &report.advice;
+    let Advice { state, cause, step, .. } = &report.advice;
     let fields = [
         ("State", state.name()),
         ("Cause", short(cause)),
@@ -94,8 +96,9 @@ pub fn doctor(
         (Format::Fields, _) => output::fields(&fields),
         (Format::Table, _) => Table::of_fields(fields).render(),
         (Format::Simple, Ok(files)) if args.evidence.verbose => {
-            report.text() + "\n" + &render(Format::Simple, files, true)?
+            report.text() + &report.checklist() + "\n" + &render(Format::Simple, files, true)?
         }
+        (Format::Simple, _) if args.evidence.verbose => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
     Ok(Answer::new(text, if *state == State::Healthy { Exit::Sound } else { Exit::Damage }))
@@ -126,6 +129,7 @@ impl Report<'_> {
                 format!("next: {}\n", safe(step.command().as_deref().unwrap_or("nothing")))
             }
         };
+        text.extend(advice.question.map(|question| wrapped("first: ", question)));
         if matches!(advice.step, Step::Playbook(_)) {
             text += &wrapped(
                 "where: ",
@@ -177,8 +181,30 @@ impl Report<'_> {
             Probed::Unknown(why) => facts.push(("etcd's output: ", format!("unknown: {why}"))),
             Probed::Skipped => {}
         }
+        if advice.state == State::Healthy {
+            // The lines for the files and the warnings already name those two.
+            let unchecked = self.checks.iter().filter(|check| {
+                check.result == CheckResult::NotChecked
+                    && !["files", "control-plane"].contains(&check.name)
+            });
+            facts.extend(
+                unchecked.map(|check| ("not checked: ", format!("whether {}", describe(check)))),
+            );
+        }
         facts.extend(self.warnings().into_iter().take(MOST_WARNINGS).map(|it| ("warning: ", it)));
         text + &String::from_iter(facts.iter().map(|(lead, fact)| wrapped(lead, &short(fact))))
+    }
+
+    fn checklist(&self) -> String {
+        let line = |check: &Check| {
+            let lead = match check.result {
+                CheckResult::Passed => "  passed       ",
+                CheckResult::Failed => "  FAILED       ",
+                CheckResult::NotChecked => "  not checked  ",
+            };
+            wrapped(lead, &for_terminal(describe(check).as_bytes()))
+        };
+        "checks:\n".to_owned() + &String::from_iter(self.checks.iter().map(line))
     }
 
     fn silent(&self) -> Vec<String> {
@@ -188,6 +214,7 @@ impl Report<'_> {
     fn warnings(&self) -> Vec<String> {
         let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
         let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --endpoints {url}")));
+        all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
         if is_healthy {
             let latent = seen
                 .faults
@@ -240,10 +267,25 @@ impl Report<'_> {
             "silentVoters": self.silent(),
             "unasked": Vec::from_iter(seen.unasked().iter().map(|(url, why)| json!({ "url": url, "why": why }))),
             "unidentifiedCallers": seen.unidentified,
-            "oldDirs": Vec::from_iter(seen.old_dirs.iter().filter(|_| seen.has_lost_data()).map(|it| it.path.to_string_lossy())),
+            "oldDirs": Vec::from_iter(seen.better_dirs().iter().map(|it| it.path.to_string_lossy())),
+            "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
+                "path": dir.path.to_string_lossy(),
+                "clusterId": dir.cluster,
+                "revision": dir.revision,
+                "relation": dir.relation,
+                "inUse": dir.is_running,
+            }))),
+            "checks": self.checks,
             "lastExchange": journal,
             "files": self.diagnosis.0.as_ref().ok(),
         })
+    }
+}
+
+fn describe(check: &Check) -> String {
+    match &check.detail {
+        Some(detail) => format!("{}: {detail}", check.claim),
+        None => check.claim.to_owned(),
     }
 }
 

@@ -11,18 +11,9 @@ use etcdsnap_engine::{
 use crate::{
     node::{Console, Host, Observation, Run},
     output::for_terminal,
-    request::Request,
 };
 
 const NAMED: usize = 5;
-
-/// Whether the user asks for anything but the newest state. For that, the ledger of a recovery says what it lacks.
-pub(super) fn is_chosen(request: &Request, seen: &Observation) -> bool {
-    (request.verb() == "restore" && !seen.inputs.has_own)
-        || ["--rev", "--at", "--before", "--to", "--keep-prefix", "--drop-prefix"]
-            .iter()
-            .any(|flag| request.has(flag))
-}
 
 /// Also gives `run` what its answer needs.
 pub(super) fn show(

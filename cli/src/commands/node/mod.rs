@@ -5,6 +5,7 @@ mod doctor;
 mod going_back;
 mod machine;
 mod next_data;
+mod restore_source;
 
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{Error, Hint, jobs::node::Managed};
@@ -32,7 +33,7 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     let (console, request) = (Console::new(context, on.yes, on.dry_run)?, &host.request);
     console.say("node: ", &host.describe());
     let (seen, from, wal_dir) =
-        (observe(host, None)?, request.path("--from"), request.path("--from-wal"));
+        (observe(host, None)?, request.from.clone(), request.from_wal.clone());
     let planned = plan(&seen, request)
         .inspect_err(|it| it.notes.iter().for_each(|(lead, note)| console.say(lead, note)));
     if let (Err(refusal), Some(from)) = (&planned, &from)

@@ -19,6 +19,7 @@ use crate::{
     commands::{doctor::Told, recover, restore},
     node::{
         Host,
+        observation::name_of,
         plan::staged::{Facts, Loss, LossKind},
         retry,
     },
@@ -70,13 +71,16 @@ impl<'a> Source<'a> {
     }
 
     /// Writes the next data, or measures it if `order` is a dry run. Returns `None` if the only input is changing too fast.
+    /// `rescued` is the deleted db of the stopped etcd.
     pub(super) fn stage(
         self,
         host: &Host<'_>,
         order: &Order,
         with_own: bool,
+        rescued: Option<PathBuf>,
     ) -> Result<Option<NextData>> {
-        let Some(mut next) = self.write(host, order, with_own)? else { return Ok(None) };
+        let paths = Vec::from_iter(self.inputs().iter().cloned().chain(rescued));
+        let Some(mut next) = self.write(host, order, &paths, with_own)? else { return Ok(None) };
         let NextData { staged, facts, warnings, .. } = &mut next;
         let misfits = misfits(&staged.fit, self.with_node_files().is_some())?;
         facts.losses.extend(
@@ -85,8 +89,8 @@ impl<'a> Source<'a> {
         facts.voters = host
             .node
             .others(staged.voters.clone(), host.data()?.member)
-            .into_iter()
-            .map(|it| it.name)
+            .iter()
+            .map(name_of)
             .collect();
         facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
         facts.replaces_kubernetes =
@@ -102,12 +106,18 @@ impl<'a> Source<'a> {
         Ok(Some(next))
     }
 
-    fn write(self, host: &Host<'_>, order: &Order, with_own: bool) -> Result<Option<NextData>> {
+    fn write(
+        self,
+        host: &Host<'_>,
+        order: &Order,
+        paths: &[PathBuf],
+        with_own: bool,
+    ) -> Result<Option<NextData>> {
         let args = match self {
             Self::Restore(args) => return restored(host, args, order.clone()).map(Some),
             Self::Recover(args) => args,
         };
-        let read = || recovered(host, args, order.clone(), with_own);
+        let read = || recovered(host, args, order.clone(), paths, with_own);
         let is_disturbed = |error: &anyhow::Error| {
             error.downcast_ref().is_some_and(Error::has_moved) && !host.is_held()
         };
@@ -117,7 +127,7 @@ impl<'a> Source<'a> {
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
                 let mut order = order.clone();
                 order.restore.dry_run = true;
-                Ok(recovered(host, args, order, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first; the other inputs alone fail")?
+                Ok(recovered(host, args, order, paths, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first; the other inputs alone fail")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
             Ok(None) => bail!(
@@ -183,19 +193,25 @@ fn recovered(
     host: &Host<'_>,
     args: &Recover,
     mut order: Order,
+    paths: &[PathBuf],
     with_own: bool,
 ) -> Result<Option<NextData>> {
     let context = host.context;
-    let inputs = (args.evidence.paths.as_slice(), with_own);
-    let Some(found) = host.node.best_state(
-        inputs,
-        &recover::options(context, args)?,
-        &context.ui,
-        &Told(context),
-    )?
-    else {
-        return Ok(None);
-    };
+    let mut options = recover::options(context, args)?;
+    let best_state =
+        |options: &_| host.node.best_state((paths, with_own), options, &context.ui, &Told(context));
+    let Some(mut found) = best_state(&options)? else { return Ok(None) };
+    if options.restored_with_bump.is_none()
+        && let Some(source) = super::restore_source::find(host, &found)?
+    {
+        options.restored_with_bump = Some(source.bump);
+        // The journal vouches for this backup alone.
+        if let Some(vouched) = best_state(&options)?
+            && vouched.answer.recovery.as_ref().is_some_and(|it| it.base == source.path)
+        {
+            found = vouched;
+        }
+    }
     let Some(recovery) = &found.answer.recovery else { return Err(no_state(host, args, &found)) };
     let plan = &mut order.restore.plan;
     plan.contents = restore::contents(&args.parts)?;
@@ -237,7 +253,7 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
     let answer = &found.answer;
     let given = Vec::from_iter(args.evidence.paths.iter().map(|path| path.display().to_string()));
     let command = |verb: &str, paths: &[String], switch: Option<&str>| {
-        let mut next = host.request.clone().unconfirmed();
+        let mut next = host.request.line.clone().unconfirmed();
         (next.command, next.operands) =
             (verb.to_owned(), paths.iter().map(PathBuf::from).collect());
         if verb == "restore" {
@@ -281,7 +297,10 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
             (
                 "doctor says more".to_owned(),
                 doctor
-                    .keeping(&host.request, &["--restored-with-bump", "--for-etcd", "--manifest"])
+                    .keeping(
+                        &host.request.line,
+                        &["--restored-with-bump", "--for-etcd", "--manifest"],
+                    )
                     .to_string(),
             )
         }

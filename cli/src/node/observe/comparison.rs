@@ -1,8 +1,12 @@
-//! Looks for this node's last writes in a running cluster. Revisions alone do not tell: a recovery raises them, and two histories reuse them.
+//! Looks for the last writes of this node's data dirs in a running cluster, or in the next data. Revisions alone do not tell: a
+//! recovery raises them, and two histories reuse them.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    jobs::node::{History, Mark, Write},
+    ids::ClusterId,
+    jobs::node::{History, Mark, OldDir, Relation, Versions, Voter, Write},
     pb::wire::KeyValueRef,
     time::Time,
 };
@@ -10,8 +14,9 @@ use etcdsnap_engine::{
 use crate::{
     live::Denial,
     node::{
+        Host,
         members::Member,
-        observation::{Comparison, Observation, Origin},
+        observation::{Comparison, DirComparison, Listed, Observation, Origin, overlap},
     },
 };
 
@@ -20,13 +25,75 @@ const RAISED: i64 = 1_000_000_000;
 /// How far the clocks of two nodes may differ.
 const SKEW_SECONDS: i64 = 2;
 
-pub(super) fn compare(
+/// The data dir whose writes are looked for.
+struct Subject<'s> {
+    history: &'s History,
+    cluster: Option<ClusterId>,
+    /// The other voters that it lists.
+    others: &'s [Voter],
+    /// The revision of its db.
+    revision: Option<i64>,
+    /// Whether its raft log is known to have writes that the node's present data lacks.
+    has_own_writes: bool,
+}
+
+/// Where they are looked for.
+#[derive(Clone, Copy)]
+enum Target<'t> {
+    Cluster(&'t Member<'t>),
+    NextData(&'t Versions),
+}
+
+/// The last writes of the node's old dirs.
+pub struct OldWrites(Vec<(OldDir, History)>);
+
+impl OldWrites {
+    pub fn read(host: &Host<'_>, seen: &Observation) -> Self {
+        let history = |dir: &OldDir| host.node.history_of(dir, &host.reading, &host.context.ui);
+        Self(seen.counting_dirs().map(|dir| (dir.clone(), history(dir))).collect())
+    }
+
+    /// The keys that a comparison asks for.
+    pub fn keys(&self) -> BTreeSet<Vec<u8>> {
+        let histories = self.0.iter().map(|(_, history)| history);
+        let writes = histories.flat_map(|it| it.stored.iter().chain(&it.first).chain(&it.logged));
+        writes.map(|write| write.key.clone()).collect()
+    }
+
+    /// `next` must have the versions of [`OldWrites::keys`].
+    pub fn in_next_data(&self, seen: &Observation, next: &Versions) -> Vec<DirComparison> {
+        self.compare_all(seen, Target::NextData(next))
+    }
+
+    pub(super) fn in_cluster(
+        &self,
+        seen: &Observation,
+        cluster: &Member<'_>,
+    ) -> Vec<DirComparison> {
+        self.compare_all(seen, Target::Cluster(cluster))
+    }
+
+    fn compare_all(&self, seen: &Observation, target: Target<'_>) -> Vec<DirComparison> {
+        let compare_dir = |(dir, history): &(OldDir, History)| {
+            let subject = Subject {
+                history,
+                cluster: dir.cluster,
+                others: &dir.others,
+                revision: dir.revision,
+                has_own_writes: dir.relation == Relation::Forked,
+            };
+            DirComparison { path: dir.path.clone(), comparison: compare(seen, &subject, target) }
+        };
+        self.0.iter().map(compare_dir).collect()
+    }
+}
+
+/// Compares the `history` of the node's present data with a running cluster.
+pub(super) fn compare_present(
     seen: &Observation,
     mut history: History,
     cluster: &Member<'_>,
 ) -> Comparison {
-    let status = &cluster.status;
-    let position = (history.committed.0, history.committed.1.max(history.applied));
     // A damaged db may show writes that never were. If the log is the damaged part, the db may have gone further.
     if seen.files.known().is_some_and(|it| !it.are_sound) && history.committed.1 >= history.applied
     {
@@ -36,29 +103,21 @@ pub(super) fn compare(
         history.stored.retain(|it| !it.is_unasked);
         history.first.take_if(|_| seen.settings.serves_kubernetes);
     }
-    // Only the log has the id of the cluster. Without it, the members in the db tell.
-    let is_listed = |id| status.members.iter().flatten().any(|it| Some(it.id) == id);
-    let has_same_members = history.applied > history.last_index
-        && seen.data.others.iter().flatten().any(|it| is_listed(it.id));
-    let own = if has_same_members { Some(status.cluster) } else { seen.data.cluster };
-    let mark = Mark::of(status.cluster, own, position, Time::from_seconds(seen.now))
-        .filter(|_| status.revision >= RAISED);
-    let (origin, last) = match mark {
-        Some(Mark::Recovered { index, term }) => (Origin::Recovered, Some((term, index))),
-        Some(Mark::Restored { index, time }) if !has_written_since(&history, index, time) => {
-            (Origin::Restored, None)
-        }
-        Some(Mark::Restored { index, .. }) => (Origin::RestoredBefore, Some((None, index))),
-        _ if own == Some(status.cluster) => (Origin::Same, None),
-        _ => (Origin::Unmarked, None),
+    let subject = Subject {
+        history: &history,
+        cluster: seen.data.cluster,
+        others: seen.data.others.as_deref().unwrap_or_default(),
+        revision: seen.data.revision,
+        has_own_writes: false,
     };
-    let is_ahead = origin == Origin::Same
-        && status
-            .details
-            .iter()
-            .any(|it| history.committed.0 > it.position.0 || history.committed.1 > it.position.1);
+    compare(seen, &subject, Target::Cluster(cluster))
+}
+
+fn compare(seen: &Observation, subject: &Subject<'_>, target: Target<'_>) -> Comparison {
+    let history = subject.history;
+    let (origin, last) = origin(seen, subject, target);
     let mut search = Search {
-        cluster,
+        target,
         later: history
             .logged
             .iter()
@@ -71,26 +130,137 @@ pub(super) fn compare(
         floor: 0,
         found: Comparison {
             origin,
-            revision: history.revision.or(seen.data.revision),
-            is_ahead,
+            revision: history.revision.or(subject.revision),
+            is_ahead: origin == Origin::Same
+                && (subject.has_own_writes || target.is_before(history.committed)),
             lacks_history: history.revision.is_none() && history.logged.is_empty(),
             ..Comparison::default()
         },
     };
-    if let Err(error) = search.run(&history) {
+    if let Err(error) = search.run(history) {
         search.found.unread = Some(format!("{error:#}"));
     }
     search.found
 }
 
-/// Whether this node may have taken writes after a restore, which set the entries up to `index` aside at `time`.
-fn has_written_since(history: &History, index: u64, time: Time) -> bool {
+/// Where `target` comes from. If its id has a mark, also the term and the index of the entry at which it left the old history.
+fn origin(
+    seen: &Observation,
+    subject: &Subject<'_>,
+    target: Target<'_>,
+) -> (Origin, Option<(Option<u64>, u64)>) {
+    let (history, members) = (subject.history, target.members());
+    let Some(cluster) = target.cluster() else { return (Origin::Unmarked, None) };
+    // Only the log has the id of the cluster. Without it, the members in the db tell.
+    let has_same_members = history.applied > history.last_index
+        && subject.others.iter().any(|voter| members.iter().any(|it| Some(it.id) == voter.id));
+    let own = if has_same_members { Some(cluster) } else { subject.cluster };
+    let position = (history.committed.0, history.committed.1.max(history.applied));
+    let mark = Mark::of(cluster, own, position, Time::from_seconds(seen.now));
+    match mark.filter(|_| target.revision() >= RAISED) {
+        Some(Mark::Recovered { index, term }) if Mark::names_old_cluster(cluster) => {
+            (Origin::Recovered, Some((term, index)))
+        }
+        Some(Mark::Recovered { index, term }) => (Origin::Unmarked, Some((term, index))),
+        // Nobody chose to go back on a node without data.
+        Some(Mark::Restored { index: 0, .. }) => (Origin::Unmarked, None),
+        Some(Mark::Restored { index, time }) => {
+            // The index is one of the restoring node's cluster, which is this node's only if it lists that node.
+            let is_listed = |member: &Listed| {
+                seen.has_address_of(member)
+                    || subject.others.iter().any(|it| overlap(&it.peer_urls, &member.peer_urls))
+            };
+            let index = (!members.is_empty() && members.iter().all(is_listed)).then_some(index);
+            if has_written_since(history, index, time) {
+                (Origin::RestoredBefore, Some((None, index.unwrap_or_default())))
+            } else {
+                (Origin::Restored, None)
+            }
+        }
+        _ if own == Some(cluster) => (Origin::Same, None),
+        _ => (Origin::Unmarked, None),
+    }
+}
+
+/// Whether `history` may have writes from after a restore at `time`, which set its entries up to `index` aside.
+fn has_written_since(history: &History, index: Option<u64>, time: Time) -> bool {
     let is_touched = history.modified.is_none_or(|it| it.seconds() > time.seconds() + SKEW_SECONDS);
+    let Some(index) = index else { return is_touched };
     // A start alone touches the files too. Only the log can show that the later entries were no writes.
     let is_taken = |it: &Write| it.is_committed || it.entry.1 <= history.applied;
     is_touched
         && (history.applied > index.max(history.last_index)
             || history.logged.iter().any(|it| is_taken(it) && it.entry.1 > index))
+}
+
+impl<'t> Target<'t> {
+    fn cluster(self) -> Option<ClusterId> {
+        match self {
+            Self::Cluster(member) => Some(member.status.cluster),
+            Self::NextData(next) => next.cluster,
+        }
+    }
+
+    fn revision(self) -> i64 {
+        match self {
+            Self::Cluster(member) => member.status.revision,
+            Self::NextData(next) => next.revision,
+        }
+    }
+
+    fn members(self) -> &'t [Listed] {
+        match self {
+            Self::Cluster(member) => member.status.members.as_deref().unwrap_or_default(),
+            Self::NextData(_) => &[],
+        }
+    }
+
+    /// Whether its raft log has not reached this term or this index.
+    fn is_before(self, (term, index): (u64, u64)) -> bool {
+        match self {
+            Self::Cluster(member) => {
+                member.status.details.iter().any(|it| term > it.position.0 || index > it.position.1)
+            }
+            Self::NextData(next) => index > next.applied,
+        }
+    }
+
+    /// The oldest revision that it can show.
+    fn floor(self) -> Result<i64> {
+        let member = match self {
+            Self::Cluster(member) => member,
+            Self::NextData(next) => return Ok(next.oldest_revision),
+        };
+        let (mut low, mut high) = (1, member.status.revision);
+        while low < high {
+            let middle = low.midpoint(high);
+            match member.get(b"health", middle) {
+                Err(error) if error.denial == Some(Denial::Compacted) => low = middle + 1,
+                read => high = read.map(|_| middle)?,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The `mod_revision` of `key` at `revision`, and the sum of its value.
+    fn version(self, key: &[u8], revision: i64) -> Result<Option<(i64, u64)>> {
+        match self {
+            Self::Cluster(member) => {
+                let answer = member.get(key, revision)?;
+                let record = answer.kvs.first().map(|it| KeyValueRef::decode(it)).transpose()?;
+                Ok(record.map(|it| (it.mod_revision, Write::sum(it.value))))
+            }
+            Self::NextData(next) => Ok(next.at(key, revision)),
+        }
+    }
+
+    /// Whether its history, which must be complete, has no write of `key`.
+    fn never_had(self, key: &[u8]) -> bool {
+        match self {
+            Self::Cluster(member) => member.never_had(key),
+            Self::NextData(next) => !next.has_record_of(key),
+        }
+    }
 }
 
 /// Whether `write` came after the entry with that term and index, and no election has overruled it.
@@ -106,7 +276,7 @@ fn is_later(write: &Write, (term, index): (Option<u64>, u64)) -> bool {
 }
 
 struct Search<'s> {
-    cluster: &'s Member<'s>,
+    target: Target<'s>,
     /// The requests after the entry at which the cluster left this history.
     later: Vec<&'s Write>,
     /// Whether the db has gone past that entry, and no log shows by which writes.
@@ -121,15 +291,7 @@ impl Search<'_> {
         if history.stored.is_empty() && history.logged.is_empty() {
             return Ok(());
         }
-        let (mut low, mut high) = (1, self.cluster.status.revision);
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.cluster.get(b"health", middle) {
-                Err(error) if error.denial == Some(Denial::Compacted) => low = middle + 1,
-                read => high = read.map(|_| middle)?,
-            }
-        }
-        self.floor = low;
+        self.floor = self.target.floor()?;
         if history.revision.is_some() {
             self.in_db(history)?;
         }
@@ -143,18 +305,17 @@ impl Search<'_> {
 
     /// The revision and the sum of the value that `key` had at `revision`, or as near to that as the cluster can show.
     fn version(&self, key: &[u8], revision: i64) -> Result<Option<(i64, u64)>> {
-        let answer =
-            self.cluster.get(key, revision.min(self.cluster.status.revision).max(self.floor))?;
-        let record = answer.kvs.first().map(|it| KeyValueRef::decode(it)).transpose()?;
-        Ok(record.map(|it| (it.mod_revision, Write::sum(it.value))))
+        self.target.version(key, revision.min(self.target.revision()).max(self.floor))
     }
 
     fn lacks(&mut self, write: &Write) {
-        const NAMED: usize = 5;
         self.found.lacking += 1;
-        self.found
-            .keys
-            .extend((self.found.keys.len() < NAMED).then(|| write.key.escape_ascii().to_string()));
+        name(write, &mut self.found.keys);
+    }
+
+    fn may_lack(&mut self, write: &Write) {
+        self.found.hidden += 1;
+        name(write, &mut self.found.hidden_keys);
     }
 
     /// Two histories that share a write also share all earlier ones.
@@ -180,7 +341,7 @@ impl Search<'_> {
             {
                 self.lacks(write);
             } else {
-                self.found.hidden += 1;
+                self.may_lack(write);
             }
         }
         if let Some(first) = &history.first {
@@ -196,7 +357,7 @@ impl Search<'_> {
                 self.lacks(write);
             }
         }
-        if !matches!(self.found.origin, Origin::Same | Origin::Unmarked) {
+        if self.found.lacking > 0 || !matches!(self.found.origin, Origin::Same | Origin::Unmarked) {
             return Ok(());
         }
         let mut differing = Vec::new();
@@ -212,13 +373,21 @@ impl Search<'_> {
         let is_foreign = || {
             !self.found.shares_writes
                 && self.floor == 1
-                && oldest.is_some_and(|it| self.cluster.never_had(&it.key))
+                && oldest.is_some_and(|it| self.target.never_had(&it.key))
         };
         if self.found.is_ahead || is_foreign() {
             differing.iter().for_each(|write| self.lacks(write));
         } else if self.found.origin == Origin::Unmarked {
-            self.found.hidden += differing.len() as u64;
+            differing.iter().for_each(|write| self.may_lack(write));
         }
         Ok(())
+    }
+}
+
+/// Adds the key of `write` to `names`, unless they are enough for a message.
+fn name(write: &Write, names: &mut Vec<String>) {
+    const NAMED: usize = 5;
+    if names.len() < NAMED {
+        names.push(write.key.escape_ascii().to_string());
     }
 }

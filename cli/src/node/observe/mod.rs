@@ -5,6 +5,7 @@ mod comparison;
 pub(super) mod control_plane;
 mod faults;
 mod peers;
+mod readings;
 mod stored;
 
 use std::{
@@ -15,16 +16,16 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    jobs::node::{Goal, Node, Phase},
+    jobs::node::{Goal, Node, Phase, revision_in},
     shell,
     time::Time,
 };
 
-pub use self::{faults::lacks_address, stored::Diagnosis};
+pub use self::{comparison::OldWrites, faults::lacks_address, stored::Diagnosis};
 use super::{
     Host, Journal, failure,
     members::Member,
-    observation::{Client, ControlPlane, Log, Observation, Reply, Settings, TroubleKind},
+    observation::{Client, ControlPlane, Log, Observation, Probed, Reply, Settings, TroubleKind},
     plan::{PLAYBOOK, RESCUED},
     requests::Verb,
     retry, systemd,
@@ -36,7 +37,7 @@ const RECORDS: &str = "ETCDSNAP_OBSERVATIONS";
 
 /// Looks at all that the request of `host` depends on. The caller may have a `diagnosis` of the files already.
 pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
-    let (node, verb) = (&host.node, host.request.node_verb());
+    let (node, verb) = (&host.node, host.request.verb);
     let local = host.local_member();
     let mut seen = Observation {
         now: Time::from(SystemTime::now()).seconds(),
@@ -70,6 +71,14 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
     if node.kubelet.is_some() {
         seen.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
     }
+    if node.kubelet.is_some() && matches!(verb, Verb::Doctor | Verb::Start) {
+        seen.restore_after_kubelet = match systemd::started_at("kubelet") {
+            Ok(Some(started)) => Probed::Known(node.restore_after(started, &host.reading)),
+            Ok(None) => Probed::Skipped,
+            Err(error) => Err(error).into(),
+        };
+    }
+    seen.has_deleted_db = !seen.local.is_closed() && node.deleted_db().is_some();
     let is_resumable =
         seen.journal.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
@@ -105,7 +114,7 @@ fn record(host: &Host<'_>, seen: &Observation, directory: &Path) -> Result<()> {
     let name = format!(
         "{}-{:?}.json",
         Time::from(SystemTime::now()).nanos().unwrap_or_default(),
-        host.request.node_verb()
+        host.request.verb
     );
     fs::create_dir_all(directory)?;
     Ok(fs::write(directory.join(name), serde_json::to_vec(seen)?)?)
@@ -152,11 +161,18 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
         )
         .join(" "),
         etcdctl: etcdctl(&host.node),
-        has_rescued: fs::metadata(RESCUED)
-            .and_then(|it| it.modified())
-            .is_ok_and(|it| it.elapsed().is_ok_and(|age| age.as_secs() < 300)),
+        rescued_revision: rescued_revision(host),
         has_playbook: Path::new(PLAYBOOK).exists(),
     }
+}
+
+fn rescued_revision(host: &Host<'_>) -> Option<i64> {
+    const RECENT_SECONDS: u64 = 300;
+    let age = fs::metadata(RESCUED).ok()?.modified().ok()?.elapsed().ok()?;
+    if age.as_secs() >= RECENT_SECONDS {
+        return None;
+    }
+    revision_in(RESCUED.as_ref(), &host.reading)
 }
 
 /// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.

@@ -6,19 +6,22 @@ use etcdsnap_engine::jobs::node::{Goal, Phase, Voter};
 
 use super::{
     callers::{callers, is_related},
-    comparison::compare,
+    comparison::{OldWrites, compare_present},
+    readings,
 };
 use crate::{
     live::Whose,
     node::{
         Host,
-        observation::{Listed, Observation, Peer, Probed, Reply, Source, host_of, overlap},
+        observation::{
+            Listed, Observation, Peer, Probed, Reply, Source, host_of, name_of, overlap,
+        },
         requests::Verb,
     },
 };
 
 pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
-    let (node, verb, local) = (&host.node, host.request.node_verb(), seen.local.status().cloned());
+    let (node, verb, local) = (&host.node, host.request.verb, seen.local.status().cloned());
     if verb == Verb::Stop && seen.local.with_leader().is_none() {
         return;
     }
@@ -27,7 +30,7 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
     };
     let at = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
     let served = local.iter().filter_map(|it| it.voters()).flatten().map(voter);
-    let moved = seen.old_dirs.iter().take(usize::from(seen.has_lost_data())).map(|it| &it.others);
+    let moved = seen.better_dirs().into_iter().take(1).map(|it| &it.others);
     let stored = seen.data.others.iter().chain(moved).chain([&node.listed]).flatten().cloned();
     let voters = node.others(
         served.chain(stored).collect(),
@@ -76,6 +79,9 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
         .filter_map(|(_, it)| it.members.as_ref());
     let listed = node.others(lists.flatten().map(voter).collect(), None);
     ask(host, seen, Source::Cluster, listed);
+    if verb == Verb::Doctor {
+        seen.rounds = readings::rounds(host, seen);
+    }
     add_comparisons(host, seen);
 }
 
@@ -99,11 +105,9 @@ fn ask(host: &Host<'_>, seen: &mut Observation, source: Source, mut voters: Vec<
     });
 }
 
-fn probe(
-    host: &Host<'_>,
-    source: Source,
-    Voter { name, peer_urls, mut client_urls, .. }: Voter,
-) -> Peer {
+fn probe(host: &Host<'_>, source: Source, voter: Voter) -> Peer {
+    let name = name_of(&voter);
+    let Voter { peer_urls, mut client_urls, .. } = voter;
     // Some members advertise localhost, and settings have no client URLs. Such a member is taken to listen as this node does.
     client_urls.retain(|url| !host.node.client_urls.contains(url));
     if client_urls.is_empty() {
@@ -138,6 +142,7 @@ fn probe(
         peer_urls,
         reply,
         comparison: Probed::Skipped,
+        dirs: Vec::new(),
     }
 }
 
@@ -160,23 +165,30 @@ fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
             .is_some_and(|it| it.details.iter().all(|it| it.corrupt.is_empty() && !it.is_learner))
             && seen.damage().is_none()
             && seen.data.has_db;
-        if is_well && host.request.node_verb() == Verb::Doctor {
+        // A member that differs from the others is to rejoin, and that plan needs its old dirs.
+        let has_difference = seen.rounds.len() > 1;
+        if is_well && !has_difference && host.request.verb == Verb::Doctor {
             continue;
         }
         // This comes first, so that a member that is catching up is not ahead of the answer of the others.
         let history = local.is_none().then(|| host.node.history(&host.reading, &host.context.ui));
-        let (comparison, denial) = match host.member(slice::from_ref(&cluster.url), Whose::Named) {
-            Ok(member) => (
-                history.map_or(Probed::Skipped, |it| Probed::Known(compare(seen, it, &member))),
-                member.denial(),
-            ),
-            Err(_) => (Probed::Unknown(format!("{} no longer answers", cluster.url)), None),
-        };
+        let old_writes = OldWrites::read(host, seen);
+        let (mut comparison, mut dirs, mut denial) = (Probed::Skipped, Vec::new(), None);
+        match host.member(slice::from_ref(&cluster.url), Whose::Named) {
+            Ok(member) => {
+                if let Some(history) = history {
+                    comparison = Probed::Known(compare_present(seen, history, &member));
+                }
+                (dirs, denial) = (old_writes.in_cluster(seen, &member), member.denial());
+            }
+            Err(_) => comparison = Probed::Unknown(format!("{} no longer answers", cluster.url)),
+        }
         for peer in &mut seen.peers {
             if let Reply::Status(status) = &mut peer.reply
                 && (status.is_with(&cluster) || status.url == cluster.url)
             {
                 (peer.comparison, status.denial) = (comparison.clone(), denial.clone());
+                peer.dirs.clone_from(&dirs);
             }
         }
     }

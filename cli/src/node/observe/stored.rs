@@ -19,7 +19,7 @@ use etcdsnap_engine::{
 use crate::{
     exit::engine_sentence,
     node::{
-        Host, Staging,
+        Host, Staging, dropped,
         observation::{Files, Inputs, Leftovers, Observation, Probed},
         requests::Verb,
         retry,
@@ -79,9 +79,9 @@ impl Diagnosis {
 }
 
 pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
-    let (node, request, verb) = (&host.node, &host.request, host.request.node_verb());
+    let (node, request, verb) = (&host.node, &host.request, host.request.verb);
     if let Some(last) = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished) {
-        let now = request.resuming(last).operands.into_iter().map(|path| content(host, &path));
+        let now = request.line.resuming(last).operands.into_iter().map(|path| content(host, &path));
         seen.leftovers = Leftovers {
             staged: raft_identity(&node.staging_dir().join("member/wal")).map(|it| it.cluster),
             has_set_aside: ["member", "wal"]
@@ -95,30 +95,32 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
     if verb == Verb::Stop && (seen.data.has_db || seen.local.is_closed()) {
         return;
     }
-    seen.old_dirs = node.old_dirs(&host.reading);
-    if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover) || !seen.old_dirs.is_empty() {
+    (seen.old_dirs, seen.dropped_dirs) = (node.old_dirs(&host.reading), dropped::read());
+    if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover | Verb::Restore)
+        || !seen.old_dirs.is_empty()
+    {
         seen.founding = node.founding(&seen.old_dirs, &host.reading, &host.context.ui);
     }
     let modified =
         |path: &PathBuf| Some(Time::from(path.metadata().ok()?.modified().ok()?).seconds());
     seen.inputs = Inputs {
-        contents: request.operands.iter().map(|path| content(host, path)).collect(),
-        has_own: request.operands.iter().any(|path| node.is_own(path)),
-        modified: request.operands.iter().filter_map(modified).max(),
+        contents: request.inputs.iter().map(|path| content(host, path)).collect(),
+        has_own: request.inputs.iter().any(|path| node.is_own(path)),
+        modified: request.inputs.iter().filter_map(modified).max(),
         ..Inputs::default()
     };
-    if let Some(from) = request.path("--from") {
-        let is_in_place = node.is_own(&from)
+    if let Some(from) = &request.from {
+        let is_in_place = node.is_own(from)
             || from.starts_with(node.member_dir())
-            || request.path("--from-wal") == Some(node.log_dir());
-        seen.inputs.from = host.examine(&from).into();
+            || request.from_wal == Some(node.log_dir());
+        seen.inputs.from = host.examine(from).into();
         seen.inputs.has_member = from.join("member").exists();
-        seen.inputs.must_copy = is_in_place || !Staging::is_near(node, &from);
+        seen.inputs.must_copy = is_in_place || !Staging::is_near(node, from);
     }
 }
 
 /// The node's own data changes by the exchange itself. A store is only asked if the user has named it now.
 fn content(host: &Host<'_>, path: &Path) -> Option<String> {
-    let is_asked = !is_url(path) || host.request.operands.iter().any(|it| it == path);
+    let is_asked = !is_url(path) || host.request.inputs.iter().any(|it| it == path);
     (is_asked && !host.node.is_own(path)).then(|| content_of(path, &host.context.unpacking))?
 }

@@ -9,14 +9,16 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use super::{
-    Guard, Refusal, Standing, names, plan,
+    Check, Guard, Refusal, Standing, names,
+    old_dirs::data_dir_of,
+    plan,
     rejoin::require_asked,
     standing::{continuation, lacks_only_answer},
 };
 use crate::{
     node::{
-        Observation,
-        observation::{Fault, FaultKind, MemberStatus, Peer, Probed, Source, TroubleKind, host_of},
+        NodeRequest, Observation,
+        observation::{Fault, FaultKind, MemberStatus, Peer, Source, TroubleKind, host_of},
         requests::Verb,
     },
     request::Request,
@@ -27,6 +29,9 @@ pub const PLAYBOOK: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml"
 
 /// The snapshot of an etcd that serves from deleted files.
 pub const RESCUED: &str = "rescued.db";
+
+const COPY_ELSEWHERE: &str = "is there a copy of this data dir elsewhere, or did the cluster have other members? Such data may be newer than your \
+    backup: give it to `etcdsnap recover --apply` instead";
 
 /// The playbook of 0.1.4 rejoins a node in any state that it does not list, so none may be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -69,6 +74,8 @@ pub struct Advice {
     pub state: State,
     pub cause: String,
     pub step: Step,
+    /// What the user should ask first.
+    pub question: Option<&'static str>,
 }
 
 impl State {
@@ -89,7 +96,7 @@ impl Step {
 
 impl Advice {
     pub(super) fn new(state: State, cause: impl Into<String>, step: Step) -> Self {
-        Self { state, cause: cause.into(), step }
+        Self { state, cause: cause.into(), step, question: None }
     }
 
     fn of_fault(state: State, Fault { cause, remedy, .. }: &Fault) -> Self {
@@ -97,35 +104,31 @@ impl Advice {
     }
 }
 
-pub fn advise(seen: &Observation, request: &Request) -> Advice {
+pub fn advise(seen: &Observation, request: &NodeRequest) -> Advice {
     let adviser = Adviser { seen, request };
-    let known = adviser
-        .of_machine()
-        .or_else(|| adviser.of_journal())
-        .or_else(|| adviser.of_other_cluster());
-    known.unwrap_or_else(|| match seen.local.with_leader() {
-        _ if seen.local.is_learner() && adviser.clusters().next().is_some() => {
-            adviser.rejoin(State::Learner, "this member is a learner, which nobody has promoted")
-        }
-        Some(local) if !seen.local.is_learner() => adviser.with_leader(local),
-        _ => adviser.without_leader(),
-    })
+    adviser.first_failure().unwrap_or_else(|| adviser.healthy())
+}
+
+/// The result of each check that HEALTHY stands for.
+pub fn checks(seen: &Observation, request: &NodeRequest) -> Vec<Check> {
+    Adviser { seen, request }.checks()
 }
 
 pub(super) struct Adviser<'a> {
     pub seen: &'a Observation,
-    pub request: &'a Request,
+    pub request: &'a NodeRequest,
 }
 
 impl Adviser<'_> {
     /// Advises `request`, or else what its refusal asks for.
     fn offer(&self, state: State, cause: &str, request: Request) -> Advice {
-        let plan = match plan(self.seen, &request) {
+        let typed = NodeRequest::from(request.clone());
+        let plan = match plan(self.seen, &typed) {
             Ok(plan) => plan,
             Err(refusal) => return self.instead(state, cause, &request, refusal),
         };
         let repeats = plan.is_resumed
-            || request.node_verb() == Verb::Start
+            || typed.verb == Verb::Start
             || (plan.obstacle.is_some() && plan.removals.is_empty());
         let step = match self.seen.last_failure.as_ref().filter(|_| repeats) {
             Some(why) => Step::Person(format!(
@@ -166,12 +169,12 @@ impl Adviser<'_> {
         }
     }
 
-    fn start(&self, state: State, cause: &str) -> Advice {
+    pub(super) fn start(&self, state: State, cause: &str) -> Advice {
         self.offer(state, cause, self.request.sibling("node start"))
     }
 
     /// What would fail every other command too.
-    fn of_machine(&self) -> Option<Advice> {
+    pub(super) fn of_machine(&self) -> Option<Advice> {
         let states = [
             (FaultKind::Busy, State::Busy),
             (FaultKind::NotMounted, State::NotMounted),
@@ -189,7 +192,7 @@ impl Adviser<'_> {
         })
     }
 
-    fn of_journal(&self) -> Option<Advice> {
+    pub(super) fn of_journal(&self) -> Option<Advice> {
         let Standing::Open(last) = Standing::of(self.seen) else { return None };
         let has_no_cluster = last.goal == Goal::Rejoin && self.clusters().next().is_none();
         // The others may have been recovered without this node.
@@ -220,7 +223,7 @@ impl Adviser<'_> {
     }
 
     /// If the others have a leader, and this node is not with them.
-    fn of_other_cluster(&self) -> Option<Advice> {
+    pub(super) fn of_other_cluster(&self) -> Option<Advice> {
         let seen = self.seen;
         let is_with = |other: &MemberStatus| match seen.local.status() {
             Some(local) => local.is_with(other),
@@ -260,7 +263,7 @@ impl Adviser<'_> {
             all.first().filter(|(_, first)| all.iter().all(|(_, it)| it.is_with(first)))
         {
             if peer.source != Source::Voter
-                || request.has("--endpoints")
+                || !self.request.endpoints.is_empty()
                 || seen.members_with_leader().count() > all.len()
             {
                 request = request.with("--endpoints", &cluster.url);
@@ -289,46 +292,23 @@ impl Adviser<'_> {
         }
     }
 
-    fn recover(&self, state: State, cause: &str, inputs: Vec<PathBuf>) -> Advice {
-        self.offer(state, cause, self.request.applying("recover", inputs))
+    pub(super) fn recover(&self, state: State, cause: &str, inputs: Vec<PathBuf>) -> Advice {
+        self.offer(state, cause, self.request.line.applying("recover", inputs))
     }
 
-    fn with_leader(&self, local: &MemberStatus) -> Advice {
-        let (seen, data) = (self.seen, &self.seen.data);
-        if !data.has_db || !data.has_log {
-            return self.of_vanished_files();
+    pub(super) fn of_leader(&self) -> Option<Advice> {
+        let local = &self.seen.local;
+        if local.is_learner() && self.clusters().next().is_some() {
+            let cause = "this member is a learner, which nobody has promoted";
+            Some(self.rejoin(State::Learner, cause))
+        } else if local.is_learner() || local.with_leader().is_none() {
+            Some(self.without_leader())
+        } else {
+            None
         }
-        if data.cluster.is_some_and(|it| it != local.cluster) {
-            let task = "another etcd has the port, or this one still runs with earlier settings: stop that process if you do not need its data";
-            return Advice::new(
-                State::Down,
-                format!(
-                    "the etcd that answers does not serve {}",
-                    seen.settings.data_dir.display()
-                ),
-                Step::Person(task.to_owned()),
-            );
-        }
-        if let Some(advice) = seen
-            .damage()
-            .map(|it| self.replace(State::Damaged, it))
-            .or_else(|| self.of_alarms(local))
-        {
-            return advice;
-        }
-        if seen.has_founded_by_itself() {
-            return self.of_lost_data("etcd found no data, and has founded an empty cluster");
-        }
-        if seen.is_held || seen.has_waiting_clients {
-            return self.start(
-                State::Stopped,
-                "etcd serves, but a stop or a start of this node has not finished",
-            );
-        }
-        self.of_control_plane().unwrap_or_else(|| self.healthy(local))
     }
 
-    fn of_vanished_files(&self) -> Advice {
+    pub(super) fn of_vanished_files(&self) -> Advice {
         let (seen, cause) = (self.seen, "etcd still serves, but its files are gone");
         if !seen.is_alone() {
             self.rejoin(State::NoData, cause)
@@ -338,8 +318,18 @@ impl Adviser<'_> {
                 dir.path.display()
             );
             self.offer(State::NoData, &cause, self.request.sibling("node stop"))
-        } else if seen.client.has_rescued {
-            self.offer(State::NoData, cause, self.request.applying("restore", [RESCUED]))
+        } else if let Some(saved) = seen.client.rescued_revision {
+            if seen.revision() <= Some(saved) {
+                self.offer(State::NoData, cause, self.request.line.applying("restore", [RESCUED]))
+            } else if seen.has_deleted_db || seen.data.has_db {
+                // This also takes the writes since the snapshot, from the db of the stopped etcd.
+                self.recover(State::NoData, cause, vec![RESCUED.into()])
+            } else {
+                let task = format!(
+                    "clients have written since {RESCUED} was saved. Stop them, delete that file, and run doctor again"
+                );
+                Advice::new(State::NoData, cause, Step::Person(task))
+            }
         } else {
             let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
             Advice::new(
@@ -350,7 +340,7 @@ impl Adviser<'_> {
         }
     }
 
-    fn of_control_plane(&self) -> Option<Advice> {
+    pub(super) fn of_control_plane(&self) -> Option<Advice> {
         let seen = self.seen;
         if seen.lacks_kubelet() {
             let stopped = Advice::new(
@@ -383,8 +373,14 @@ impl Adviser<'_> {
         })
     }
 
-    fn healthy(&self, local: &MemberStatus) -> Advice {
+    fn healthy(&self) -> Advice {
+        let seen = self.seen;
+        let is_empty =
+            seen.local.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
         let mut cause = "etcd serves, and has a leader".to_owned();
+        if is_empty && seen.is_alone() {
+            cause = "etcd is the only member, and it is empty. If it had keys before, it has lost its data".to_owned();
+        }
         if let Some((silent, spare)) =
             self.seen.silent_voters().filter(|(silent, _)| !silent.is_empty())
         {
@@ -393,12 +389,6 @@ impl Adviser<'_> {
                 if spare == 0 { "no".to_owned() } else { spare.to_string() },
             );
             cause = format!("{} {verb} silent, and {more} more may fail; {cause}", names(&silent));
-        }
-        if matches!(self.seen.files, Probed::Unknown(_)) {
-            cause += "; doctor could not check its files";
-        }
-        if local.details.is_none() {
-            cause += "; doctor could not read its alarms, which may need --user root";
         }
         Advice::new(State::Healthy, cause, Step::Nothing)
     }
@@ -420,10 +410,15 @@ impl Adviser<'_> {
             );
         }
         let lacks_entries = log.is_some_and(|it| it.lacks_entries);
+        let outdated = seen.dir_ahead().map(|dir| {
+            let (old, present) = (data_dir_of(dir).display(), seen.settings.data_dir.display());
+            format!("{present} is an outdated copy: {old} has the same history, and later writes")
+        });
         let broken = match seen.damage() {
             _ if seen.has_lost_data() => Some((State::NoData, "this node has lost its data")),
             Some(damage) => Some((State::Damaged, damage.as_str())),
             None if !seen.data.has_log => Some((State::Damaged, "this member has lost its WAL")),
+            None if outdated.is_some() => outdated.as_deref().map(|cause| (State::Damaged, cause)),
             None => lacks_entries
                 .then_some((State::Damaged, "this member lacks entries that it has acknowledged")),
         };
@@ -440,14 +435,13 @@ impl Adviser<'_> {
             Some((state, cause)) if has_leader => self.rejoin(state, cause),
             Some((state, cause)) if has_others => self.of_others(state, cause),
             Some((State::NoData, cause)) => self.of_lost_data(cause),
-            Some((state, cause)) => self.recover(
-                state,
-                cause,
-                (!seen.files.known().is_some_and(|it| it.are_enough))
-                    .then(|| "BACKUP".into())
-                    .into_iter()
-                    .collect(),
-            ),
+            Some((state, cause)) => {
+                let mut inputs = self.better_inputs();
+                if !seen.files.known().is_some_and(|it| it.are_enough) {
+                    inputs.insert(0, "BACKUP".into());
+                }
+                self.recover(state, cause, inputs)
+            }
             None if has_others && !has_leader && seen.members_with_leader().next().is_some() => {
                 self.of_others(State::Down, "one has founded an empty cluster")
             }
@@ -476,7 +470,7 @@ impl Adviser<'_> {
             return self.instead(
                 own_state,
                 &format!("another member could not be asked, and {cause}"),
-                self.request,
+                &self.request.line,
                 refusal,
             );
         }
@@ -501,7 +495,7 @@ impl Adviser<'_> {
     }
 
     /// For a node that has lost its data, and knows no member that serves it.
-    fn of_lost_data(&self, cause: &str) -> Advice {
+    pub(super) fn of_lost_data(&self, cause: &str) -> Advice {
         let seen = self.seen;
         // A restore beside this node's running cluster would give two.
         if let Some(url) = seen.unidentified.first() {
@@ -521,20 +515,26 @@ impl Adviser<'_> {
         if seen.peers.iter().any(|it| it.source == Source::Voter) {
             return self.of_others(State::NoData, cause);
         }
-        if seen.old_dirs.is_empty() {
+        let mut inputs = self.better_inputs();
+        if inputs.is_empty() {
             let cause = format!(
                 "{cause}; name your newest backup. If other members still run, give one to `doctor --endpoints` instead"
             );
-            return self.offer(State::NoData, &cause, self.request.applying("restore", ["BACKUP"]));
+            let advice = self.offer(
+                State::NoData,
+                &cause,
+                self.request.line.applying("restore", ["BACKUP"]),
+            );
+            return Advice { question: Some(COPY_ELSEWHERE), ..advice };
         }
-        // An older dir may have another history, so it only serves if the later dbs are unreadable.
-        let needed = seen.old_dirs.iter().take_while(|it| it.revision.is_none()).count() + 1;
-        let dirs = seen.old_dirs.iter().take(needed).map(|it| {
-            it.path.parent().filter(|_| it.path.ends_with("member")).unwrap_or(&it.path).to_owned()
-        });
+        inputs.insert(0, "BACKUP".into());
         let cause = format!(
             "{cause}, but its old data is still here; name your newest backup too, or leave BACKUP out"
         );
-        self.recover(State::NoData, &cause, ["BACKUP".into()].into_iter().chain(dirs).collect())
+        self.recover(State::NoData, &cause, inputs)
+    }
+
+    fn better_inputs(&self) -> Vec<PathBuf> {
+        self.seen.better_dirs().into_iter().map(|dir| data_dir_of(dir).to_owned()).collect()
     }
 }

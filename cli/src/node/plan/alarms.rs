@@ -77,9 +77,8 @@ impl Adviser<'_> {
     /// `$e` in `commands` stands for etcdctl.
     fn with_etcdctl(&self, commands: &str) -> Step {
         let client = &self.seen.client;
-        let user = self.request.values("--user").pop().map(|it| {
-            format!(" ETCDCTL_USER={}", shell::quote(it.split(':').next().unwrap_or_default()))
-        });
+        let user =
+            self.request.user.as_ref().map(|it| format!(" ETCDCTL_USER={}", shell::quote(it)));
         match &client.etcdctl {
             Some(program) => Step::Shell(format!(
                 "(export {}{} ETCDCTL_COMMAND_TIMEOUT=10m; e={}; {commands})",

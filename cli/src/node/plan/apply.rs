@@ -3,15 +3,12 @@
 use etcdsnap_engine::jobs::node::{Goal, Phase};
 
 use super::{Guard, Plan, Refusal, exchange, names, refused_certificates};
-use crate::{
-    node::{
-        Journal, Observation,
-        observation::{Peer, Source, overlap},
-    },
-    request::Request,
+use crate::node::{
+    Journal, NodeRequest, Observation,
+    observation::{Peer, Source, overlap},
 };
 
-pub(super) fn apply(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     // This program must be able to ask etcd after its start.
     if let Some(why) =
         seen.local.refused_certificates().filter(|_| !seen.settings.layout.gets_files)
@@ -30,10 +27,7 @@ pub(super) fn apply(seen: &Observation, request: &Request) -> Result<Plan, Refus
             last.began
         )
     }));
-    if seen.data.others.is_none()
-        && seen.local.status().is_none()
-        && !request.has("--others-stopped")
-    {
+    if seen.data.others.is_none() && seen.local.status().is_none() && !request.are_others_stopped {
         plan.warnings.push("this node's files do not show whether it had other members. If any still run, use `etcdsnap node rejoin` instead".to_owned());
     }
     if seen.settings.release.is_none() {
@@ -45,7 +39,7 @@ pub(super) fn apply(seen: &Observation, request: &Request) -> Result<Plan, Refus
 /// Repeats the checks whose answers may have changed before the stop, and returns the line for that step.
 pub fn confirm(
     seen: &Observation,
-    request: &Request,
+    request: &NodeRequest,
     journal: &mut Journal,
 ) -> Result<String, Refusal> {
     require_alone(seen, request, journal)?;
@@ -61,7 +55,7 @@ pub fn confirm(
 /// Notes the others in `journal`, because the node's files no longer show them afterwards.
 fn require_alone(
     seen: &Observation,
-    request: &Request,
+    request: &NodeRequest,
     journal: &mut Journal,
 ) -> Result<(), Refusal> {
     require_silence(seen, false)?;
@@ -69,6 +63,7 @@ fn require_alone(
     require_word(
         &Vec::from_iter(from(Source::Voter).map(|it| it.name.clone())),
         "this node",
+        seen,
         request,
     )?;
     journal.others.extend(
@@ -108,15 +103,23 @@ pub(super) fn require_silence(seen: &Observation, is_exchanged: bool) -> Result<
 pub(super) fn require_word(
     others: &[String],
     lister: &str,
-    request: &Request,
+    seen: &Observation,
+    request: &NodeRequest,
 ) -> Result<(), Refusal> {
-    if !others.is_empty() && !request.has("--others-stopped") {
-        let message = format!(
-            "{lister} lists other voters ({}), and the new cluster has this node alone. Run `etcdsnap node stop` on each that still \
-             exists, and add --others-stopped",
-            names(others)
-        );
-        return Err(Refusal::new(Guard::Unvouched, message));
+    if others.is_empty() || request.are_others_stopped {
+        return Ok(());
     }
-    Ok(())
+    let others = names(others);
+    let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
+        format!(
+            "{lister} lists other voters ({others}). Their data dirs may have later writes, and this node has none. Run `etcdsnap doctor` \
+             on those nodes first. Only if their data is lost too, or is among the inputs, stop them and add --others-stopped"
+        )
+    } else {
+        format!(
+            "{lister} lists other voters ({others}), and the new cluster has this node alone. Run `etcdsnap node stop` on each that still \
+             exists, and add --others-stopped"
+        )
+    };
+    Err(Refusal::new(Guard::Unvouched, message))
 }

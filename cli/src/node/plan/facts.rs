@@ -1,9 +1,9 @@
 //! What follows from an observation, for more than one request.
 
-use etcdsnap_engine::{finding::counted, ids::ClusterId};
+use etcdsnap_engine::{finding::counted, ids::ClusterId, time::Time};
 
 use crate::node::observation::{
-    Fault, FaultKind, Listed, MemberStatus, Observation, Peer, Probed, overlap,
+    Fault, FaultKind, Listed, MemberStatus, Observation, Peer, Probed, Source, name_of, overlap,
 };
 
 impl Observation {
@@ -82,6 +82,27 @@ impl Observation {
             .filter_map(|peer| Some((peer, peer.reply.with_leader()?)))
     }
 
+    /// Whether this node's etcd counts `peer` among its members.
+    pub fn is_listed(&self, peer: &Peer) -> bool {
+        match self.local.status().and_then(|local| local.members.as_ref()) {
+            Some(members) => members.iter().any(|it| overlap(&it.peer_urls, &peer.peer_urls)),
+            None => peer.source == Source::Voter,
+        }
+    }
+
+    /// The other members of this node's list that have a leader, and the id of its cluster.
+    pub fn answering_members(&self) -> impl Iterator<Item = (&Peer, &MemberStatus)> {
+        self.members_with_leader()
+            .filter(|(peer, status)| Some(status.cluster) == self.cluster() && self.is_listed(peer))
+    }
+
+    /// When etcd was restored without a revision bump, if the kubelet has not been restarted since.
+    pub fn restore_unseen_by_kubelet(&self) -> Option<Time> {
+        let restore = self.restore_after_kubelet.known()?.as_ref()?;
+        let is_unseen = self.settings.serves_kubernetes && restore.is_bumped == Some(false);
+        is_unseen.then_some(Time::from_seconds(restore.time.seconds()))
+    }
+
     pub fn has_address_of(&self, member: &Listed) -> bool {
         overlap(&member.peer_urls, &self.settings.peer_urls)
     }
@@ -101,14 +122,15 @@ impl Observation {
     /// The other voters of this member's cluster that do not serve it, and how many more may fail. One that could not be asked is not among them.
     pub fn silent_voters(&self) -> Option<(Vec<String>, usize)> {
         let local = self.local.with_leader()?;
-        let listed = local.voters().map(|all| {
-            Vec::from_iter(
-                all.iter().filter(|it| it.id != local.member).map(|it| (&it.name, &it.peer_urls)),
-            )
-        });
-        let others = listed.or_else(|| {
-            Some(self.data.others.as_ref()?.iter().map(|it| (&it.name, &it.peer_urls)).collect())
-        })?;
+        let others: Vec<(String, &Vec<String>)> = match local.voters() {
+            Some(all) => {
+                let others = all.into_iter().filter(|it| it.id != local.member);
+                others.map(|it| (it.name.clone(), &it.peer_urls)).collect()
+            }
+            None => {
+                self.data.others.as_ref()?.iter().map(|it| (name_of(it), &it.peer_urls)).collect()
+            }
+        };
         let is_silent = |urls: &[String]| {
             let mut own = self.peers.iter().filter(|peer| overlap(&peer.peer_urls, urls));
             !own.any(|peer| {
@@ -117,7 +139,7 @@ impl Observation {
             })
         };
         let silent = Vec::from_iter(
-            others.iter().filter(|(_, urls)| is_silent(urls)).map(|(name, _)| (*name).clone()),
+            others.iter().filter(|(_, urls)| is_silent(urls)).map(|(name, _)| name.clone()),
         );
         let spare = (others.len() / 2).saturating_sub(silent.len());
         Some((silent, spare))
@@ -159,6 +181,17 @@ impl MemberStatus {
             self.revision,
             keys(self.keys)
         )
+    }
+}
+
+impl Listed {
+    pub(super) fn describe(&self) -> String {
+        let urls = self.peer_urls.join(",");
+        if self.name == urls {
+            format!("a member at {urls} that has never started")
+        } else {
+            format!("{} at {urls}", self.name)
+        }
     }
 }
 

@@ -1,11 +1,15 @@
 //! Decides what a request may do on a node. These functions read an observation and nothing else, so tests need no machine.
 //!
-//! Start at [`plan`]. `standing` judges the last journal, `staged` the next data of `--apply`, and `advice` finds what `doctor` prints.
+//! Start at [`plan`]. `standing` judges the last journal, `staged` the next data of `--apply`, and `old_dirs` the other data dirs of this
+//! member. `health` lists what `doctor` checks, and `advice` finds what it prints.
 
 mod advice;
+mod agreement;
 mod alarms;
 mod apply;
 mod facts;
+mod health;
+mod old_dirs;
 mod rejoin;
 pub mod staged;
 mod standing;
@@ -19,13 +23,14 @@ use etcdsnap_engine::{
 };
 
 pub use self::{
-    advice::{Advice, PLAYBOOK, RESCUED, State, Step, advise},
+    advice::{Advice, PLAYBOOK, RESCUED, State, Step, advise, checks},
     apply::confirm,
+    health::{Check, CheckResult},
     standing::Standing,
     start::undo,
 };
 use super::{
-    Journal, Observation,
+    DroppedDir, Journal, NodeRequest, Observation,
     observation::{FaultKind, TroubleKind},
     requests::Verb,
 };
@@ -49,6 +54,8 @@ pub struct Plan {
     pub removals: Vec<(MemberId, String)>,
     /// Why [`Action::AddLearner`] may have to wait.
     pub obstacle: Option<String>,
+    /// The old dirs whose writes the user gives up by agreeing to this plan.
+    pub dropped_dirs: Vec<DroppedDir>,
 }
 
 /// Why a request must not run.
@@ -100,8 +107,8 @@ impl From<Refusal> for anyhow::Error {
 }
 
 /// The actions for `request`. For a new `--apply`, [`staged::judge`] completes the plan.
-pub fn plan(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
-    let (standing, verb) = (Standing::of(seen), request.node_verb());
+pub fn plan(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
+    let (standing, verb) = (Standing::of(seen), request.verb);
     let mut plan = match (verb, standing.resumed_by(seen, request)?) {
         (_, Some(journal)) => resume(seen, journal)?,
         (Verb::Doctor, _) => return Ok(Plan::default()),

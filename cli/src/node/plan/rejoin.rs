@@ -4,20 +4,20 @@ use etcdsnap_engine::{
     finding::counted,
     jobs::{
         doctor::Server,
-        node::{Action, Goal},
+        node::{Goal, Serving},
     },
 };
 
-use super::{Guard, Plan, Refusal, exchange, names, refused_certificates, start::taken_majority};
-use crate::{
-    node::{
-        Journal, Observation,
-        observation::{Comparison, Listed, MemberStatus, Origin, Peer, Probed, Source},
-    },
-    request::Request,
+use super::{
+    Guard, Plan, Refusal, exchange, names, old_dirs::Destination, refused_certificates,
+    start::taken_majority,
+};
+use crate::node::{
+    DroppedDir, Journal, NodeRequest, Observation,
+    observation::{Comparison, Listed, MemberStatus, Origin, Peer, Probed, Source},
 };
 
-pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     if let Some(why) = seen.local.refused_certificates() {
         return Err(refused_certificates(why));
     }
@@ -33,9 +33,11 @@ pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refu
     let mut plan = exchange(seen, journal);
     plan.notes.extend([("joins: ", cluster.describe()), ("sets aside: ", seen.describe())]);
     let serves = seen.local.with_leader().is_some_and(|it| it.is_with(cluster));
+    let mut losses = Vec::new();
     if !serves {
-        judge_loss(seen, request, (peer, cluster), &mut plan)?;
+        losses = present_losses(seen, request, (peer, cluster), &mut plan)?;
     }
+    require_accepted(seen, request, (peer, cluster), losses, &mut plan)?;
     let removed = removals(seen, request, cluster, members)?;
     plan.removals = removed.iter().map(|it| (it.id, it.name.clone())).collect();
     let staying =
@@ -61,8 +63,8 @@ pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refu
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
             "etcd adds no member beside a silent one or a learner, and the cluster lists {}: run `etcdsnap doctor` there first. If that machine is gone for good, run `{}` here",
-            names(&Vec::from_iter(absent.iter().map(|it| format!("{} at {}", it.name, names(&it.peer_urls))))),
-            request.clone().without(&["--yes", "--write-out"]).with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
+            names(&Vec::from_iter(absent.iter().map(|it| it.describe()))),
+            request.retyped().with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
     });
     // A broken member may go at once, so that two of them do not block each other.
@@ -75,14 +77,13 @@ pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refu
         return Err(Refusal::new(Guard::Obstacle, obstacle));
     }
     plan.warnings.extend(plan.obstacle.clone());
-    let stopped = seen.settings.layout.stop().len();
-    if serves {
-        // Only etcd itself can guard its majority against another node that does the same.
-        plan.actions.retain(|it| *it != Action::RemoveMember);
-        plan.actions.insert(0, Action::RemoveMember);
-    } else if seen.local.with_leader().is_some() {
-        // It takes writes until its stop.
-        plan.actions.insert(stopped, Action::Confirm);
+    let serving = match seen.local.with_leader() {
+        None => Serving::Nothing,
+        Some(_) if serves => Serving::SameCluster,
+        Some(_) => Serving::OtherCluster,
+    };
+    plan.actions = seen.settings.layout.rejoin(serving);
+    if serving == Serving::OtherCluster {
         plan.warnings.extend(taken_majority(seen));
     }
     Ok(plan)
@@ -91,12 +92,10 @@ pub(super) fn rejoin(seen: &Observation, request: &Request) -> Result<Plan, Refu
 /// The one cluster with a leader among the members that the user or this node names.
 fn running_cluster<'o>(
     seen: &'o Observation,
-    request: &Request,
+    request: &NodeRequest,
 ) -> Result<(&'o Peer, &'o MemberStatus), Refusal> {
-    let named = request.values("--endpoints").join(",");
-    let mut asked = Vec::from_iter(
-        seen.peers.iter().filter(|peer| named.split(',').any(|url| url.trim() == peer.url)),
-    );
+    let mut asked =
+        Vec::from_iter(seen.peers.iter().filter(|peer| request.endpoints.contains(&peer.url)));
     if asked.is_empty() {
         asked.extend(
             seen.peers.iter().filter(|peer| {
@@ -142,7 +141,7 @@ pub(super) fn require_asked<'p>(mut peers: impl Iterator<Item = &'p Peer>) -> Re
 fn listed_members<'c>(
     seen: &Observation,
     cluster: &'c MemberStatus,
-    request: &Request,
+    request: &NodeRequest,
 ) -> Result<&'c [Listed], Refusal> {
     cluster.members.as_deref().filter(|_| cluster.denial.is_none()).ok_or_else(|| {
         let refusal = Refusal::new(
@@ -155,7 +154,7 @@ fn listed_members<'c>(
         if seen.client.has_user {
             refusal
         } else {
-            refusal.then(request.clone().with("--user", "root"))
+            refusal.then(request.line.clone().with("--user", "root"))
         }
     })
 }
@@ -163,7 +162,7 @@ fn listed_members<'c>(
 /// This node's own member, and the silent ones that the request names.
 fn removals<'m>(
     seen: &Observation,
-    request: &Request,
+    request: &NodeRequest,
     cluster: &MemberStatus,
     members: &'m [Listed],
 ) -> Result<Vec<&'m Listed>, Refusal> {
@@ -179,8 +178,8 @@ fn removals<'m>(
     };
     let mut removed =
         Vec::from_iter(members.iter().filter(|it| seen.has_address_of(it) || has_moved(it)));
-    for name in request.values("--replace") {
-        let is_named = |it: &&Listed| it.name == name || name.parse() == Ok(it.id);
+    for name in &request.replaced {
+        let is_named = |it: &&Listed| it.name == *name || name.parse() == Ok(it.id);
         let was_named =
             seen.journal.iter().any(|last| last.flags.contains(&format!("--replace={name}")));
         let problem = match Vec::from_iter(
@@ -235,13 +234,13 @@ fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Ref
     Ok(())
 }
 
-/// Names the writes that only this node has. They need the user's word, unless somebody may have chosen to drop them.
-fn judge_loss(
+/// Names the writes that only the present data of this node has, unless somebody has chosen to drop them.
+fn present_losses(
     seen: &Observation,
-    request: &Request,
+    request: &NodeRequest,
     (peer, cluster): (&Peer, &MemberStatus),
     plan: &mut Plan,
-) -> Result<(), Refusal> {
+) -> Result<Vec<String>, Refusal> {
     // A start on a wiped dir leaves an empty db, even if it fails.
     let has_content = seen.data.has_db && seen.data.revision.is_none_or(|it| it > 1);
     if (has_content || seen.data.has_log)
@@ -250,7 +249,7 @@ fn judge_loss(
         plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster lacks any".to_owned());
     }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let found = match &peer.comparison {
         Probed::Known(found) => found.clone(),
@@ -259,12 +258,6 @@ fn judge_loss(
         }
         Probed::Skipped => Comparison { revision: seen.revision(), ..Comparison::default() },
     };
-    let is_intended = match found.origin {
-        Origin::Same | Origin::Recovered | Origin::RestoredBefore => false,
-        Origin::Restored => true,
-        // A restore keeps some writes.
-        Origin::Unmarked => found.shares_writes || found.hidden > 0,
-    };
     let mut losses = Vec::new();
     if found.lacking > 0 {
         let text = format!(
@@ -272,10 +265,10 @@ fn judge_loss(
             counted(found.lacking, "key", "keys"),
             found.keys.join(" ")
         );
-        if is_intended {
-            plan.warnings.push(text + "; a restore may have dropped them on purpose")
+        if found.origin == Origin::Restored {
+            plan.warnings.push(text + "; a restore has dropped them on request");
         } else {
-            losses.push(text)
+            losses.push(text);
         }
     }
     if let Some(founding) = seen
@@ -295,28 +288,65 @@ fn judge_loss(
         ));
     }
     if let Some(why) = &found.unread {
-        let is_doubtful =
-            found.is_ahead || matches!(found.origin, Origin::Recovered | Origin::RestoredBefore);
-        if is_doubtful { &mut losses } else { &mut plan.warnings }
-            .push(format!("this node's writes could not be compared with the cluster's: {why}"));
+        let text = format!("this node's writes could not be compared with the cluster's: {why}");
+        if found.is_ahead || !matches!(found.origin, Origin::Same | Origin::Restored) {
+            losses.push(text);
+        } else {
+            plan.warnings.push(text);
+        }
     }
     if found.hidden > 0 {
-        plan.notes.push((
-            "note: ",
-            format!(
-                "a compaction hides whether the cluster ever had this node's last write to {}",
-                counted(found.hidden, "key", "keys")
-            ),
-        ));
+        let keys = counted(found.hidden, "key", "keys");
+        if matches!(found.origin, Origin::Same | Origin::Recovered | Origin::Restored) {
+            let text = format!(
+                "a compaction hides whether the cluster ever had this node's last write to {keys}"
+            );
+            plan.notes.push(("note: ", text));
+        } else {
+            let first = found.hidden_keys.join(" ");
+            losses.push(format!("the cluster has another history, and may lack this node's last write to {keys}: {first}"));
+        }
     }
-    if !losses.is_empty() && !request.has("--accept-loss") {
+    Ok(losses)
+}
+
+/// Adds the old dirs to the `losses` of the present data. Refuses unless the user accepts them all.
+fn require_accepted(
+    seen: &Observation,
+    request: &NodeRequest,
+    (peer, cluster): (&Peer, &MemberStatus),
+    mut losses: Vec<String>,
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    let has_started =
+        |member: &Listed| seen.has_address_of(member) && !member.client_urls.is_empty();
+    let result = Destination {
+        name: "the cluster",
+        revision: cluster.revision,
+        modified: seen.now,
+        comparisons: &peer.dirs,
+        covers_present: true,
+        is_chosen: false,
+        has_had_node: cluster.members.iter().flatten().any(has_started),
+    };
+    // The command will name a caller, and only then compare.
+    let concerns = if peer.source == Source::Caller { Vec::new() } else { seen.concerns(&result) };
+    for concern in concerns {
+        if concern.is_loss {
+            plan.dropped_dirs.push(DroppedDir::of(concern.dir));
+            losses.push(concern.text);
+        } else {
+            plan.warnings.push(concern.text);
+        }
+    }
+    if !losses.is_empty() && !request.accepts_loss {
         let message = format!(
             "{}; so this node may have the better data. It has {}; the others serve {}. To keep only this node's data, stop the others, and recover here. \
              To keep only theirs, run `{}`",
             losses.join("; "),
             seen.describe(),
             cluster.describe(),
-            request.clone().without(&["--yes", "--write-out"]).switched("--accept-loss")
+            request.retyped().switched("--accept-loss")
         );
         return Err(Refusal {
             notes: plan.notes.clone().into(),

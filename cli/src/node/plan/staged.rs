@@ -1,12 +1,15 @@
 //! Judges the next data of `--apply`.
 
-use etcdsnap_engine::jobs::{doctor::Server, node::OldDir};
+use std::path::PathBuf;
 
-use super::{Guard, Refusal, apply::require_word};
-use crate::{
-    node::{Observation, requests::Verb},
-    request::Request,
+use etcdsnap_engine::jobs::doctor::Server;
+
+use super::{
+    Guard, Refusal,
+    apply::require_word,
+    old_dirs::{Destination, data_dir_of},
 };
+use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
 pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed: bring back the right ones, as `restore --node-files` does from a backup that has them, or add --accept-loss";
 
@@ -25,6 +28,8 @@ pub struct Facts {
     pub release: Option<Server>,
     /// What the engine has found.
     pub losses: Vec<Loss>,
+    /// How it compares with the node's old dirs.
+    pub dirs: Vec<DirComparison>,
 }
 
 /// Something that the user must accept.
@@ -43,26 +48,39 @@ pub enum LossKind {
     V2,
     Unsaved,
     Founded,
-    OldDir,
+    OldDir(PathBuf),
 }
 
 #[derive(Debug, Default)]
 pub struct Verdict {
     pub losses: Vec<Loss>,
     pub warnings: Vec<String>,
+    /// The old dirs whose writes the user gives up by agreeing.
+    pub dropped_dirs: Vec<DroppedDir>,
+}
+
+/// Whether the user has chosen an earlier state than the newest. A restore on a node without data is no such choice.
+pub fn is_choice_to_go_back(seen: &Observation, request: &NodeRequest) -> bool {
+    let has_data = !seen.has_lost_data() && seen.founding.iter().all(|it| it.is_used);
+    request.selects_less || (request.verb == Verb::Restore && !seen.inputs.has_own && has_data)
+}
+
+/// Whether `recover` reads the deleted db of the running etcd once that has stopped.
+pub fn rescues_deleted_db(seen: &Observation, request: &NodeRequest) -> bool {
+    request.verb == Verb::Recover && seen.has_deleted_db && !seen.data.has_db
 }
 
 /// Whether `recover` takes the node's own data. A cluster that etcd has founded by itself is no rival of the other inputs.
-pub fn uses_own_data(seen: &Observation, request: &Request) -> bool {
-    let has_others = request.operands.len() > usize::from(seen.inputs.has_own);
+pub fn uses_own_data(seen: &Observation, request: &NodeRequest) -> bool {
+    let has_others = request.inputs.len() > usize::from(seen.inputs.has_own);
     let is_filler = seen.founding.iter().any(|it| !it.is_used || seen.has_founded_by_itself());
-    match request.node_verb() {
+    match request.verb {
         Verb::Recover => (seen.data.has_db || seen.data.has_log) && !(has_others && is_filler),
         _ => seen.inputs.has_own,
     }
 }
 
-pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verdict, Refusal> {
+pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<Verdict, Refusal> {
     let mut verdict = Verdict { losses: next.losses.clone(), ..Verdict::default() };
     let mut lose = |kind, text| verdict.losses.push(Loss { kind, text });
     if !next.has_kubernetes && (seen.settings.serves_kubernetes || next.replaces_kubernetes) {
@@ -72,7 +90,7 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
                 .to_owned(),
         );
     } else {
-        require_word(&next.voters, "an input", request)?;
+        require_word(&next.voters, "an input", seen, request)?;
     }
     if let Some(content) = &next.v2 {
         lose(
@@ -85,6 +103,7 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
     // A server goes on with files that were deleted. They are gone once it stops, and nothing can set them aside.
     if let Some(local) =
         seen.local.status().filter(|it| !seen.data.has_db && it.revision > next.revision)
+        && !rescues_deleted_db(seen, request)
     {
         lose(
             LossKind::Unsaved,
@@ -97,7 +116,7 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
             ),
         );
     }
-    let recovers = request.node_verb() == Verb::Recover;
+    let recovers = request.verb == Verb::Recover;
     if let Some(founding) =
         seen.founding.as_ref().filter(|it| recovers && it.is_used && !uses_own_data(seen, request))
     {
@@ -109,42 +128,64 @@ pub fn judge(seen: &Observation, request: &Request, next: &Facts) -> Result<Verd
             ),
         );
     }
-    let is_named = |dir: &OldDir| request.operands.iter().any(|it| dir.path.starts_with(it));
-    let has_newest = seen.old_dirs.first().is_some_and(is_named);
-    let is_passed = |dir: &OldDir| has_newest && dir.revision.is_some_and(|it| it <= next.revision);
-    for dir in
-        seen.old_dirs.iter().filter(|dir| seen.has_lost_data() && !is_named(dir) && !is_passed(dir))
-    {
-        let text = format!(
-            "{} is an old data dir of this member, and may have later writes: give it to `recover` too",
-            dir.path.display()
-        );
-        // An older dir with an unreadable db only gets a warning.
-        if recovers
-            && !(has_newest && dir.revision.is_none())
-            && (dir.revision.is_none_or(|it| it > next.revision)
-                || Some(dir.modified) >= seen.inputs.modified)
-        {
-            lose(LossKind::OldDir, text);
-        } else {
-            verdict.warnings.push(text);
-        }
-    }
+    add_old_dirs(seen, request, next, &mut verdict);
     let own = seen.settings.release.as_deref().and_then(Server::of_version);
     if !next.voters.is_empty() && next.release.is_some() && next.release < own {
         verdict.warnings.push("the old cluster ran an earlier release of etcd than this node: upgrade each other member, or it cannot rejoin".to_owned());
     }
-    if request.has("--accept-loss") {
-        require_word(&next.voters, "an input", request)?;
+    if request.accepts_loss {
+        require_word(&next.voters, "an input", seen, request)?;
     }
     Ok(verdict)
 }
 
+fn add_old_dirs(seen: &Observation, request: &NodeRequest, next: &Facts, verdict: &mut Verdict) {
+    let uses_own = uses_own_data(seen, request);
+    let result = Destination {
+        name: "the new data",
+        revision: next.revision,
+        modified: if uses_own { seen.now } else { seen.inputs.modified.unwrap_or_default() },
+        comparisons: &next.dirs,
+        covers_present: uses_own,
+        is_chosen: is_choice_to_go_back(seen, request),
+        has_had_node: false,
+    };
+    for concern in seen.concerns(&result) {
+        let (dir, path) = (concern.dir, data_dir_of(concern.dir));
+        // The recovery itself accounts for every write of its inputs.
+        if request.inputs.iter().any(|input| dir.path.starts_with(input)) {
+            continue;
+        }
+        let is_loss = concern.is_loss && request.verb == Verb::Recover;
+        if is_loss || result.is_chosen {
+            verdict.dropped_dirs.push(DroppedDir::of(dir));
+        }
+        if is_loss {
+            verdict
+                .losses
+                .push(Loss { kind: LossKind::OldDir(path.to_owned()), text: concern.text });
+        } else {
+            verdict.warnings.push(concern.text);
+        }
+    }
+}
+
 impl Verdict {
     /// A dry run only shows the losses.
-    pub fn require_accepted(&self, request: &Request) -> Result<(), Refusal> {
+    pub fn require_accepted(&self, request: &NodeRequest) -> Result<(), Refusal> {
         let has = |kind| self.losses.iter().any(|it| it.kind == kind);
-        if !self.losses.is_empty() && !request.has("--accept-loss") && !request.has("--dry-run") {
+        if !self.losses.is_empty() && !request.accepts_loss && !request.is_dry_run {
+            let dirs = self.losses.iter().filter_map(|loss| match &loss.kind {
+                LossKind::OldDir(path) => Some(path.clone()),
+                _ => None,
+            });
+            let mut with_dirs = request.retyped();
+            with_dirs.operands.extend(dirs);
+            if with_dirs.operands.len() > request.inputs.len() {
+                let message = "an old data dir may have writes that the new data lacks, so nothing was changed: give it to `recover` too. \
+                    If it is of another cluster, --accept-loss gives up its writes";
+                return Err(Refusal::new(Guard::Loss, message).then(with_dirs));
+            }
             let message = if has(LossKind::NoKubernetes) {
                 "the new data would replace Kubernetes, so nothing was changed: choose the other etcd with --unit or --manifest, or add --accept-loss"
             } else if has(LossKind::Misfit) {
@@ -160,15 +201,12 @@ impl Verdict {
     }
 
     /// Whether the user must agree again. `shown` has the losses of the preview, if there was one.
-    pub fn is_worse(&self, shown: Option<&[Loss]>, request: &Request) -> Result<bool, Refusal> {
+    pub fn is_worse(&self, shown: Option<&[Loss]>, request: &NodeRequest) -> Result<bool, Refusal> {
         let is_worse = self.losses.iter().any(|loss| !shown.unwrap_or_default().contains(loss));
         let is_alike = |shown: &[Loss]| {
             self.losses.iter().all(|loss| shown.iter().any(|it| it.kind == loss.kind))
         };
-        if is_worse
-            && request.has("--yes")
-            && !(request.has("--accept-loss") && shown.is_none_or(is_alike))
-        {
+        if is_worse && request.has_agreed && !(request.accepts_loss && shown.is_none_or(is_alike)) {
             return Err(Refusal::new(
                 Guard::Loss,
                 "the stopped node shows a loss or a doubt that the plan did not name",

@@ -7,7 +7,7 @@ use etcdsnap_engine::{
 
 use super::{Guard, Refusal};
 use crate::{
-    node::{Journal, Observation, requests::Verb},
+    node::{Journal, NodeRequest, Observation, requests::Verb},
     request::Request,
 };
 
@@ -37,10 +37,10 @@ impl<'o> Standing<'o> {
     pub(super) fn resumed_by(
         self,
         seen: &'o Observation,
-        request: &Request,
+        request: &NodeRequest,
     ) -> Result<Option<&'o Journal>, Refusal> {
-        let (verb, has_other_input) = (request.node_verb(), seen.leftovers.has_other_input);
-        let is_same = |last: &Journal| last.request == request.identity() && !has_other_input;
+        let (verb, has_other_input) = (request.verb, seen.leftovers.has_other_input);
+        let is_same = |last: &Journal| last.request == request.line.identity() && !has_other_input;
         let Self::Open(last) = self else {
             // People repeat a printed step, also one that has finished.
             let is_done = |last: &&Journal| {
@@ -49,7 +49,7 @@ impl<'o> Standing<'o> {
                     && last.phase == Phase::Finished
                     && last.ended.is_none()
                     && seen.data.has_log
-                    && (request.has("--aside") || !seen.inputs.has_member)
+                    && (request.aside.is_some() || !seen.inputs.has_member)
             };
             return Ok(seen.journal.as_ref().filter(is_done));
         };
@@ -82,14 +82,14 @@ impl<'o> Standing<'o> {
 }
 
 /// The command that finishes an open journal. It never takes a node that serves back to a backup, or reads another input.
-pub(super) fn continuation(seen: &Observation, last: &Journal, request: &Request) -> Request {
+pub(super) fn continuation(seen: &Observation, last: &Journal, request: &NodeRequest) -> Request {
     let still_serves = last.phase == Phase::Planned
         && last.goal == Goal::NewCluster
         && seen.local.with_leader().is_some();
     if seen.leftovers.has_other_input || still_serves {
         request.sibling("node start")
     } else {
-        request.resuming(last)
+        request.line.resuming(last)
     }
 }
 

@@ -2,19 +2,16 @@
 
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{Action, Goal, Phase},
+    jobs::node::{Action, Goal, Phase, Relation},
 };
 
-use super::{Guard, Plan, Refusal, exchange, names};
-use crate::{
-    node::{
-        Journal, Observation,
-        observation::{FaultKind, Probed, Source, TroubleKind, overlap},
-    },
-    request::Request,
+use super::{Guard, Plan, Refusal, exchange, names, old_dirs::data_dir_of};
+use crate::node::{
+    DroppedDir, Journal, NodeRequest, Observation,
+    observation::{FaultKind, Probed, Source, TroubleKind, overlap},
 };
 
-pub(super) fn stop(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+pub(super) fn stop(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     let mut plan = Plan { actions: seen.settings.layout.stop(), is_stop: true, ..Plan::default() };
     if !seen.data.has_db
         && !seen.old_dirs.iter().any(|it| it.is_running)
@@ -49,7 +46,7 @@ pub(super) fn taken_majority(seen: &Observation) -> Option<String> {
     ))
 }
 
-pub(super) fn start(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     let (data, layout) = (&seen.data, &seen.settings.layout);
     if !data.has_log {
         let message = format!(
@@ -78,9 +75,17 @@ pub(super) fn start(seen: &Observation, request: &Request) -> Result<Plan, Refus
             Refusal::new(Guard::SecondCluster, message).then(request.sibling("node rejoin"))
         );
     }
+    if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
+        let message = format!(
+            "{} has the same history as {}, and later writes. A start would leave them behind; --accept-loss gives them up",
+            data_dir_of(dir).display(),
+            seen.settings.data_dir.display()
+        );
+        return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
+    }
     let trouble = seen.control_plane.trouble.as_ref().map(|it| it.kind);
     let mut actions = Vec::new();
-    if runs && trouble == Some(TroubleKind::Ahead) {
+    if runs && (trouble == Some(TroubleKind::Ahead) || seen.restore_unseen_by_kubelet().is_some()) {
         actions.push(Action::RestartClients);
     } else if runs
         && (seen.lacks_kubelet()
@@ -90,36 +95,51 @@ pub(super) fn start(seen: &Observation, request: &Request) -> Result<Plan, Refus
         actions.extend([Action::Hold, Action::Start].map(|action| action("kubelet".to_owned())));
     }
     actions.extend(layout.exchange(Goal::GivenData, Phase::Exchanged, runs));
-    let warnings = seen.fault(FaultKind::DiskFull).map(|it| it.cause.clone()).into_iter().collect();
-    Ok(Plan { actions, warnings, ..Plan::default() })
+    let mut plan = Plan { actions, ..Plan::default() };
+    plan.warnings.extend(seen.fault(FaultKind::DiskFull).map(|it| it.cause.clone()));
+    for (dir, text) in seen.dirs_beside_present() {
+        if request.accepts_loss && matches!(dir.relation, Relation::Ahead | Relation::Forked) {
+            plan.notes.push(("loss: ", text));
+            plan.dropped_dirs.push(DroppedDir::of(dir));
+        } else {
+            plan.warnings.push(text);
+        }
+    }
+    Ok(plan)
 }
 
-pub(super) fn start_from(seen: &Observation, request: &Request) -> Result<Plan, Refusal> {
+pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     if !seen.is_held {
         let message =
             "this node is not stopped: stop every node of the cluster before any gets other data";
         return Err(Refusal::new(Guard::NotStopped, message).then(request.sibling("node stop")));
     }
-    let from = request.path("--from").unwrap_or_default();
+    let from = request.from.clone().unwrap_or_default();
     let (cluster, revision) = match &seen.inputs.from {
         Probed::Known(known) => *known,
         Probed::Unknown(why) => return Err(Refusal::new(Guard::NoData, why)),
         Probed::Skipped => {
             return Err(Refusal::new(
                 Guard::NoData,
-                format!("run `{request}` again, or `node start` for the old data"),
+                format!("run `{}` again, or `node start` for the old data", request.line),
             ));
         }
     };
     require_no_other_cluster(seen, Some(cluster))?;
     let mut journal = Journal::new(seen, Goal::GivenData, request);
     (journal.cluster_id, journal.revision) = (Some(cluster), revision);
-    journal.aside = request.path("--aside").unwrap_or(journal.aside);
+    journal.aside = request.aside.clone().unwrap_or(journal.aside);
     if !seen.inputs.must_copy {
-        (journal.source, journal.source_wal) = (from.clone(), request.path("--from-wal"));
+        (journal.source, journal.source_wal) = (from.clone(), request.from_wal.clone());
     }
     let mut plan = exchange(seen, journal);
     plan.notes.push(("new data: ", format!("{}, cluster {cluster}", from.display())));
+    for (dir, _) in seen.dirs_beside_present() {
+        if !dir.path.starts_with(&from) {
+            let path = dir.path.display();
+            plan.warnings.push(format!("{path} is an old data dir of this member, and may have writes that the new data lacks"));
+        }
+    }
     if let Some(own) = seen.data.revision.filter(|own| *own > revision) {
         plan.warnings.push(format!("the revision falls from {own} to {revision}, so restart every client, also each kubelet"));
     }

@@ -2,17 +2,16 @@
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::{Founding, Goal, OldDir, Phase, Voter},
+    jobs::node::{Founding, Goal, OldDir, Phase, Relation, Voter},
 };
 use fastrand::Rng;
 
 use crate::{
     live::ProbeError,
-    node::{Journal, observation::*},
-    request::Request,
+    node::{DroppedDir, Journal, NodeRequest, observation::*},
 };
 
-pub const REQUESTS: [&str; 11] = [
+pub const REQUESTS: [&str; 12] = [
     "restore /b --apply",
     "restore /b --apply --others-stopped",
     "recover --apply --others-stopped --accept-loss",
@@ -24,6 +23,7 @@ pub const REQUESTS: [&str; 11] = [
     "node rejoin --endpoints c3",
     "node start",
     "node stop",
+    "node start --accept-loss",
 ];
 
 /// The node is `n1`. Member N has the peer URL `pN`, and the client URL `cN`.
@@ -92,7 +92,7 @@ impl Draw {
         }))
     }
 
-    pub fn observation(&mut self, requests: &[Request]) -> Observation {
+    pub fn observation(&mut self, requests: &[NodeRequest]) -> Observation {
         let mut seen = Observation {
             is_held: self.one_in(3),
             has_waiting_clients: self.one_in(12),
@@ -112,7 +112,9 @@ impl Draw {
             let reply = self.reply(id.0, silent);
             let origin =
                 self.pick([Origin::Same, Origin::Recovered, Origin::Restored, Origin::Unmarked]);
+            let dirs = self.dir_comparisons(&seen);
             seen.peers.push(Peer {
+                dirs,
                 name,
                 source: if self.one_in(10) { Source::Journal } else { Source::Voter },
                 url: format!("c{id}"),
@@ -126,10 +128,60 @@ impl Draw {
                 }),
             });
         }
+        self.rounds(&mut seen);
         if self.one_in(2) {
             self.journal(&mut seen, requests);
         }
         seen
+    }
+
+    pub fn dir_comparisons(&mut self, seen: &Observation) -> Vec<DirComparison> {
+        let compare = |dir: &OldDir| DirComparison {
+            path: dir.path.clone(),
+            comparison: Comparison {
+                origin: self.pick([
+                    Origin::Same,
+                    Origin::Recovered,
+                    Origin::Restored,
+                    Origin::RestoredBefore,
+                ]),
+                lacking: self.one_in(2).into(),
+                ..Comparison::default()
+            },
+        };
+        seen.old_dirs.iter().map(compare).collect()
+    }
+
+    /// Some members lag, some differ in one round, and some in both.
+    fn rounds(&mut self, seen: &mut Observation) {
+        let Some(local) = seen.local.with_leader() else { return };
+        let same = seen.peers.iter().filter_map(|it| it.reply.with_leader());
+        let same = same.filter(|it| it.cluster == local.cluster).map(|it| it.member);
+        let ids = Vec::from_iter([local.member].into_iter().chain(same));
+        let mut rounds = vec![Vec::new(), Vec::new()];
+        for id in ids {
+            let lag = self.pick([0, 0, 7]);
+            let [is_odd, has_other_list, has_other_hash] = [8, 16, 16].map(|it| self.one_in(it));
+            let compact_revision = self.pick([5, 5, 5, 9]);
+            for round in &mut rounds {
+                let revision = 50 - lag + if is_odd && !self.one_in(5) { 20 } else { 0 };
+                let reading = serde_json::json!({
+                    "member_id": id, "is_learner": false, "revision": revision, "applied_index": 70 - lag, "committed_index": 70 - lag,
+                });
+                round.push(Sample {
+                    name: format!("n{id}"),
+                    member: id,
+                    reading: serde_json::from_value(reading).ok(),
+                    members: Some(vec![MemberId(u64::from(has_other_list && !self.one_in(5)))]),
+                    hash: Some(KeyHash {
+                        version: String::new(),
+                        compact_revision,
+                        hash: u32::from(has_other_hash || compact_revision == 9),
+                    }),
+                });
+            }
+        }
+        seen.rounds = rounds;
     }
 
     fn machine(&mut self, seen: &mut Observation) {
@@ -142,6 +194,10 @@ impl Draw {
             ((!is_pod).then(|| "etcd".into()), is_pod, is_pod, is_pod);
         if is_pod {
             seen.kubelet_runs = Probed::Known(!self.one_in(8));
+            let restore =
+                serde_json::json!({"time": "2026-01-01T00:00:00Z", "isBumped": self.one_in(2)});
+            seen.restore_after_kubelet =
+                Probed::Known(self.one_in(5).then(|| serde_json::from_value(restore).unwrap()));
             let kind = self.pick([TroubleKind::Ahead, TroubleKind::Down, TroubleKind::Manifest]);
             seen.control_plane.trouble =
                 self.one_in(4).then_some(Trouble { kind, cause: String::new(), remedy: None });
@@ -181,14 +237,29 @@ impl Draw {
             damage: self.one_in(5).then(|| "damaged".into()),
             ..Files::default()
         });
-        seen.old_dirs.extend(self.one_in(10).then(OldDir::default));
+        for number in 0..self.pick([0, 0, 0, 0, 1, 1, 2]) {
+            let mut dir = OldDir::default();
+            (dir.path, dir.last_index) = (format!("/old{number}").into(), number);
+            dir.relation = self.pick([
+                Relation::Behind,
+                Relation::Ahead,
+                Relation::Forked,
+                Relation::Replaced,
+                Relation::Unknown,
+            ]);
+            (dir.is_running, dir.modified) = (self.one_in(10), 1_000_000);
+            if self.one_in(8) {
+                seen.dropped_dirs.push(DroppedDir::of(&dir));
+            }
+            seen.old_dirs.push(dir);
+        }
         let mut founding = Founding::default();
         (founding.is_used, founding.follows_old_dir) = (self.one_in(2), !seen.old_dirs.is_empty());
         seen.founding = self.one_in(6).then_some(founding);
         seen.inputs.from = Probed::Known((self.cluster(), 50));
     }
 
-    fn journal(&mut self, seen: &mut Observation, requests: &[Request]) {
+    fn journal(&mut self, seen: &mut Observation, requests: &[NodeRequest]) {
         let (at, goal) = self.pick([
             (1, Goal::NewCluster),
             (2, Goal::NewCluster),

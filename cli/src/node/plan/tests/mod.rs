@@ -4,8 +4,8 @@ mod generated;
 mod recorded;
 mod rules;
 
-use crate::request::Request;
+use crate::{node::NodeRequest, request::Request};
 
-fn request(line: &str) -> Request {
-    Request::parse(line.split(' ')).unwrap()
+fn request(line: &str) -> NodeRequest {
+    Request::parse(line.split(' ')).unwrap().into()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use etcdsnap_engine::jobs::node::{Action, Goal, Phase};
+use etcdsnap_engine::jobs::node::{Action, Goal, OldDir, Phase, Relation};
 use rayon::prelude::*;
 
 use super::{
@@ -12,10 +12,13 @@ use super::{
 use crate::{
     live::ProbeError,
     node::{
-        observation::{FaultKind, MemberStatus, Observation, Probed, Reply, Source},
-        plan::{Guard, Plan, State, Step, advise, plan},
+        DroppedDir, NodeRequest,
+        observation::{
+            DirComparison, FaultKind, MemberStatus, Observation, Origin, Probed, Reply, Sample,
+            Source,
+        },
+        plan::{CheckResult, Guard, Plan, State, Step, advise, checks, plan, staged},
     },
-    request::Request,
 };
 
 fn led(reply: &Reply) -> Option<&MemberStatus> {
@@ -49,7 +52,11 @@ fn starts_only_on_whole_data(seen: &Observation, plan: &Plan) -> Option<bool> {
     Some(is_put_back || (plan.ended.is_none() && (finishes || start(plan).is_none())))
 }
 
-fn founds_only_beside_silence(seen: &Observation, asked: &Request, plan: &Plan) -> Option<bool> {
+fn founds_only_beside_silence(
+    seen: &Observation,
+    asked: &NodeRequest,
+    plan: &Plan,
+) -> Option<bool> {
     let journal =
         plan.journal.as_ref().filter(|it| it.goal == Goal::NewCluster && start(plan).is_some())?;
     let mut answering = seen
@@ -57,7 +64,7 @@ fn founds_only_beside_silence(seen: &Observation, asked: &Request, plan: &Plan) 
         .iter()
         .filter(|it| it.is_listening || !matches!(it.reply, Reply::Silent(ProbeError::Closed)));
     let is_vouched = plan.is_resumed
-        || asked.has("--others-stopped")
+        || asked.line.has("--others-stopped")
         || seen.peers.iter().all(|it| it.source != Source::Voter);
     Some(
         is_vouched && answering.all(|peer| {
@@ -71,7 +78,7 @@ fn founds_only_beside_silence(seen: &Observation, asked: &Request, plan: &Plan) 
 
 fn removes_only_beside_a_majority(
     seen: &Observation,
-    asked: &Request,
+    asked: &NodeRequest,
     plan: &Plan,
 ) -> Option<bool> {
     plan.removals.first()?;
@@ -92,7 +99,7 @@ fn removes_only_beside_a_majority(
             && plan.removals.iter().all(|(id, _)| *id != it.id)
     });
     let is_named = |name: &String| {
-        asked.values("--replace").contains(name)
+        asked.replaced.contains(name)
             && seen.peers.iter().all(|it| it.name != *name || !it.is_listening)
     };
     Some(
@@ -102,11 +109,13 @@ fn removes_only_beside_a_majority(
 }
 
 /// Unless the machine or another member needs attention first.
-fn goes_on(seen: &Observation, doctor: &Request) -> Option<bool> {
+fn goes_on(seen: &Observation, doctor: &NodeRequest) -> Option<bool> {
     let last = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished)?;
-    let again = doctor.resuming(last);
+    let again = doctor.line.resuming(last).into();
     let outcome = plan(seen, &again).or_else(|refusal| match &refusal.next {
-        Some(Step::Run(next)) if refusal.guard == Guard::HalfMoved => plan(seen, next),
+        Some(Step::Run(next)) if refusal.guard == Guard::HalfMoved => {
+            plan(seen, &next.clone().into())
+        }
         _ => Err(refusal),
     });
     let must_resume = seen.is_held && [Phase::SettingAside, Phase::MovingIn].contains(&last.phase);
@@ -136,6 +145,114 @@ fn is_well(seen: &Observation) -> bool {
         && seen.data.has_db
         && seen.data.has_log
         && !seen.is_held
+        && !is_proven_split(seen)
+        && (seen.data.is_running || seen.old_dirs.iter().all(|dir| !dir.is_running))
+        && kept_dirs(seen).all(|dir| ![Relation::Ahead, Relation::Forked].contains(&dir.relation))
+        && !matches!(&seen.restore_after_kubelet, Probed::Known(Some(it)) if it.is_bumped == Some(false))
+}
+
+/// Whether another member differs from this one in both rounds, although it does not lag.
+fn is_proven_split(seen: &Observation) -> bool {
+    let [first, second] = seen.rounds.as_slice() else { return false };
+    let in_both = |differs: &dyn Fn(&Sample, &Sample) -> bool| {
+        (1..first.len())
+            .any(|at| differs(&first[0], &first[at]) && differs(&second[0], &second[at]))
+    };
+    // Here each entry makes a revision, so members agree if they are equally far apart in both.
+    let offset = |sample: &Sample| {
+        let reading = serde_json::json!(sample.reading);
+        reading["revision"].as_i64().unwrap() - reading["applied_index"].as_i64().unwrap()
+    };
+    let hash =
+        |sample: &Sample| sample.hash.clone().map(|it| (it.compact_revision, it.hash)).unwrap();
+    in_both(&|own, other| own.members != other.members)
+        || in_both(&|own, other| offset(own) != offset(other))
+        || in_both(&|own, other| hash(own).0 == hash(other).0 && hash(own).1 != hash(other).1)
+}
+
+fn kept_dirs(seen: &Observation) -> impl Iterator<Item = &OldDir> {
+    seen.old_dirs.iter().filter(|dir| !seen.dropped_dirs.contains(&DroppedDir::of(dir)))
+}
+
+/// Lag and a single reading never fail the checks that compare the members.
+fn alarms_only_for_a_proven_split(seen: &Observation, doctor: &NodeRequest) -> Option<bool> {
+    let has_failed = checks(seen, doctor).iter().any(|check| {
+        ["member-lists", "revisions"].contains(&check.name) && check.result == CheckResult::Failed
+    });
+    has_failed.then(|| is_proven_split(seen))
+}
+
+/// The dirs that have writes which a result lacks, although no restore has dropped them.
+fn passed_over<'o>(seen: &'o Observation, found: &[DirComparison]) -> Vec<&'o OldDir> {
+    let lacks = |dir: &&OldDir| {
+        let compared = &found.iter().find(|it| it.path == dir.path).unwrap().comparison;
+        compared.lacking > 0 && compared.origin != Origin::Restored
+    };
+    let is_open = |dir: &&OldDir| ![Relation::Behind, Relation::Replaced].contains(&dir.relation);
+    kept_dirs(seen).filter(is_open).filter(lacks).collect()
+}
+
+fn is_named(dir: &OldDir, mut texts: impl Iterator<Item = impl AsRef<str>>) -> bool {
+    texts.any(|text| text.as_ref().contains(dir.path.to_str().unwrap()))
+}
+
+fn passes_over_no_dir(seen: &Observation, asked: &NodeRequest, plan: &Plan) -> Option<bool> {
+    if plan.is_resumed {
+        return None;
+    }
+    let is_accepted = asked.line.has("--accept-loss");
+    let texts = || plan.warnings.iter().chain(plan.notes.iter().map(|(_, text)| text));
+    match asked.line.verb() {
+        "node rejoin" => {
+            let urls = &plan.journal.as_ref()?.others;
+            let mut members = seen.peers.iter().filter(|peer| urls.contains(&peer.url)).peekable();
+            members.peek()?;
+            // Each member has a comparison of its own here, and the plan may use any.
+            Some(members.any(|peer| {
+                passed_over(seen, &peer.dirs)
+                    .iter()
+                    .all(|dir| is_accepted && is_named(dir, texts()))
+            }))
+        }
+        "node start" if !asked.line.has("--from") => {
+            let mut dirs =
+                kept_dirs(seen).filter(|dir| dir.relation != Relation::Behind).peekable();
+            dirs.peek()?;
+            let starts_etcd = seen.is_held
+                || !matches!(seen.local, Reply::Status(_) | Reply::Silent(ProbeError::Learner));
+            Some(dirs.all(|dir| {
+                is_named(dir, texts())
+                    && (is_accepted || !starts_etcd || dir.relation != Relation::Ahead)
+            }))
+        }
+        _ => None,
+    }
+}
+
+fn recovers_without_passing_over(
+    seen: &Observation,
+    asked: &NodeRequest,
+    seed: u64,
+) -> Option<bool> {
+    if asked.line.verb() != "recover" {
+        return None;
+    }
+    let dirs = Draw::new(seed).dir_comparisons(seen);
+    let next =
+        staged::Facts { revision: 100, has_kubernetes: true, dirs, ..staged::Facts::default() };
+    let passed = passed_over(seen, &next.dirs);
+    passed.first()?;
+    let verdict = staged::judge(seen, asked, &next).ok()?;
+    Some(
+        passed.iter().all(|dir| is_named(dir, verdict.losses.iter().map(|loss| &loss.text)))
+            && verdict.require_accepted(asked).is_ok() == asked.line.has("--accept-loss"),
+    )
+}
+
+/// `node start` asks for its flag only if another dir continues the present history.
+fn start_refuses_only_an_outdated_copy(seen: &Observation, asked: &NodeRequest) -> Option<bool> {
+    let refusal = plan(seen, asked).err().filter(|_| asked.line.verb() == "node start")?;
+    Some(refusal.guard != Guard::Loss || kept_dirs(seen).any(|dir| dir.relation == Relation::Ahead))
 }
 
 #[test]
@@ -153,11 +270,19 @@ fn no_plan_and_no_advice_breaks_a_rule() {
             goes_on(&seen, &doctor),
             planned.and_then(|it| stops_only_what_starts(&seen, it)),
             (advice.state == State::Healthy).then(|| is_well(&seen)),
-            if let Step::Run(next) = &advice.step { Some(plan(&seen, next).is_ok()) } else { None },
+            alarms_only_for_a_proven_split(&seen, &doctor),
+            planned.and_then(|it| passes_over_no_dir(&seen, asked, it)),
+            recovers_without_passing_over(&seen, asked, seed),
+            start_refuses_only_an_outdated_copy(&seen, asked),
+            if let Step::Run(next) = &advice.step {
+                Some(plan(&seen, &next.clone().into()).is_ok())
+            } else {
+                None
+            },
         ];
         assert!(
             !rules.contains(&Some(false)),
-            "seed {seed}: {rules:?}\n{asked}\n{planned:?}\n{advice:?}\n{}",
+            "seed {seed}: {rules:?}\n{asked:?}\n{planned:?}\n{advice:?}\n{}",
             serde_json::json!(seen)
         );
         (rules, advice.state)
@@ -165,7 +290,7 @@ fn no_plan_and_no_advice_breaks_a_rule() {
     let all: Vec<_> = (0..100_000).into_par_iter().map(check).collect();
     for rule in 0..all[0].0.len() {
         assert!(
-            all.iter().filter(|(rules, _)| rules[rule].is_some()).count() > 1000,
+            all.iter().filter(|(rules, _)| rules[rule].is_some()).count() > 500,
             "rule {rule} hardly applies"
         );
     }

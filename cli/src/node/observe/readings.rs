@@ -1,0 +1,103 @@
+//! Reads the revisions, the member lists and the hashes of the members that serve this node's cluster.
+
+use std::{thread::sleep, time::Duration};
+
+use etcdsnap_engine::{
+    ids::MemberId,
+    jobs::receive::Reading,
+    pb::rpcpb::{HashKvRequest, HashKvResponse, MemberListResponse, Nothing, StatusResponse},
+};
+
+use crate::{
+    live::{Remote, Whose},
+    node::{
+        Host,
+        observation::{KeyHash, MemberStatus, Observation, Sample},
+    },
+};
+
+/// The pause before the round that confirms a difference.
+const PAUSE: Duration = Duration::from_millis(500);
+const PATIENCE: Duration = Duration::from_secs(2);
+/// etcd takes no writes while it hashes its keys, and a client's timeout does not stop it. This size takes milliseconds.
+const SMALL_DB_BYTES: u64 = 32 << 20;
+
+/// A connection to a member.
+struct Asked<'h> {
+    name: String,
+    member: MemberId,
+    remote: Remote<'h>,
+}
+
+/// Returns one round of samples, and a second one if the first shows any difference. This node's sample comes first.
+pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<Sample>> {
+    let Some(local) = seen.local.with_leader() else { return Vec::new() };
+    let others = Vec::from_iter(seen.answering_members());
+    if others.is_empty() {
+        return Vec::new();
+    }
+    let connect = |name: &String, status: &MemberStatus, whose| {
+        let remote = host.dialer.member(std::slice::from_ref(&status.url), whose).ok()?;
+        Some(Asked { name: name.clone(), member: status.member, remote })
+    };
+    let mut members = Vec::from_iter(connect(&seen.settings.name, local, Whose::Own));
+    members.extend(others.iter().filter_map(|(peer, it)| connect(&peer.name, it, Whose::Named)));
+    let is_small = |status: &MemberStatus| {
+        status.details.as_ref().is_some_and(|details| details.db_bytes <= SMALL_DB_BYTES)
+    };
+    let may_hash = is_small(local) && others.iter().all(|(_, status)| is_small(status));
+    let first = round(&members, may_hash);
+    if first.iter().all(|one| first.iter().all(|other| !one.differs_from(other))) {
+        return vec![first];
+    }
+    sleep(PAUSE);
+    vec![first, round(&members, may_hash)]
+}
+
+fn round(members: &[Asked<'_>], may_hash: bool) -> Vec<Sample> {
+    // Each member answers between two answers of every other one, so that few entries lie between their revisions.
+    let [before, during, after] = [(); 3].map(|()| Vec::from_iter(members.iter().map(status)));
+    let answers = before.iter().zip(&during).zip(&after);
+    let readings = Vec::from_iter(answers.map(|((before, during), after)| {
+        Some(Reading::new([before.as_ref()?, during.as_ref()?, after.as_ref()?]))
+    }));
+    let common_revision = readings.iter().flatten().map(|reading| reading.revision).min();
+    let mut samples = Vec::new();
+    for (asked, reading) in members.iter().zip(readings) {
+        let mut sample = Sample {
+            name: asked.name.clone(),
+            member: asked.member,
+            // A load balancer may have passed the call to another member.
+            reading: reading.filter(|reading| reading.member_id == asked.member),
+            members: member_ids(asked),
+            hash: None,
+        };
+        if let Some(revision) = common_revision
+            && may_hash
+        {
+            sample.hash = hash(asked, revision);
+        }
+        samples.push(sample);
+    }
+    samples
+}
+
+fn status(asked: &Asked<'_>) -> Option<StatusResponse> {
+    asked.remote.ask_within(PATIENCE, "/etcdserverpb.Maintenance/Status", Nothing {}).ok()
+}
+
+fn member_ids(asked: &Asked<'_>) -> Option<Vec<MemberId>> {
+    let listed: MemberListResponse =
+        asked.remote.ask_within(PATIENCE, "/etcdserverpb.Cluster/MemberList", Nothing {}).ok()?;
+    let mut ids = Vec::from_iter(listed.members.iter().map(|member| MemberId(member.id)));
+    ids.sort();
+    Some(ids)
+}
+
+fn hash(asked: &Asked<'_>, revision: i64) -> Option<KeyHash> {
+    let answer: HashKvResponse =
+        asked.remote.ask("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision }).ok()?;
+    // Releases differ in which records of the compact revision itself they hash.
+    let version = status(asked)?.version;
+    Some(KeyHash { version, compact_revision: answer.compact_revision, hash: answer.hash })
+}
