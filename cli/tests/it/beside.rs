@@ -127,6 +127,14 @@ fn a_learner_that_is_not_known_to_be_committed_is_no_zombie() {
 }
 
 #[test]
+fn a_voter_that_only_the_log_has_added_is_no_zombie() {
+    let dir = case("restarted-without-files");
+    let (exit, found) = doctor(&[text(&dir.path().join("added"))]);
+    assert_eq!(exit, Some(0));
+    assert!(!codes(&found["members"][0]).contains(&"zombie-member"), "{found}");
+}
+
+#[test]
 fn a_later_releases_snapshot_restored_by_34_has_its_log() {
     let dir = case("restored-by-34");
     let data = dir.path().join("repro-2");

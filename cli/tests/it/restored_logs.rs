@@ -155,3 +155,28 @@ fn a_changed_value_of_the_first_entry_is_named() {
     let told = shown(dir, "recover m --output t.db", 0);
     assert!(told.contains("another value for 1 record: /obj/001"), "{told}");
 }
+
+#[test]
+fn the_empty_db_of_a_failed_start_does_not_hide_the_log() {
+    let dir = case("restarted-without-files");
+    let (dir, recover) = (dir.path(), "recover restored restored-from.db");
+    let told = shown(dir, &format!("{recover} --output unproven.db"), 1);
+    assert!(told.contains("--restored-with-bump N"), "{told}");
+    shown(dir, &format!("{recover} --output s.db --restored-with-bump {BUMP}"), 0);
+    assert!(values(&dir.join("s.db")).contains_key("m1"));
+}
+
+#[test]
+fn a_log_that_etcd_began_beside_a_db_is_no_rival_unless_it_has_writes() {
+    let dir = case("restarted-without-files");
+    let dir = dir.path();
+    for (member, keys) in [("behind", 5), ("caught-up", 2)] {
+        let told = shown(dir, &format!("recover {member} --output {member}.db"), 0);
+        assert!(told.contains(&format!("from {member}, 0 entries applied")), "{told}");
+        assert!(told.contains("later writes may be missing"), "{told}");
+        assert_eq!(values(&dir.join(format!("{member}.db"))).len(), keys);
+
+        append(&dir.join(member).join("member/wal"), &[put("only-in-the-log", "1")]);
+        shown(dir, &format!("recover {member} --output {member}-2.db"), 1);
+    }
+}

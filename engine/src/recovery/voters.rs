@@ -211,6 +211,14 @@ pub(crate) fn unnamed(id: MemberId) -> String {
     format!("member-{id}")
 }
 
+/// How messages show a member without a name. A member gets its name when it first starts.
+pub(crate) fn by_peer_url(member: &Member) -> String {
+    match member.peer_urls.first() {
+        Some(url) => format!("member {} ({})", member.id, url.escape_debug()),
+        None => format!("member {}", member.id),
+    }
+}
+
 fn numbered(name: &str, number: usize) -> String {
     format!("{name}-{number}")
 }

@@ -57,10 +57,10 @@ pub(super) fn contents(
         found.add(Verdict::Recoverable, Finding::warning(Code::Removed, Place::File, message));
     }
     if let Some(report) = evidence.opened.report() {
-        let conf = report.conf();
+        // The db also has the changes that are not known to be committed.
+        let conf = report.applied_conf();
         let mut raft: BTreeSet<MemberId> =
             conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)).collect();
-        // The db also has the changes that are not known to be committed, and the configuration does not.
         let pending = report.notable.iter().any(|one| matches!(one.what, NotableKind::Membership));
         let files = evidence.opened.raft_files().filter(|_| pending);
         let proven =
@@ -68,7 +68,7 @@ pub(super) fn contents(
         if let Some(proven) = proven {
             raft = proven.iter().map(|member| member.id).collect();
         }
-        if own.is_some_and(|own| conf.learners.contains(&own.0)) {
+        if own.is_some_and(|own| report.conf().learners.contains(&own.0)) {
             found.note(Code::Learner, "this member is a learner: it may be behind the voters");
         }
         // The lost entries may have changed the membership.

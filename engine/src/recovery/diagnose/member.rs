@@ -534,6 +534,8 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
         Code::ForeignWal if opened.wal().is_some_and(WalFacts::is_complete) => {
             found.ways.push(Way::FromWal);
         }
+        // A log without keys is no alternative to an intact db. etcd begins one if it starts without its WAL.
+        Code::RestoredDb if usable && !has_logged_keys(opened) => {}
         Code::RestoredDb if opened.wal().is_some_and(|wal| wal.begins_at_first) => {
             found.ways.push(Way::FromWal);
         }
@@ -545,6 +547,13 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
         _ => {}
     }
     found.damage(Verdict::RecoverableWithLoss, code, why.to_string());
+}
+
+/// Whether the log has, or may have had, an entry that writes keys.
+fn has_logged_keys(opened: &Opened) -> bool {
+    let Some(raft) = opened.raft_files() else { return false };
+    let mut requests = raft.as_log().entries.iter().filter_map(|logged| logged.request());
+    opened.has_damaged_wal() || requests.any(|request| request.writes().next().is_some())
 }
 
 /// Describes a missing db.

@@ -12,6 +12,7 @@ use crate::{
         Store, bucket,
         members::{self, Member},
     },
+    recovery::voters::by_peer_url,
 };
 
 /// Adds findings about roles, names and URLs that differ from the log. Members that are only in one of them are
@@ -24,7 +25,7 @@ pub(super) fn membership(
     let opened = evidence.opened;
     let (Some(report), Some(raft)) = (opened.report(), opened.raft_files()) else { return Ok(()) };
     let proven = proven(raft.as_log(), &raft.snapfiles(), report.applied_to());
-    let conf = report.conf();
+    let conf = report.applied_conf();
     let (mut learners, mut voters, mut others) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_other_peer = false;
     for member in members::members(store)?.records {
@@ -102,7 +103,7 @@ fn attributes(member: &Member) -> String {
 
 fn display_name(member: &Member) -> String {
     match member.name.as_str() {
-        "" => format!("member {}", member.id),
+        "" => by_peer_url(member),
         name => format!("member {} ({})", member.id, name.escape_debug()),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::subjects::is_write;
 use crate::{
     base::ids::MemberId,
     formats::pb::{
@@ -76,6 +77,26 @@ impl<'a> LogEntries<'a> {
         let last = log.last_index().unwrap_or_default();
         let open = self.to(log.hard_state.commit().min(last)).len()..self.to(last).len();
         self.dropped.extend((!open.is_empty()).then(|| self.entries.drain(open).collect()));
+    }
+
+    /// Whether no client has written to this log, and it ends with its last entry or within a db that has the entries up to `db_index`.
+    ///
+    /// A server that finds a db without a WAL begins such a log. It serves nobody until the log has passed `db_index`, and skips the
+    /// revocations of expired leases that it proposes meanwhile.
+    pub fn is_unused_beside(&self, db_index: u64) -> bool {
+        let is_client_write = |entry: &EntryRef<'_>| {
+            request(entry).is_some_and(|request| {
+                let is_skipped = request.lease_revoke.is_some() && entry.index <= db_index;
+                is_write(&request) && !is_skipped
+            })
+        };
+        let last = self.entries.last().map_or(0, |last| last.index);
+        self.has(1)
+            && self.entries.len() as u64 == last
+            && self.restored.is_none()
+            && self.dropped.is_empty()
+            && self.promised <= last.max(db_index)
+            && !self.entries.iter().any(is_client_write)
     }
 
     /// The entries up to `index`.

@@ -71,7 +71,7 @@ pub(super) fn without_base(attempt: &Attempt) -> Vec<&Examined> {
             && one.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
             && !all
                 .iter()
-                .any(|it| it.facts.cluster == one.facts.cluster && it.facts.usable().is_some())
+                .any(|it| it.facts.cluster == one.facts.cluster && !it.facts.has_lost_db())
             && !lines().any(|line| line.place == *place && line.path == line.input && line.is_tied)
     };
     let mut found = Vec::from_iter(all.iter().enumerate().filter(lacks_base).map(|(_, one)| one));

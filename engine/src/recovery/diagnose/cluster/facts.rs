@@ -505,6 +505,11 @@ impl Facts {
         self.state.as_ref().filter(|_| readable)
     }
 
+    /// Whether it has no db that its log could continue. etcd creates an empty db before it finds that a restored log needs another.
+    pub(crate) fn has_lost_db(&self) -> bool {
+        self.usable().is_none_or(|state| state.revision <= 1 && self.has(Code::RestoredLog))
+    }
+
     /// The last entry in the state that can be saved. A state without a known term counts as older than any with a
     /// known one.
     pub fn reach(&self) -> Option<Position> {

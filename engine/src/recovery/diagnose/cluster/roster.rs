@@ -7,7 +7,7 @@ use crate::{
     base::ids::MemberId,
     keyspace::schema::members::Member,
     recovery::start_command::Node,
-    recovery::voters::{Stored, distinct, is_usable, unnamed},
+    recovery::voters::{Stored, by_peer_url, distinct, is_usable, unnamed},
 };
 
 /// Maximum length of a URL that is printed, in bytes. A host name has at most 253 bytes, the path of a socket 107.
@@ -108,7 +108,8 @@ impl Roster {
                 format!("{} ({})", member.name, member.peer_urls.first().unwrap_or(&id.to_string()))
             }
             Some(member) if !member.name.is_empty() => member.name.clone(),
-            _ => format!("member {id}"),
+            Some(member) => by_peer_url(member),
+            None => format!("member {id}"),
         }
     }
 

@@ -157,7 +157,7 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
         let log = one
             .log
             .as_ref()
-            .filter(|log| log.restored.is_some() && (one.usable().is_none() || one.is_file))?;
+            .filter(|log| log.restored.is_some() && (one.has_lost_db() || one.is_file))?;
         Some((Reverse(log.last()), &one.path, place))
     });
     let mut logs = Vec::from_iter(restored);
