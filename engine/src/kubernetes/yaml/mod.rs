@@ -36,7 +36,11 @@ pub struct Error {
 pub fn read(text: &str) -> Result<Value, Error> {
     let mut document = Document::default();
     for event in Parser::new_from_str(text) {
-        let (event, span) = event?;
+        let (event, span) = match event {
+            Ok(event) => event,
+            // JSON escapes a character beyond U+FFFF as a surrogate pair, which the parser of YAML refuses.
+            Err(error) => return serde_json::from_str(text).or(Err(error.into())),
+        };
         match event {
             Event::DocumentEnd | Event::StreamEnd => break,
             event => document.take(event).map_err(|found| Error::at(&span, found))?,
@@ -202,6 +206,12 @@ mod tests {
         assert_eq!(read(&expected.to_string()), Ok(expected));
         assert_eq!(read(""), Ok(Value::Null));
         assert_eq!(read("a: 1\n---\nb: 2\n"), Ok(json!({"a": 1})));
+    }
+
+    #[test]
+    fn json_may_escape_a_surrogate_pair() {
+        assert_eq!(read(r#"{"name": "key\ud83d\udd11"}"#), Ok(json!({"name": "key\u{1f511}"})));
+        assert!(read(r#"{"name": "\ud83d"}"#).is_err());
     }
 
     #[test]
