@@ -82,13 +82,7 @@ impl Settings {
         };
         let mut config = document(&file);
         let drop_ins =
-            value(&flags, "--config-dir").into_iter().flat_map(fs::read_dir).flatten().flatten();
-        let mut drop_ins = Vec::from_iter(
-            drop_ins
-                .map(|entry| entry.path())
-                .filter(|path| path.extension() == Some("conf".as_ref())),
-        );
-        drop_ins.sort();
+            value(&flags, "--config-dir").map(|dir| drop_ins(dir.as_ref())).unwrap_or_default();
         if let Ok(config) = &mut config {
             drop_ins.iter().flat_map(|file| document(file)).for_each(|more| merge(config, more));
         }
@@ -189,6 +183,23 @@ impl Settings {
     }
 }
 
+/// The drop-ins in `top` and its subfolders, in the kubelet's order. Like the kubelet, it follows no link to a folder.
+fn drop_ins(top: &Path) -> Vec<PathBuf> {
+    let (mut files, mut folders) = (Vec::new(), vec![top.to_owned()]);
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let path = entry.path();
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                folders.push(path);
+            } else if path.extension() == Some("conf".as_ref()) {
+                files.push(path);
+            }
+        }
+    }
+    files.sort();
+    files
+}
+
 fn merge(config: &mut Value, more: Value) {
     match (config, more) {
         (Value::Object(fields), Value::Object(more)) => {
@@ -207,7 +218,11 @@ mod tests {
     #[test]
     fn the_reserves_follow_the_flags_the_drop_ins_and_the_runtime() {
         let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("9.conf"), "evictionHard: {imagefs.available: 3%}").unwrap();
+        fs::create_dir(dir.path().join("9")).unwrap();
+        for (name, threshold) in [("1.conf", "1%"), ("9/1.conf", "3%")] {
+            let text = format!("evictionHard: {{imagefs.available: {threshold}}}");
+            fs::write(dir.path().join(name), text).unwrap();
+        }
         let read = |path: &Path| match path.to_str()? {
             "/own.yaml" => Some("evictionHard: {nodefs.available: 2%}".to_owned()),
             "/etc/containerd/config.toml" => Some("version = 2\nroot = '/images'".to_owned()),
