@@ -5,9 +5,11 @@ use std::{
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::time::Time;
 
 use super::{files, journal};
 
@@ -48,15 +50,38 @@ pub fn user(unit: &str) -> Option<String> {
     ))
 }
 
+/// When the main process of `unit` began, or `None` if it does not run. systemd itself prints only whole seconds, in the local zone.
+pub fn started_at(unit: &str) -> Result<Option<Time>> {
+    let process = show(unit, "MainPID")?;
+    if process.is_empty() || process == "0" {
+        return Ok(None);
+    }
+    let stat = match fs::read_to_string(format!("/proc/{process}/stat")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        stat => stat?,
+    };
+    let ticks = start_ticks(&stat).with_context(|| format!("/proc/{process}/stat has no start"))?;
+    let after_boot = ticks / rustix::param::clock_ticks_per_second() as f64;
+    let age = Duration::try_from_secs_f64(uptime_seconds()? - after_boot).unwrap_or_default();
+    Ok(SystemTime::now().checked_sub(age).map(Time::from))
+}
+
+/// The 22nd field of `/proc/PID/stat`. The second is the program's name in parentheses, which may contain anything.
+fn start_ticks(stat: &str) -> Option<f64> {
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
+}
+
+fn uptime_seconds() -> Result<f64> {
+    let text = fs::read_to_string("/proc/uptime")?;
+    text.split(' ').next().unwrap_or_default().parse().context("/proc/uptime")
+}
+
 /// Whether the program of `unit` ends with an error of its own. One that systemd has just restarted gets a moment to do so.
 pub fn keeps_failing(unit: &str) -> Result<bool> {
-    let seconds = |text: &str| {
-        text.split(' ').next().and_then(|it| it.parse::<f64>().ok()).unwrap_or_default()
-    };
-    let age = seconds(&fs::read_to_string("/proc/uptime")?)
-        - seconds(&show(unit, "ExecMainStartTimestampMonotonic")?) / 1e6;
+    let micros: f64 = show(unit, "ExecMainStartTimestampMonotonic")?.parse().unwrap_or_default();
+    let age = uptime_seconds()? - micros / 1e6;
     if age < 3.0 && show(unit, "NRestarts")? != "0" {
-        std::thread::sleep(std::time::Duration::from_secs(2));
+        std::thread::sleep(Duration::from_secs(2));
     }
     Ok(matches!(show(unit, "SubState")?.as_str(), "auto-restart" | "failed")
         && show(unit, "Result")? == "exit-code")
@@ -84,44 +109,77 @@ pub fn stop(unit: &str) -> Result<()> {
 
 /// Does not wait: etcd tells systemd that it is ready only once it has a leader.
 pub fn start(unit: &str) -> Result<()> {
-    let name = format!("{unit}.service");
     files::remove(&drop_in(unit))?;
     run("systemctl", &["daemon-reload"])?;
-    // A unit that kept failing may have reached its limit of starts. This fails for one that systemd has unloaded.
-    let _not_loaded = run("systemctl", &["reset-failed", "--", &name]);
-    run("systemctl", &["start", "--no-block", "--", &name]).map(drop)
+    queue_start(&format!("{unit}.service"))
 }
 
-/// systemd stops the units that require `unit` along with it, and does not start them again.
+fn queue_start(name: &str) -> Result<()> {
+    // A unit that kept failing may have reached its limit of starts. This fails for one that systemd has unloaded.
+    let _not_loaded = run("systemctl", &["reset-failed", "--", name]);
+    run("systemctl", &["start", "--no-block", "--", name]).map(drop)
+}
+
+/// Notes the units that systemd will stop along with `unit`, and will not start again.
 pub fn note_dependents(unit: &str) -> Result<()> {
-    let mut all = vec![format!("{unit}.service")];
+    // Older releases of systemd ignore the properties that they lack.
+    const STOPPED_ALONG: &str = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo";
+    // A stop also passes through units that are inactive.
+    let mut reached = vec![format!("{unit}.service")];
     for at in 0.. {
-        let Some(stopped) = all.get(at) else { break };
-        for name in properties(stopped, "RequiredBy,BoundBy,ConsistsOf")?.split_whitespace() {
-            if !all.iter().any(|known| known == name)
-                && run("systemctl", &["is-active", "--", name]).is_ok()
-            {
-                all.push(name.to_owned());
+        let Some(stopped) = reached.get(at) else { break };
+        for name in properties(stopped, STOPPED_ALONG)?.split_whitespace() {
+            if !reached.iter().any(|known| known == name) {
+                reached.push(name.to_owned());
             }
         }
     }
-    match all.split_off(1).as_slice() {
-        [] => Ok(()),
-        active => files::write(&dependents_file(unit), active.join("\n").as_bytes(), 0o644),
+    let jobs = run("systemctl", &["list-jobs", "--no-legend", "--full"])?;
+    // An earlier stop may have taken others along.
+    let mut names = noted_dependents(unit)?;
+    for name in reached.into_iter().skip(1) {
+        if !names.contains(&name) && is_meant_to_run(&name, &jobs)? {
+            names.push(name);
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    files::write(&dependents_file(unit), names.join("\n").as_bytes(), 0o644)
+}
+
+/// Whether systemd runs the unit `name`, or tries to start it. `jobs` is the output of `systemctl list-jobs`.
+fn is_meant_to_run(name: &str, jobs: &str) -> Result<bool> {
+    let job = jobs.lines().find_map(|line| {
+        let mut columns = line.split_whitespace().skip(1);
+        if columns.next()? == name { columns.next() } else { None }
+    });
+    Ok(match (job, properties(name, "ActiveState")?.as_str()) {
+        (Some("stop"), _) => false,
+        // A unit is inactive while its start waits for etcd.
+        (Some("start" | "restart"), _) => true,
+        (_, "inactive" | "failed") => false,
+        // Its program has just ended by itself.
+        (_, "deactivating") => !matches!(properties(name, "Restart")?.as_str(), "" | "no"),
+        _ => true,
+    })
+}
+
+fn noted_dependents(unit: &str) -> Result<Vec<String>> {
+    match fs::read_to_string(dependents_file(unit)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        names => Ok(names?.lines().map(str::to_owned).collect()),
     }
 }
 
 /// Starts those units, and returns their names.
 pub fn start_dependents(unit: &str) -> Result<Vec<String>> {
-    let names = match fs::read_to_string(dependents_file(unit)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        names => names?,
-    };
-    names
-        .lines()
-        .try_for_each(|name| run("systemctl", &["start", "--no-block", "--", name]).map(drop))?;
+    let names = noted_dependents(unit)?;
+    for name in &names {
+        queue_start(name)?;
+    }
     files::remove(&dependents_file(unit))?;
-    Ok(names.lines().map(str::to_owned).collect())
+    Ok(names)
 }
 
 /// Whether the program of `unit` has ended since its start.
@@ -159,4 +217,16 @@ fn run(program: &str, arguments: &[&str]) -> Result<String> {
         [ran.stdout, ran.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
     ensure!(ran.status.success(), "{program} {}: {}", arguments.join(" "), said.replace('\n', " "));
     Ok(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_of_a_process_is_found_after_any_name() {
+        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 95 0 0 0 3 4 0 0 20 0 1 0 123456 5939200 218";
+        assert_eq!(start_ticks(stat), Some(123_456.0));
+        assert_eq!(start_ticks("7 (a) S 1"), None);
+    }
 }
