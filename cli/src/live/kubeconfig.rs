@@ -40,6 +40,12 @@ impl Credential {
         Some(Self(Arc::new(CertifiedKey::new(chain, key))))
     }
 
+    /// The name of the Node, if it is a kubelet's.
+    pub fn node_name(&self) -> Option<String> {
+        let subject = Certificate::from_der(self.0.cert.first()?)?.subject;
+        Some(subject.split_once("system:node:")?.1.split([',', ' ']).next()?.to_owned())
+    }
+
     /// Says that it is not valid now.
     pub fn outdated(&self) -> Option<String> {
         outdated(&Certificate::from_der(self.0.cert.first()?)?)

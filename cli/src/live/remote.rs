@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
-use etcdsnap_engine::jobs::node::Certificates;
+use etcdsnap_engine::{jobs::node::Certificates, kube::certs::Certificate};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -14,6 +14,7 @@ use tonic::{body::Body, codegen::http};
 
 use super::{
     Credential,
+    certificate::outdated,
     client::{ANSWER, Client, Denial, Failure, failure_of},
     endpoint::{self, Endpoint},
     settings::Settings,
@@ -112,6 +113,21 @@ impl Dialer {
     pub fn is_listening(&self, url: &str) -> bool {
         let Ok(endpoint) = self.endpoint(url) else { return false };
         self.within(self.given.dial_timeout, async { Ok(endpoint.dial().await?) }).is_ok()
+    }
+
+    /// Says that the certificate of the server at `url` is not valid now. This sends no certificate and no request. A member
+    /// shows the one of its peer URL even without a leader.
+    pub fn outdated_certificate(&self, url: &str) -> Option<String> {
+        if !url.starts_with("https:") {
+            return None;
+        }
+        let (endpoint, trust) = (self.endpoint(url).ok()?, Trust::blind(None));
+        // The server may end the handshake because we have no certificate, but only after it has shown its own.
+        let _refused = self.within(self.given.dial_timeout, async {
+            let stream = TcpStream::connect(&endpoint.address).await?;
+            Ok(trust.connector("http/1.1")?.connect("etcd".try_into()?, stream).await?)
+        });
+        outdated(&Certificate::from_der(trust.presented.get()?.first()?)?)
     }
 
     /// Whether `url` is one of `own`, or leads to the port of one on this machine.

@@ -96,6 +96,18 @@ struct Status {
     log_path: String,
 }
 
+#[derive(Message)]
+struct ImageName {
+    #[prost(string, tag = "1")]
+    name: String,
+}
+
+#[derive(Message)]
+struct OfImage {
+    #[prost(message, optional, tag = "1")]
+    image: Option<ImageName>,
+}
+
 /// A connection to the container runtime.
 pub struct Pods<'h> {
     runtime: Remote<'h>,
@@ -161,6 +173,14 @@ impl<'h> Pods<'h> {
     /// Whether a container has ended with an error. An init container ends without one.
     pub fn has_failed(&self, container: &Container) -> bool {
         container.state == EXITED && self.status(container).is_ok_and(|it| it.exit_code != 0)
+    }
+
+    /// Whether the runtime says that it does not have the image `name`.
+    pub fn lacks_image(&self, name: &str) -> bool {
+        let request = OfImage { image: Some(ImageName { name: name.to_owned() }) };
+        // The answer has the same form, with the id in place of the name.
+        let answer = self.runtime.ask("/runtime.v1.ImageService/ImageStatus", request);
+        matches!(answer, Ok(OfImage { image: None }))
     }
 
     fn status(&self, container: &Container) -> Result<Status> {

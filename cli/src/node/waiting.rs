@@ -20,6 +20,8 @@ use crate::live::ProbeError;
 pub(super) const LONG: Duration = Duration::from_secs(300);
 /// How long the kubelet may take to create a container, with a pull of its image.
 const CREATION: Duration = Duration::from_secs(90);
+/// How long the kubelet gets to create a container before its log is searched for a failed pull.
+const FIRST_PULL: Duration = Duration::from_secs(3);
 /// How long to wait for other nodes that somebody starts at the same time.
 const TOGETHER: Duration = Duration::from_secs(15);
 
@@ -78,8 +80,10 @@ impl Host<'_> {
     fn awaits_others(&self) -> Result<bool> {
         let data = self.data()?;
         let others = data.others.unwrap_or_default();
-        let up =
-            others.iter().filter(|it| it.peer_urls.iter().any(|url| self.dialer.is_listening(url)));
+        let can_vote = |url: &String| {
+            self.dialer.is_listening(url) && self.dialer.outdated_certificate(url).is_none()
+        };
+        let up = others.iter().filter(|it| it.peer_urls.iter().any(can_vote));
         Ok(data.is_running && 2 * up.count() < others.len())
     }
 
@@ -138,14 +142,24 @@ impl Host<'_> {
             Some((_, last)) if new.len() >= failures && pods.has_failed(last) => {
                 bail!("{name} has ended: {}", reason(&pods.log(last)?))
             }
-            None if waited > CREATION
-                || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) =>
-            {
+            None if waited > FIRST_PULL => {
                 let log = systemd::log("kubelet")?;
-                let of_pod = log
+                let mut of_pod = log
                     .lines()
-                    .rfind(|it| it.contains("Error syncing pod") && it.contains(name.as_str()));
-                bail!("the kubelet does not start {name}: {}", reason(of_pod.unwrap_or(&log)))
+                    .filter(|it| it.contains("Error syncing pod") && it.contains(name.as_str()));
+                // The line may be from before somebody imported the image.
+                if let Some(image) = of_pod.clone().filter_map(named_image).next_back()
+                    && pods.lacks_image(image)
+                {
+                    bail!(
+                        "{name} needs the image {image}, which this node lacks and the kubelet could not pull: pull or import it"
+                    );
+                }
+                if waited > CREATION || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) {
+                    let why = reason(of_pod.next_back().unwrap_or(&log));
+                    bail!("the kubelet does not start {name}: {why}");
+                }
+                Ok(())
             }
             _ => Ok(()),
         }
@@ -168,6 +182,13 @@ impl Host<'_> {
         let last = pods.containers()?.into_iter().rfind(|(name, _)| *name == pod.name);
         pods.log(&last.with_context(|| format!("{} has no container", pod.name))?.1)
     }
+}
+
+/// The image that a line of the kubelet's log names. Each layer of the error escapes its quotes once more.
+fn named_image(line: &str) -> Option<&str> {
+    line.split(" image ")
+        .skip(1)
+        .find_map(|rest| rest.trim_start_matches('\\').strip_prefix('"')?.split(['\\', '"']).next())
 }
 
 /// Repeats `read` for a few seconds, as long as something disturbs it that may pass, such as etcd's writes.
@@ -214,6 +235,18 @@ pub fn reason(log: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_image_is_found_in_each_error_of_the_kubelet() {
+        for line in [
+            r#"err="failed to \"StartContainer\" for \"etcd\" with ErrImagePull: \"failed to pull and unpack image \\\"a/b:1\\\": failed""#,
+            r#"err="failed with ImagePullBackOff: \"Back-off pulling image \\\"a/b:1\\\"\"" pod="kube-system/etcd-cp1""#,
+            r#"err="no image found: failed to get sandbox image \\\"a/b:1\\\": failed to pull""#,
+        ] {
+            assert_eq!(named_image(line), Some("a/b:1"), "{line}");
+        }
+        assert_eq!(named_image(r#"err="CrashLoopBackOff" pod="kube-system/etcd-cp1""#), None);
+    }
 
     #[test]
     fn the_reason_is_not_the_end_of_a_stack_trace() {

@@ -1,10 +1,12 @@
 //! Finds what on this machine would fail a command.
 
+mod certificates;
+
 use std::{
     fs, io,
     net::{IpAddr, UdpSocket},
     os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
 };
 
@@ -14,7 +16,6 @@ use etcdsnap_engine::{Error, datadir::size_bytes, jobs::node::Kubelet, shell};
 use super::control_plane;
 use crate::{
     exit::{engine_sentence, sentence},
-    live::{Credential, outdated_file},
     node::{
         Host, Staging,
         observation::{Fault, FaultKind, Observation},
@@ -36,7 +37,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             at(error)
         )
     };
-    if request.node_verb() == Verb::Doctor && Host::is_busy() {
+    if request.verb == Verb::Doctor && Host::is_busy() {
         add(
             FaultKind::Busy,
             "another etcdsnap is changing this node; ask again when it has ended".to_owned(),
@@ -55,7 +56,8 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         .filter_map(|it| Some(it.reply.with_leader()?.details.as_ref()?.db_bytes))
         .max();
     let copied = request
-        .path("--from")
+        .from
+        .clone()
         .map(|from| if seen.inputs.must_copy { size_bytes(&from.join("member")) } else { 0 });
     if let Err(error) = node.require_space(Some(copied.or(received).unwrap_or_default())) {
         add(FaultKind::NoRoom, engine_sentence(&error), None);
@@ -109,27 +111,20 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         }
     }
     // The node files bring other settings.
-    if seen.settings.layout.gets_files || request.node_verb() == Verb::Stop {
+    if seen.settings.layout.gets_files || request.verb == Verb::Stop {
         return all;
     }
-    let kubeconfigs =
-        node.kubelet.iter().flat_map(|it| &it.clients).filter_map(|pod| pod.kubeconfig.as_deref());
-    let outdated = node.certificates.needed.iter().filter_map(|file| outdated_file(file));
-    if let Some(problem) = outdated.chain(kubeconfigs.filter_map(outdated_kubeconfig)).next() {
-        let can_renew = node.unit.is_none()
-            && Path::new("/etc/kubernetes/pki/ca.key").exists()
-            && node.certificates.needed.iter().all(|it| it.exists());
-        let renew = format!(
-            "kubeadm certs renew all && {} && {}",
-            request.sibling("node stop"),
-            request.sibling("node start").switched("--yes")
-        );
-        add(
-            FaultKind::Certificate,
-            format!("{problem}; renew it first"),
-            can_renew.then_some(renew),
-        );
-    }
+    let obstacles = start_obstacles(host, seen, &running);
+    all.extend(certificates::of_node(host, &obstacles));
+    all.extend(certificates::of_other_members(host, seen));
+    all.extend(obstacles);
+    all
+}
+
+/// What in the settings would keep the node from coming back after a stop. `running` are the names of the pods that run.
+fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec<Fault> {
+    let (node, mut all) = (&host.node, Vec::new());
+    let mut add = |kind, cause: String, remedy| all.push(Fault { kind, cause, remedy });
     if let Some(address) = node.addresses.iter().find(|it| lacks_address(**it)) {
         let naming = node.settings_files.iter().rfind(|file| {
             super::settings_text(file).is_ok_and(|it| it.contains(&address.to_string()))
@@ -144,11 +139,13 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         );
     }
     let Some(kubelet) = &node.kubelet else { return all };
-    if let Some(why) = kubelet_obstacle(kubelet, seen.is_held) {
+    if let Some(Fault { kind, cause, remedy }) = certificates::of_kubelet(host, seen) {
+        add(kind, cause, remedy);
+    } else if let Some(why) = kubelet_obstacle(kubelet, seen.is_held) {
         add(
             FaultKind::Unstartable,
             format!(
-                "the kubelet cannot start: {why}. Mend that, and run `systemctl restart kubelet`"
+                "the kubelet cannot start: {why}. Correct that, and run `systemctl restart kubelet`"
             ),
             None,
         );
@@ -190,21 +187,13 @@ fn require_movable(host: &Host<'_>) -> Result<()> {
         owning::open(existing, node.owner).with_context(|| existing.display().to_string())?;
     }
     ensure!(
-        host.request.path("--aside").is_none_or(|it| !it.exists()
+        host.request.aside.clone().is_none_or(|it| !it.exists()
             && !it.starts_with(node.member_dir())
             && Staging::is_near(node, &it)),
         "--aside must be a new directory on the disk of {}, outside `member`",
         node.data_dir.display()
     );
     Ok(())
-}
-
-fn outdated_kubeconfig(file: &Path) -> Option<String> {
-    Some(format!(
-        "the certificate in {} {}",
-        file.display(),
-        Credential::in_kubeconfig(file)?.outdated()?
-    ))
 }
 
 fn failing(unit: &str) -> Option<String> {
@@ -227,15 +216,11 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
         let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
         Some(format!("unknown flag: {flag}, in a file that `systemctl cat kubelet` names"))
     };
-    let can_bootstrap = Path::new("/etc/kubernetes/bootstrap-kubelet.conf").exists();
-    let expired =
-        || outdated_kubeconfig("/etc/kubernetes/kubelet.conf".as_ref()).filter(|_| !can_bootstrap);
     kubelet
         .start
         .obstacle
         .clone()
         .or_else(unknown_flag)
-        .or_else(expired)
         // After a boot, its first start can come before containerd is ready. The next one succeeds.
         .or_else(|| {
             (!is_held)
