@@ -9,11 +9,11 @@ mod lock;
 mod openers;
 mod swap;
 
-use std::path::Path;
+use std::{fs, io, path::Path};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use etcdsnap_engine::{
-    datadir,
+    Error, ErrorKind, datadir,
     jobs::defrag::{Defragmented, Options, write_copy},
 };
 
@@ -28,16 +28,20 @@ use crate::{
 
 /// Defragments the db.
 pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
-    let located = datadir::locate(&args.data_dir).map_err(etcdsnap_engine::Error::from)?;
+    let located = datadir::locate(&args.data_dir).map_err(Error::from)?;
     let Some((_, member_dir)) = &located.member else {
         bail!(
             "{} is a file, but --data-dir needs the data dir of a member; `etcdsnap compact FILE OUT` writes a smaller copy of a file",
             args.data_dir.display()
         );
     };
+    let has_no_db = match located.db.metadata() {
+        Ok(metadata) => metadata.len() == 0,
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    };
     ensure!(
-        located.db.try_exists().unwrap_or(true),
-        "{} does not exist, so there is nothing to defragment; run `etcdsnap doctor` on the data dir for the next step",
+        !has_no_db,
+        "{} is missing or empty, so there is nothing to defragment; run `etcdsnap doctor` on the data dir for the next step",
         located.db.display()
     );
     let db = LockedDb::acquire(&located.db, member_dir, args.timeout, &context.ui)?;
@@ -62,11 +66,11 @@ fn replace_db(
     options: &Options,
 ) -> Result<Defragmented> {
     let replaced = write_copy(data_dir, &db.copy_path(), options, &context.ui)
-        .context(swap::UNCHANGED)
+        .map_err(explain_copy_error)
         .and_then(|defragmented| swap::swap(context, db).map(|()| defragmented));
     let Err(error) = replaced else { return replaced };
     // If this fails too, etcd or the next run removes the file.
-    let _ = std::fs::remove_file(db.copy_path());
+    let _ = fs::remove_file(db.copy_path());
     // A starting etcd deletes the unfinished copy, which is then the cause of the error.
     if is_not_found(&error) && Openers::for_file(db.file()).exist(db.file())? {
         return Err(swap::in_use(db));
@@ -74,9 +78,17 @@ fn replace_db(
     Err(error)
 }
 
+fn explain_copy_error(error: Error) -> anyhow::Error {
+    match error.kind() {
+        // These errors are about the db, and already say what to do.
+        ErrorKind::Damage | ErrorKind::NotEtcd => error.into(),
+        _ => anyhow::Error::new(error).context(swap::UNCHANGED),
+    }
+}
+
 fn is_not_found(error: &anyhow::Error) -> bool {
-    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
-    causes.any(|cause| cause.kind() == std::io::ErrorKind::NotFound)
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| cause.kind() == io::ErrorKind::NotFound)
 }
 
 fn render(defragmented: &Defragmented, format: Format) -> Result<String> {
