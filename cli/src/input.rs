@@ -4,9 +4,14 @@ use std::{path::Path, sync::Once};
 
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
+    Error,
     archive::Unpacking,
-    jobs::{self, at::At as Found},
-    member::Options,
+    jobs::{
+        self,
+        at::{At as Found, Selected},
+    },
+    member::{Moment, Options},
+    progress::Progress,
     source::{Access, FaultGuard},
     time::Time,
 };
@@ -98,13 +103,35 @@ pub fn past_revision(
     context: &Context,
     path: &Path,
     reading: &mut Options,
-    (rev, at): (i64, At),
+    moment: (i64, At),
     past: bool,
+) -> Result<i64> {
+    let select = if past { jobs::at::select_past } else { jobs::at::select };
+    selected_revision(context, path, reading, moment, select)
+}
+
+/// Like [`past_revision`], for the end of a list of changes.
+pub fn last_revision(
+    context: &Context,
+    path: &Path,
+    reading: &mut Options,
+    moment: (i64, At),
+    past: bool,
+) -> Result<i64> {
+    let select = if past { jobs::at::select_until } else { jobs::at::select };
+    selected_revision(context, path, reading, moment, select)
+}
+
+fn selected_revision(
+    context: &Context,
+    path: &Path,
+    reading: &mut Options,
+    (rev, at): (i64, At),
+    select: impl Fn(&Path, &Options, Moment, &dyn Progress) -> Result<Selected, Error>,
 ) -> Result<i64> {
     let Some(moment) = (When { rev, at }).moment() else { return Ok(0) };
     // This comes first, because a wrong zone explains why no revision is found.
     say_understood(context, at);
-    let select = if past { jobs::at::select_past } else { jobs::at::select };
     let selected = select(path, reading, moment, &context.ui)?;
     say_chosen(context, at, selected.at, LEFT_OUT);
     *reading = selected.reading;

@@ -48,7 +48,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let (since, at) = input::period(context, args.period, args.at)?;
     (options.since, options.past) = (since, args.past);
     options.revision =
-        input::past_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
+        input::last_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
     options.no_values = without_values(format, values);
     let lost =
         Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
@@ -62,6 +62,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
         let part = context.in_readable_part();
         context.warn(&format!("there is no record of this key{when}{part}"));
     }
+    past::say_conflicts(context, answered.answer.wal);
     if since.is_none() {
         let of_key::History { compact_revision, wal, .. } = answered.answer;
         Beginning { state: &answered.state, compact_revision, past: args.past, wal }.say(context);
@@ -125,7 +126,7 @@ fn log_options(
     let mut options = of_all::Options::default();
     options.reading = input::options(context, reading)?;
     let (since, at) = input::period(context, period, last.at)?;
-    let last = input::past_revision(context, path, &mut options.reading, (last.rev, at), past)?;
+    let last = input::last_revision(context, path, &mut options.reading, (last.rev, at), past)?;
     options.past = past;
     (options.since, options.span.to) = (since, (last > 0).then_some(last));
     Ok(options)
@@ -173,6 +174,7 @@ fn list(
     let answered = of_all::log(path, &options, &context.ui, render, begin)?;
     let answered = context.told(answered);
     let answer = answered.answer;
+    past::say_conflicts(context, answer.head.wal);
     if options.past || options.span.from.is_none() && options.since.is_none() {
         let of_all::Head { compact_revision, wal, .. } = answer.head;
         Beginning { state: &answered.state, compact_revision, past: options.past, wal }
@@ -278,6 +280,7 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
     pairs.extend(change.from_wal.as_ref().map(|wal| ("Outcome", wal.outcome.to_string())));
+    pairs.extend(change.from_wal.as_ref().and_then(past::branch).map(|it| ("Branch", it)));
     pairs.extend(range_end(change, values).map(|end| ("RangeEnd", format!("\"{end}\""))));
     if change.missing_versions > 0 {
         pairs.push(("MissingVersions", change.missing_versions.to_string()));

@@ -11,7 +11,7 @@ use etcdsnap_engine::{
     Cause, Error,
     jobs::{
         Change, StateRead,
-        deletion::deletion,
+        deletion::{Deletion, deletion},
         history::History,
         keys::Which,
         put_back::{self, Taken, take},
@@ -44,10 +44,10 @@ impl Lost<'_> {
         }
     }
 
-    /// For a revision that is compacted.
+    /// For a revision that is compacted. A key that was written again is not lost.
     pub fn after_error(&self, error: &Error) {
         if matches!(error.cause(), Cause::KeySpace(mvcc::Error::Compacted { .. })) {
-            self.search();
+            self.find().filter(|found| !found.is_put_again).inspect(|found| self.say(found));
         }
     }
 
@@ -70,14 +70,23 @@ impl Lost<'_> {
     }
 
     fn search(&self) {
+        self.find().inspect(|found| self.say(found));
+    }
+
+    fn find(&self) -> Option<Deletion> {
         let Self { context, path, which, reading } = *self;
-        let found = (!context.global.quiet).then(|| deletion(path, which, reading, &context.ui));
-        let Some(Ok(Some(found))) = found else { return };
+        if context.global.quiet {
+            return None;
+        }
+        deletion(path, which, reading, &context.ui).ok()?
+    }
+
+    fn say(&self, found: &Deletion) {
         let what = match &found.keys {
             Which::Key(key) => shown_key(key, false),
             Which::Prefix(prefix) => format!("keys below {}", shown_key(prefix, false)),
         };
-        context.warn(&format!(
+        self.context.warn(&format!(
             "note: entry {} of the WAL deleted {what} {}; the WAL still has the values",
             found.index,
             interval(&found.written)

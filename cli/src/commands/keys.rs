@@ -28,7 +28,8 @@ struct Begin {
 
 #[derive(Serialize)]
 struct Header {
-    revision: i64,
+    /// Unknown if no record of the db can be read.
+    revision: Option<i64>,
 }
 
 /// The fields after the keys, without those that are zero.
@@ -97,12 +98,11 @@ fn run(
     };
     let begin = |head: &Head| match format {
         Format::Json => {
-            LongText::list(&Begin { header: Header { revision: head.revision } }, "kvs")
+            let revision = (head.revision > 0).then_some(head.revision);
+            LongText::list(&Begin { header: Header { revision } }, "kvs")
         }
         Format::Simple => LongText::lines(),
-        Format::Fields => {
-            LongText::after(output::fields(&[("Revision", head.revision.to_string())]))
-        }
+        Format::Fields => LongText::after(output::fields(&[("Revision", number(head.revision))])),
         Format::Table => LongText::table(&HEADERS, false),
     };
     let lost =

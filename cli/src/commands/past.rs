@@ -22,9 +22,6 @@ impl Beginning<'_> {
         const OLDER: &str =
             "of older changes, only the last one of each key that still existed is left";
         if let Some(wal) = self.wal {
-            if wal.contradicts_db {
-                context.warn("warning: the db does not match the WAL, so some outcomes are unknown; see `etcdsnap verify`");
-            }
             if !wal.is_complete {
                 let (index, written) = (wal.first_index, interval(&wal.written));
                 context.warn(&format!("note: the WAL begins at entry {index}, written {written}; older changes may be missing"));
@@ -46,12 +43,32 @@ impl Beginning<'_> {
     }
 }
 
+/// Says where the changes from the WAL could not be matched with the records of the db.
+pub fn say_conflicts(context: &Context, wal: Option<WalPeriod>) {
+    let Some(wal) = wal else { return };
+    if wal.contradicts_db {
+        context.warn("warning: the db does not match the WAL, so some outcomes are unknown; see `etcdsnap verify`");
+    }
+    if wal.may_repeat_db {
+        context.warn("note: a change can appear twice, as a WAL entry and as a revision of the db; the order between entries and revisions is an estimate");
+    }
+}
+
+/// Names the branch of a transaction that a change from the WAL depends on.
+pub fn branch(from_wal: &FromWal) -> Option<String> {
+    let nested = from_wal.nested_transaction.map(|it| format!(" of nested transaction {it}"));
+    Some(format!("{} branch{}", from_wal.branch?, nested.unwrap_or_default()))
+}
+
 /// Marks a change from the WAL that may not have happened, and names its user.
 pub fn marks(from_wal: Option<&FromWal>) -> String {
     let Some(from_wal) = from_wal else { return String::new() };
     let mut marks = String::new();
     if !from_wal.took_effect() {
         marks += " (outcome unknown)";
+    }
+    if let Some(branch) = branch(from_wal) {
+        marks += &format!(" (only if the {branch} ran)");
     }
     if let Some(user) = &from_wal.user {
         marks += &format!(" (etcd user {})", for_terminal(user.as_bytes()));

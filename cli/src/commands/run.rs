@@ -49,7 +49,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     {
         say_whole(&format!("next: {}", output::for_terminal(line.as_bytes())));
     }
-    if !is_search || context.salvage {
+    if !is_search {
         answer.exit = context.exit(answer.exit);
     }
     policy.judge(&context, answer)

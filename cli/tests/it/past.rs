@@ -145,3 +145,86 @@ fn a_wal_adds_nothing_to_a_history_that_is_complete() {
     };
     assert_eq!(changes("--past"), changes(""));
 }
+
+#[test]
+fn a_change_whose_fields_are_unknown_says_so() {
+    let dir = case("purged-incidents");
+    for (object, row) in [
+        ("cm/configmap-0", "entry 229: configmaps shop/configmap-0 changed (outcome unknown)"),
+        ("secret/secret-1", "revision 230: secrets shop/secret-1 changed by curl"),
+    ] {
+        let text =
+            shown(dir.path(), &format!("kube history kubernetes {object} -n shop --past"), 0);
+        let reason = "The previous version is not known, so the changed fields are unknown.";
+        assert!(text.contains(&format!("{row}\n    {reason}\n")), "{text}");
+    }
+}
+
+#[test]
+fn a_compacted_time_points_to_the_flag_if_there_is_a_wal() {
+    let dir = case("purged-incidents");
+    let line = "kube history kubernetes cm/configmap-0 -n shop --until 2026-12-31T11:37:17Z";
+    assert!(shown(dir.path(), line, 2).contains("with --past"));
+    assert!(!shown(dir.path(), &format!("{line} --no-wal"), 2).contains("--past"));
+    assert!(shown(dir.path(), &format!("{line} --past"), 0).contains("revision 254"));
+}
+
+#[test]
+fn the_command_that_an_audit_log_names_lists_what_it_left_out() {
+    let dir = case("purged-incidents");
+    let notes = String::from_utf8(run(dir.path(), "kube audit kubernetes").stderr).unwrap();
+    let (_, advice) = notes.split_once("left out: 7 objects were deleted or expired").unwrap();
+    let command = advice.split('`').nth(1).unwrap().replace("PATH", "kubernetes");
+    let listed = shown(dir.path(), command.strip_prefix("etcdsnap ").unwrap(), 0);
+    assert_eq!(listed.matches("deleted or expired").count(), 7);
+}
+
+#[test]
+fn a_compacted_revision_of_a_key_that_exists_again_offers_no_undo() {
+    let dir = case("purged-incidents");
+    let text = shown(dir.path(), "get plain /a/0 --rev 50", 2);
+    assert!(text.contains("--past") && !text.contains("put-back"), "{text}");
+}
+
+#[test]
+fn changes_that_exclude_each_other_name_their_branch() {
+    let dir = case("purged-incidents");
+    let text = shown(dir.path(), "log plain --past", 0);
+    for (entry, change, branch) in [
+        (105, "put /b/0", "success branch"),
+        (105, "put /c/1", "failure branch"),
+        (100, "put /c/4", "success branch of nested transaction 4"),
+        (100, "delete /c/4", "failure branch of nested transaction 4"),
+    ] {
+        let parts = [format!("entry {entry} "), change.to_owned(), format!("if the {branch} ran")];
+        assert!(text.lines().any(|row| parts.iter().all(|part| row.contains(part))), "{parts:?}");
+    }
+}
+
+#[test]
+fn the_past_of_a_secret_stays_hidden() {
+    let dir = case("purged-incidents");
+    // The beginning of every value, in clear and in base64.
+    let shows_value = |line: &str| {
+        let output = run(dir.path(), line);
+        assert!(!output.stdout.is_empty(), "{line}: {output:?}");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        text.contains("top-secret-word") || text.contains("dG9wLXNlY3JldC13b3Jk")
+    };
+    for has_db in [true, false] {
+        if !has_db {
+            std::fs::remove_file(dir.path().join("kubernetes/member/snap/db")).unwrap();
+        }
+        for question in [
+            "kube history kubernetes secret/secret-1 -n shop --all-fields",
+            "kube audit kubernetes -n shop",
+            "find kubernetes secret-wor",
+        ] {
+            for format in ["simple", "json"] {
+                let line = format!("{question} --past --salvage -w {format}");
+                assert!(!shows_value(&line), "{line}");
+                assert!(shows_value(&format!("{line} --show-secrets")), "{line}");
+            }
+        }
+    }
+}

@@ -106,7 +106,9 @@ fn each_refusal_prints_a_command_that_answers_and_changes_nothing() {
         let salvaged = run(dir, &printed_command(dir, line));
         let [text, notes] =
             [salvaged.stdout, salvaged.stderr].map(|it| String::from_utf8(it).unwrap());
-        assert_eq!(salvaged.status.code(), Some(1), "{line}: {notes}");
+        // For `find`, exit code 1 means that the text is absent.
+        let code = if line.starts_with("find") { 2 } else { 1 };
+        assert_eq!(salvaged.status.code(), Some(code), "{line}: {notes}");
         assert!(text.contains(answer), "{line}: {text}");
         assert!(notes.contains("damage: page 40 of the db cannot be read"), "{line}: {notes}");
         assert!(notes.contains(ABSENT), "{line}: {notes}");
@@ -275,4 +277,122 @@ fn the_commands_that_write_or_serve_neither_take_nor_suggest_the_flag() {
         let text = shown(dir, &format!("{line} --salvage"), 2);
         assert!(text.contains("unexpected argument '--salvage'"), "{line}: {text}");
     }
+}
+
+const INCIDENT_DB: &str = "kubernetes/member/snap/db";
+const CONFIG_MAP: &str = "kubernetes cm/configmap-0 -n shop --past --salvage";
+
+/// A member of Kubernetes at revision 592 and entry 717, whose WAL begins at entry 224 and whose history is compacted to 389.
+fn incident() -> tempfile::TempDir {
+    case("purged-incidents")
+}
+
+fn incident_without_db() -> tempfile::TempDir {
+    let dir = incident();
+    fs::remove_file(dir.path().join(INCIDENT_DB)).unwrap();
+    dir
+}
+
+/// Its WAL ends at entry 495.
+fn incident_with_cut_wal() -> tempfile::TempDir {
+    let dir = incident();
+    let segment = "kubernetes/member/wal/0000000000000001-00000000000000e0.wal";
+    open(dir.path().join(segment)).set_len(300_000).unwrap();
+    dir
+}
+
+#[test]
+fn the_flag_loses_no_deleted_object_of_the_wal() {
+    let names = |dir: &Path, flag: &str| {
+        let answer = said(dir, &format!("kube deleted kubernetes cm -n shop {flag}"), 1);
+        Vec::from_iter(answer["deleted"].as_array().unwrap().iter().map(|it| it["name"].clone()))
+    };
+    let dir = incident_without_db();
+    assert_eq!(names(dir.path(), "").len(), 6);
+    assert_eq!(names(dir.path(), "--salvage"), names(dir.path(), ""));
+    let text = shown(dir.path(), &format!("kube get {CONFIG_MAP}"), 1);
+    let advice = text.lines().find_map(|line| line.strip_prefix("if it was deleted: etcdsnap "));
+    assert!(stdout(dir.path(), advice.unwrap()).contains("kind: ConfigMap"));
+
+    let dir = incident();
+    for pages in [100, 60, 20] {
+        open(dir.path().join(INCIDENT_DB)).set_len(pages * PAGE_BYTES).unwrap();
+        assert_eq!(names(dir.path(), "--salvage"), names(dir.path(), ""), "{pages}");
+    }
+}
+
+#[test]
+fn a_wal_that_ends_before_its_db_is_listed_before_the_later_records() {
+    let dir = incident_with_cut_wal();
+    let text = shown(dir.path(), &format!("kube history {CONFIG_MAP}"), 1);
+    let places = text.lines().filter_map(|line| line.split_once(": configmaps")?.0.split_once(' '));
+    let places = Vec::from_iter(places.map(|(_, place)| place)).join(", ");
+    assert!(places.starts_with("entry 228, entry 229, entry 299, "), "{places}");
+    assert!(places.ends_with("revision 352, entry 467, revision 393, revision 427"), "{places}");
+    assert!(text.contains("a change can appear twice"), "{text}");
+    let tail = |flag| stdout(dir.path(), &format!("log kubernetes --salvage --tail 2 {flag}"));
+    assert_eq!(tail("--past"), tail(""));
+}
+
+#[test]
+fn a_state_that_several_entries_leave_open_is_not_blamed_on_the_first() {
+    let dir = incident_with_cut_wal();
+    let text = shown(dir.path(), &format!("kube get {CONFIG_MAP} --rev 254"), 1);
+    assert!(text.contains("several WAL entries from 228 to 467"), "{text}");
+}
+
+#[test]
+fn a_period_ends_by_the_times_of_the_changes_if_its_revision_is_unknown() {
+    for dir in [incident_without_db(), incident_with_cut_wal()] {
+        let entries = |line: &str| {
+            let answer = said(dir.path(), &format!("{line} --until 2026-12-31T11:37:17Z"), 1);
+            let unproven = answer["unproven"].as_array().unwrap().iter();
+            json!(Vec::from_iter(unproven.map(|it| &it["raftIndex"])))
+        };
+        let key = "kubernetes /registry/configmaps/shop/configmap-0 --past --salvage";
+        for line in
+            [format!("kube history {CONFIG_MAP}"), format!("history {key}"), format!("log {key}")]
+        {
+            assert_eq!(entries(&line), json!([228, 229, 299, 304]), "{line}");
+        }
+    }
+}
+
+#[test]
+fn without_a_db_no_revision_is_a_number() {
+    let dir = incident_without_db();
+    for (line, pointers) in [
+        ("keys kubernetes --salvage", &["/header/revision", "/losses/0/lostPages"][..]),
+        ("history kubernetes /none --past --salvage", &["/revision", "/compactRevision"]),
+        (&format!("kube history {CONFIG_MAP}"), &["/revision", "/compactRevision"]),
+    ] {
+        let answer = said(dir.path(), line, 1);
+        for pointer in pointers.iter().chain(&["/losses/0/missingRevisions"]) {
+            assert_eq!(answer.pointer(pointer), Some(&Value::Null), "{line}: {pointer}");
+        }
+        assert_eq!(answer["revisionCommitted"], Value::Null, "{line}");
+    }
+    assert_eq!(
+        said(dir.path(), "find kubernetes shop --past --salvage", 2)["revision"],
+        json!(null)
+    );
+}
+
+#[test]
+fn without_a_db_each_message_is_about_the_wal() {
+    let dir = incident_without_db();
+    let line = "kube history kubernetes cm -n shop";
+    assert!(!shown(dir.path(), &format!("{line} --past"), 1).contains("`etcdsnap salvage`"));
+    assert!(shown(dir.path(), &format!("{line} --salvage"), 1).contains("with --past"));
+    let text = shown(dir.path(), &printed_command(dir.path(), &format!("{line} --past")), 1);
+    assert!(text.contains("entry 228") && !text.contains("an edit of the db"), "{text}");
+}
+
+#[test]
+fn the_only_voter_has_no_uncommitted_entry_after_a_salvage() {
+    let dir = incident();
+    zero(dir.path().join(INCIDENT_DB), &[85]);
+    let answer = said(dir.path(), "keys kubernetes --salvage --count-only", 1);
+    assert_eq!(json!([answer["entriesUncommitted"], answer["revisionCommitted"]]), json!([0, 592]));
+    assert!(!answer.to_string().contains("possibly uncommitted"), "{answer}");
 }

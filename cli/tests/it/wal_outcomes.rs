@@ -131,7 +131,7 @@ fn deleted_objects_and_matches_are_found_without_a_usable_db() {
 
         let find = |pattern| run(&["find", text(&data), pattern, "--past"]);
         let (stdout, stderr, exit) = find("clusterrolebindings/support");
-        assert_eq!(exit, Some(0), "{code}: {stderr}");
+        assert_eq!(exit, Some(2), "{code}: {stderr}");
         assert!(stdout.contains("(WAL entry 520") && stderr.contains(code), "{stdout}{stderr}");
         // Exit code 1 would claim that the text was never stored.
         assert_eq!(find("no-such-text").2, Some(2), "{code}");

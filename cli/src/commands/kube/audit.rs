@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 use super::{Context, objects};
 use crate::{
     args::kube::Audit,
-    commands::past::Beginning,
+    commands::past::{self, Beginning},
     exit::{Answer, Exit},
     output::{LongText, Piece, for_terminal},
 };
@@ -44,13 +44,14 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
         context.warn(&format!(
-            "left out: {objects} deleted or expired, and the files do not show which; `etcdsnap kube history` lists them"
+            "left out: {objects} deleted or expired, and the files do not show which; `etcdsnap kube history PATH events -A` lists the Events among them"
         ));
     }
     if found.timeless > 0 {
         let changes = counted(found.timeless, "change", "changes");
         context.warn(&format!("left out: {changes}, of whose time nothing is known"));
     }
+    past::say_conflicts(context, found.events.head.wal);
     if options.since.is_none() {
         let Head { compact_revision, wal, .. } = found.events.head;
         Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);

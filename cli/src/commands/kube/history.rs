@@ -63,6 +63,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     };
     let Answered { answer: found, state, .. } = objects::told(context, found);
     let tail = found.versions.sink.with_unproven(&tail).unwrap_or(tail);
+    past::say_conflicts(context, found.versions.head.wal);
     if options.since.is_none() {
         let Head { compact_revision, wal, .. } = found.versions.head;
         Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);
@@ -208,6 +209,12 @@ fn simple(version: &Version) -> String {
     if version.previous_unreadable.is_some() {
         text += &format!("{indent}{NOT_COMPARED}\n");
     }
+    let is_explained = version.unreadable.is_some() || version.previous_unreadable.is_some();
+    if version.fields.is_none() && version.owned.is_empty() && !is_explained {
+        text += &format!(
+            "{indent}The previous version is not known, so the changed fields are unknown.\n"
+        );
+    }
     if !version.owned.is_empty() {
         let why = match (version.missing_versions, &version.from_wal) {
             (0, None) => "The versions before are compacted. ",
@@ -234,6 +241,7 @@ fn pairs(version: &Version) -> String {
     }
     pairs.extend(version.raft_index.map(|index| ("RaftIndex", index.to_string())));
     pairs.extend(version.from_wal.as_ref().map(|wal| ("Outcome", wal.outcome.to_string())));
+    pairs.extend(version.from_wal.as_ref().and_then(past::branch).map(|it| ("Branch", it)));
     if version.missing_versions > 0 {
         pairs.push(("MissingVersions", version.missing_versions.to_string()));
     }
@@ -250,7 +258,9 @@ fn cells(version: &Version) -> Vec<String> {
         verb(version).to_owned() + mark + &past::marks(version.from_wal.as_ref()),
         object(version),
         version.author.as_ref().map(fields::client).unwrap_or_default(),
-        missing_versions(version.missing_versions)
-            .unwrap_or_else(|| objects::some(&paths.collect::<Vec<_>>(), SHOWN)),
+        missing_versions(version.missing_versions).unwrap_or_else(|| match version.fields {
+            Some(_) => objects::some(&paths.collect::<Vec<_>>(), SHOWN),
+            None => "(unknown)".to_owned(),
+        }),
     ]
 }

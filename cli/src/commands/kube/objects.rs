@@ -55,16 +55,25 @@ pub fn during_past(
     past: bool,
 ) -> Result<(Options, Option<Time>)> {
     let (since, at) = input::period(context, period, args.objects.at)?;
-    Ok((options_at(context, args, at, past)?, since))
+    let mut options = latest(context, args)?;
+    let end = (args.objects.rev, at);
+    options.revision = input::last_revision(context, &args.path, &mut options.reading, end, past)?;
+    Ok((options, since))
 }
 
 /// Like [`options`], at the time `at`.
 pub fn options_at(context: &Context, args: &Input, at: At, past: bool) -> Result<Options> {
-    let mut options = Options::default();
-    options.reading = input::options(context, &args.objects.reading)?;
+    let mut options = latest(context, args)?;
     let revision = (args.objects.rev, at);
     options.revision =
         input::past_revision(context, &args.path, &mut options.reading, revision, past)?;
+    Ok(options)
+}
+
+/// Like [`options`], without a revision or a time.
+fn latest(context: &Context, args: &Input) -> Result<Options> {
+    let mut options = Options::default();
+    options.reading = input::options(context, &args.objects.reading)?;
     options.encryption_config = args.objects.encryption_config.clone();
     options.prefix = args.objects.etcd_prefix.clone();
     Ok(options)

@@ -28,11 +28,15 @@ pub struct Losses {
     pub path: PathBuf,
     /// Whether the damage is proven to have cost no record. Otherwise any key or change that is absent may have existed.
     pub complete: bool,
-    /// Number of pages that the db refers to but that cannot be read. A lost branch page can hide further ones.
-    pub lost_pages: u64,
+    /// Whether no record of the db can be read. The data is then empty, its revisions are unknown, and only the WAL shows changes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wal_only: bool,
+    /// Number of pages that the db refers to but that cannot be read. A lost branch page can hide further ones. `None` with
+    /// [`Losses::wal_only`].
+    pub lost_pages: Option<u64>,
     /// The first and last revision of each range after the last compaction that has no record. The list is cut after
-    /// [`Limits::max_findings`](crate::limits::Limits::max_findings) ranges.
-    pub missing_revisions: Vec<(i64, i64)>,
+    /// [`Limits::max_findings`](crate::limits::Limits::max_findings) ranges. `None` with [`Losses::wal_only`].
+    pub missing_revisions: Option<Vec<(i64, i64)>>,
     /// Number of lost records that the WAL has supplied.
     pub records_from_wal: u64,
     /// Later revisions come from applying WAL entries to the incomplete db, so they may differ from those of the member.
@@ -40,7 +44,7 @@ pub struct Losses {
     /// Raft index of the last entry that the records up to `replayed_after` contain.
     #[serde(skip)]
     pub(crate) db_index: Option<u64>,
-    /// Set if the db contains WAL entries that its report does not count.
+    /// Set if the report of the db does not show how much of it is committed.
     #[serde(skip)]
     pub(crate) committed: Option<Committed>,
 }
@@ -91,6 +95,11 @@ impl Opened {
     /// Whether the data was salvaged and may lack records. The absence of a record or a key then proves nothing.
     pub fn has_holes(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
+    }
+
+    /// See [`Losses::wal_only`].
+    pub(crate) fn is_wal_only(&self) -> bool {
+        self.losses().is_some_and(|losses| losses.wal_only)
     }
 
     /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes of the damaged file.

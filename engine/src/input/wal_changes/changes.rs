@@ -28,6 +28,7 @@ pub(crate) struct WalChanges<'a> {
     /// For each entry, its key if it has one write of one key.
     only_keys: Vec<Option<&'a [u8]>>,
     contradicts_db: bool,
+    ends_before_db: bool,
 }
 
 impl<'a> WalChanges<'a> {
@@ -61,7 +62,10 @@ impl<'a> WalChanges<'a> {
         let replayed = replayed::prove(log, &entries, stored, &mut proofs, progress)?;
         let contradicts_db = infer::prove(&entries, stored, replayed, &mut proofs, progress)?;
         let processes = Processes::of_log(log);
-        let mut changes = Self { entries, proofs, processes, contradicts_db, ..Self::default() };
+        let ends_before_db =
+            stored.zip(entries.all.last()).is_some_and(|(db, last)| last.entry.index < db.index);
+        let mut changes =
+            Self { entries, proofs, processes, contradicts_db, ends_before_db, ..Self::default() };
         let Followed { times, deleted, only_keys } = generations::follow(&changes, progress)?;
         (changes.times, changes.deleted, changes.only_keys) = (times, deleted, only_keys);
         Ok(changes)
@@ -122,6 +126,11 @@ impl<'a> WalChanges<'a> {
     /// Whether the db cannot be the result of this WAL. Outcomes that would rest on the contradicting records are unknown.
     pub(crate) fn contradicts_db(&self) -> bool {
         self.contradicts_db
+    }
+
+    /// Whether the db has applied later entries than the last one of the WAL.
+    pub(crate) fn ends_before_db(&self) -> bool {
+        self.ends_before_db
     }
 
     /// The server processes that proposed the entries.

@@ -187,7 +187,7 @@ fn commit_indexes(log: &Log<'_>, segments: &[Segment<'_>]) -> BTreeSet<u64> {
 }
 
 /// Whether the WAL itself shows that its member is the only voter. Such a member commits every entry that it has.
-fn is_only_voter(log: &Log<'_>) -> bool {
+pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
     let mark = log.valid_snapshots().next_back();
     let start = mark.map_or(0, |mark| mark.index());
     let mut voters = match mark.and_then(|mark| mark.conf_state.as_ref()) {

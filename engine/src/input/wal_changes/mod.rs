@@ -18,6 +18,7 @@ mod request;
 mod stored;
 
 pub(crate) use changes::WalChanges;
+pub(crate) use committed::is_only_voter;
 pub(crate) use generations::DeletedKey;
 #[cfg(feature = "search")]
 pub(crate) use parse::{named_keys, operations};

@@ -1,6 +1,9 @@
 //! Stores what is proven about each entry. A WAL can have millions of entries, so the usual case takes little memory.
 
-use super::{Branch, Effect, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed};
+use super::{
+    Branch, Effect, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed,
+    request::NestedBranch,
+};
 use crate::{formats::pb::wire::EntryRef, input::clock::Bounds};
 
 /// What is proven about a request as a whole.
@@ -85,6 +88,7 @@ impl<'a> Proofs<'a> {
             let details = proof.details.as_deref();
             let removes = matches!(operation.kind, WriteKind::DeleteRange | WriteKind::RevokeLease);
             let is_complete = details.is_some_and(|details| details.is_complete);
+            let nested = operation.place.filter(|place| place.txn > 0);
             Write {
                 kind: operation.kind,
                 key: operation.key,
@@ -92,6 +96,7 @@ impl<'a> Proofs<'a> {
                 value: operation.value.or_else(|| details?.value),
                 lease: operation.lease.or_else(|| details?.lease),
                 branch: operation.place.map(|place| place.outermost),
+                nested: nested.map(|it| NestedBranch { transaction: it.txn, branch: it.branch }),
                 compared_revision: parsed.compared_revision(operation),
                 effect: proof.effect,
                 sub: proof.sub.map(i64::from),

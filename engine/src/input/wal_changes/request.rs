@@ -66,6 +66,14 @@ impl fmt::Display for Branch {
     }
 }
 
+/// A branch of a transaction inside another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NestedBranch {
+    /// The nested transactions of a request are counted from 1, in the order in which they begin.
+    pub transaction: usize,
+    pub branch: Branch,
+}
+
 /// An entry of the WAL.
 ///
 /// For [`Outcome::PossiblyUncommitted`], the branch, the revision and the writes say what happens if the entry is committed.
@@ -127,6 +135,8 @@ pub(crate) struct Write<'a> {
     pub lease: Option<i64>,
     /// The branch of the outermost transaction that contains the write; `None` outside a transaction.
     pub branch: Option<Branch>,
+    /// The innermost branch that contains the write, if that belongs to a nested transaction.
+    pub nested: Option<NestedBranch>,
     /// The `mod_revision` that the key must have for this write to run; 0 if the key must not exist. The client chose this
     /// number, so it is only a fact if the effect is [`Effect::Changed`].
     pub compared_revision: Option<i64>,

@@ -7,7 +7,7 @@ mod since;
 mod state;
 
 pub(crate) use selection::select_as;
-pub use selection::{Selected, select, select_past};
+pub use selection::{Selected, select, select_past, select_until};
 pub(crate) use since::Since;
 pub(crate) use state::{exactly, require_within_newest};
 
@@ -16,7 +16,7 @@ use std::path::Path;
 use crate::{
     base::finding::{Code, Finding, Place},
     base::{progress::Progress, time::Time},
-    error::{Cause, Error},
+    error::{Cause, Error, Hint},
     input::clock::{Bounds, Clock},
     input::member::{Moment, Options, Unpack},
     jobs::{Answered, Input, ask},
@@ -104,6 +104,7 @@ pub(crate) fn choose(
     let refused = |cause| Error::new(cause).at(&input.located().path);
     let space = input.key_space(progress)?;
     let clock = Clock::read(input, progress)?;
+    let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
     let archived = input.archived.as_ref().filter(
         |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
@@ -123,7 +124,9 @@ pub(crate) fn choose(
     let possible =
         clock.newest_by(time).unwrap_or(newest).max(measured.unwrap_or(i64::MIN)).min(newest);
     if possible < oldest {
-        return Err(refused(too_early(&space, &clock, time)));
+        let error = refused(too_early(&space, &clock, time));
+        let may_be_in_wal = has_wal && space.compact_revision() > 0;
+        return Err(if may_be_in_wal { error.hint(Hint::Past) } else { error });
     }
     let stored =
         input.stored_by.iter().filter(|(_, by)| *by <= time).map(|(revision, _)| *revision).max();
@@ -134,7 +137,8 @@ pub(crate) fn choose(
     if clock.written(possible).not_before.is_none() && certain.is_none() {
         let message =
             format!("the revision at {time} is unknown: the file contains no evidence of it");
-        return Err(refused(Cause::Option(message.into())));
+        let error = refused(Cause::Option(message.into()));
+        return Err(if input.is_wal_only() { error.hint(Hint::PastVersions) } else { error });
     }
     let revision = match wanted {
         Wanted::Possible => possible,

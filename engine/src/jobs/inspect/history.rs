@@ -16,7 +16,8 @@ use crate::{
         at::Since,
         not_negative,
         reading::{
-            past::{Merge, Past, db_revision, is_before_end},
+            change::{min_as_null, zero_as_null},
+            past::{Merge, Past, Searched, Until, db_revision, is_before_end},
             versions::Versions,
         },
     },
@@ -51,9 +52,12 @@ pub struct History {
     /// The key.
     #[serde(flatten)]
     pub key: KeyName,
-    /// The last revision that was included.
+    /// The last revision that was included; 0, and `null` in JSON, if no record of the db can be read.
+    #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
-    /// Revision of the last compaction; −1 if the history was never compacted.
+    /// Revision of the last compaction; −1 if the history was never compacted. It is [`i64::MIN`], and `null` in JSON, if no
+    /// record of the db can be read.
+    #[serde(serialize_with = "min_as_null")]
     pub compact_revision: i64,
     /// Puts and deletions, in revision order.
     pub changes: Vec<Change>,
@@ -102,7 +106,7 @@ pub fn history(
         let (shown, committed) = ((false, !options.no_values), input.committed());
         let clock = Clock::read(input, progress)?;
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let listed = since.listed(options.since, revision);
+        let listed = since.listed(options.since, revision, Until::of(input, &reading, &clock));
         let mut merge = Merge::new(&past);
         let mut versions = Versions::new(space.compact_revision(), None);
         let mut all = Vec::new();
@@ -117,10 +121,11 @@ pub fn history(
         }
         let order = all.iter().map(Change::has_revision).collect();
         let (changes, unproven) = all.into_iter().partition(Change::has_revision);
+        let searched = Searched::of(input, &space, revision, in_db);
         let history = History {
             key: KeyName(options.key.clone()),
-            revision: if revision == 0 { in_db } else { revision },
-            compact_revision: space.compact_revision(),
+            revision: searched.revision,
+            compact_revision: searched.compact_revision,
             changes,
             unproven,
             wal: past.period,

@@ -89,7 +89,7 @@ impl Default for Which {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Head {
-    /// The latest revision of the store, whichever revision was requested.
+    /// The latest revision of the store, whichever revision was requested; 0 if no record of the db can be read.
     pub revision: i64,
     /// Whether the limit cut off some keys.
     pub more: bool,
@@ -216,13 +216,14 @@ fn list<T, S: Sink<T>>(
     let space = input.key_space(progress)?;
     let in_db = db_revision(input, &space, options.revision, options.past)?;
     let view = View::at(&space, Some(in_db), progress)?;
+    let newest = if input.is_wal_only() { 0 } else { space.current_revision() };
     if let Which::Key(key) = &options.which
         && ![0, in_db].contains(&options.revision)
     {
         let past = Past::read(input, &space, &|one| one == key, progress)?;
         let stored = if options.revision < in_db { view.get(key)? } else { None };
         let found = past.value_at(key, options.revision, stored)?;
-        let head = options.head(space.current_revision(), usize::from(found.is_some()));
+        let head = options.head(newest, usize::from(found.is_some()));
         let mut sink = begin(&head);
         for record in found.iter().take(options.listed()) {
             sink.push(render(KeyValue::of(&record.kv, !options.keys_only))).map_err(full)?;
@@ -237,7 +238,7 @@ fn list<T, S: Sink<T>>(
         }
         Which::Prefix(prefix) => view.keys(prefix),
     };
-    let head = options.head(space.current_revision(), keys.len());
+    let head = options.head(newest, keys.len());
     let mut sink = begin(&head);
     let values = input.values();
     let records = keys.iter().take(options.listed()).filter_map(|key| view.get(key).transpose());

@@ -15,7 +15,7 @@ use crate::{
         Answered, Change, Input, Long, Sink, StateRead, WalPeriod, ask,
         at::Since,
         reading::{
-            past::{Listed, Merge, Merged, Past, db_revision, is_before_end},
+            past::{Listed, Merge, Merged, Past, Until, db_revision, is_before_end},
             sink::full,
             versions::Versions,
         },
@@ -105,10 +105,11 @@ pub fn log<T: Send, S: Sink<T>>(
         // The later of two beginnings counts, and an archive was only read from there.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);
         let span = db_span(input, &space, &Span { from, to }, options.past)?;
+        let until = Until::of(input, &reading, &clock);
         let mut rows = Rows {
             listed: Listed {
                 first_revision: since.first.max(from.unwrap_or_default()),
-                ..since.listed(options.since, to.unwrap_or_default())
+                ..since.listed(options.since, to.unwrap_or_default(), until)
             },
             versions: Versions::new(head.compact_revision, span.from),
             tail: options.tail,

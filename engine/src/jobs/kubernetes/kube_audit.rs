@@ -28,7 +28,14 @@ use crate::{
         clock::Clock,
         member::{Changes, Committed},
     },
-    jobs::{Answered, Long, Sink, WalPeriod, at::Since, reading::sink::full},
+    jobs::{
+        Answered, Long, Sink, WalPeriod,
+        at::Since,
+        reading::{
+            past::{Searched, Until},
+            sink::full,
+        },
+    },
     kubernetes::kube::{
         Object, ObjectKey,
         changes::{Author, authors, creator, is_delete_request, may_have_created, writer},
@@ -108,9 +115,9 @@ struct ObjectRef {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Head {
-    /// The last revision that was searched.
+    /// The last revision that was searched; 0 if no record of the db can be read.
     pub revision: i64,
-    /// Revision of the last compaction; −1 if the history was never compacted.
+    /// Revision of the last compaction; −1 if the history was never compacted, and [`i64::MIN`] if no record of the db can be read.
     pub compact_revision: i64,
     /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
     pub compared_with_wal: Compared,
@@ -163,9 +170,10 @@ pub fn audit<T: Send, S: Sink<T>>(
         let Background { compared_with_wal, changed_values: changed, past, clock } =
             Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
+        let searched = Searched::of(input, space, last, view.revision());
         let head = Head {
-            revision: if last == 0 { view.revision() } else { last },
-            compact_revision: space.compact_revision(),
+            revision: searched.revision,
+            compact_revision: searched.compact_revision,
             compared_with_wal,
             wal: past.period,
         };
@@ -178,7 +186,7 @@ pub fn audit<T: Send, S: Sink<T>>(
             is_damaged: changed.iter().any(|it| it.severity == Severity::Damage),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
-        let listed = since.listed(options.since, last);
+        let listed = since.listed(options.since, last, Until::of(input, &reading, &reader.clock));
         let scope = Scope {
             space,
             view,

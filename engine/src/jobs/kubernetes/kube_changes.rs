@@ -188,7 +188,7 @@ pub(crate) fn walk<'a, T: Send>(
     take: impl FnMut(T) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let past = Past::default();
-    let listed = Listed { first_revision: first, last_revision: 0, since: None };
+    let listed = Listed { first_revision: first, last_revision: 0, since: None, until: None };
     let scope = Scope { space, view, prefixes, past: &past, shows_wal: false, listed };
     scope.walk(progress, wanted, render, take)
 }

@@ -35,6 +35,9 @@ pub(super) fn changed_values(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<(Compared, Vec<Finding>), Error> {
+    if input.is_wal_only() {
+        return Ok((Compared::All, Vec::new()));
+    }
     let against = against_log(input, reading, progress)?;
     let compared = match &against {
         Some(against) if against.is_whole => Compared::All,

@@ -23,7 +23,11 @@ use crate::{
     jobs::{
         Answered, FromWal, Long, Sink, WalPeriod,
         at::Since,
-        reading::{change::zero_as_null, sink::full},
+        reading::{
+            change::{min_as_null, zero_as_null},
+            past::{Searched, Until},
+            sink::full,
+        },
     },
     kubernetes::kube::{
         self, Object, ObjectKey,
@@ -61,9 +65,12 @@ pub struct Options {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Head {
-    /// The last revision that was searched.
+    /// The last revision that was searched; 0, and `null` in JSON, if no record of the db can be read.
+    #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
-    /// Revision of the last compaction; −1 if the history was never compacted.
+    /// Revision of the last compaction; −1 if the history was never compacted. It is [`i64::MIN`], and `null` in JSON, if no
+    /// record of the db can be read.
+    #[serde(serialize_with = "min_as_null")]
     pub compact_revision: i64,
     /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
     pub compared_with_wal: Compared,
@@ -210,9 +217,10 @@ pub fn history<T: Send, S: Sink<T>>(
         let Background { compared_with_wal, changed_values: changed, past, clock } =
             Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
+        let searched = Searched::of(input, space, last, view.revision());
         let head = Head {
-            revision: if last == 0 { view.revision() } else { last },
-            compact_revision: space.compact_revision(),
+            revision: searched.revision,
+            compact_revision: searched.compact_revision,
             compared_with_wal,
             wal: past.period,
         };
@@ -225,7 +233,7 @@ pub fn history<T: Send, S: Sink<T>>(
             is_named: chosen.is_named(),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
-        let listed = since.listed(options.since, last);
+        let listed = since.listed(options.since, last, Until::of(input, &reading, &reader.clock));
         let scope = Scope {
             space,
             view,

@@ -226,7 +226,13 @@ impl Store<'_> {
     /// # Errors
     /// If there are none.
     pub(crate) fn require_objects(&self) -> Result<(), Error> {
-        self.layout.require_objects(&self.input.located().path)
+        let path = &self.input.located().path;
+        if self.input.is_wal_only() {
+            let message =
+                "no record of the db can be read, so only the WAL can have Kubernetes objects";
+            return Err(Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past));
+        }
+        self.layout.require_objects(path)
     }
 
     /// Rejects a namespace without objects, so that no check passes because of a misspelt name.

@@ -13,7 +13,7 @@ use crate::{
         finding::{Finding, Severity},
         progress::Progress,
     },
-    error::{Cause, Error, ErrorKind},
+    error::{Cause, Error, ErrorKind, Hint},
     input::archive::{self, Archive},
     input::container::{Container, Facts},
     input::datadir::Kind,
@@ -210,7 +210,9 @@ fn ask_salvaged<T>(
     let answer = answer.map_err(|error| match error.cause() {
         // The missing namespace or revision may be among the lost records.
         Cause::Option(_) | Cause::KeySpace(mvcc::Error::Future { .. }) if input.has_holes() => {
-            Cause::Incomplete(error.to_string()).into()
+            let incomplete = Error::new(Cause::Incomplete(error.to_string()));
+            let hint = error.next().filter(|hint| matches!(hint, Hint::Past | Hint::PastVersions));
+            hint.into_iter().fold(incomplete, Error::hint)
         }
         _ => error,
     });

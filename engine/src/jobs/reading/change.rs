@@ -12,7 +12,7 @@ use crate::{
     formats::pb::wire::KeyValueRef,
     input::clock::{Bounds, Clock},
     input::member::Committed,
-    input::wal_changes::Outcome,
+    input::wal_changes::{Branch, Outcome},
     jobs::KeyName,
     keyspace::mvcc,
 };
@@ -70,6 +70,13 @@ pub struct FromWal {
     source: &'static str,
     /// [`Outcome::Unknown`] if the change may not have happened. Otherwise it took effect, and this is the outcome of its request.
     pub outcome: Outcome,
+    /// The innermost branch that has the change, if the change may not have happened and other changes of its request may
+    /// exclude it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub branch: Option<Branch>,
+    /// The number of the nested transaction that `branch` belongs to, counted from 1; `None` for the outermost one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nested_transaction: Option<usize>,
     /// The etcd user or the common name of the client certificate, if the server recorded one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
@@ -90,6 +97,8 @@ impl FromWal {
         Self {
             source: "wal",
             outcome: logged.outcome,
+            branch: logged.branch,
+            nested_transaction: logged.nested_transaction,
             user: logged.user.map(|user| String::from_utf8_lossy(user).into_owned()),
             range_end: (!logged.range_end.is_empty()).then(|| logged.range_end.to_vec()),
             lease_unknown: logged.is_lease_unknown,
@@ -219,6 +228,11 @@ fn is_zero(number: &u64) -> bool {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
 pub(crate) fn zero_as_null<S: Serializer>(number: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     (*number != 0).then_some(number).serialize(serializer)
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+pub(crate) fn min_as_null<S: Serializer>(number: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+    (*number != i64::MIN).then_some(number).serialize(serializer)
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]

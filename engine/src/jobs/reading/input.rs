@@ -147,7 +147,7 @@ impl Input {
             return Err(Error::new(why.clone())
                 .at(&self.located().path)
                 .while_doing("the WAL could not be applied")
-                .hint(way_around(why)));
+                .hint(way_around(why, self.db_state())));
         }
         self.file_db()
     }
@@ -449,11 +449,15 @@ impl Input {
 }
 
 /// Chooses the hint for a WAL that does not match the db.
-fn way_around(why: &NotReplayed) -> Hint {
+fn way_around(why: &NotReplayed, db: Option<DbState>) -> Hint {
     match why.boot() {
         Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => Hint::DbOrLog,
         Some(BootError::RestoredLog { .. }) => Hint::LogAlone,
         Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => Hint::OtherEnd,
+        // `salvage` needs a db.
+        Some(BootError::NoBase { .. }) if matches!(db, Some(DbState::Missing | DbState::Blank)) => {
+            Hint::Doctor
+        }
         Some(BootError::NoBase { .. }) => Hint::Salvage,
         Some(BootError::NoLog { .. }) => Hint::WalDirOrDbAlone,
         _ => Hint::DbAlone,

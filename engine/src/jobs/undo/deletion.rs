@@ -24,6 +24,8 @@ pub struct Deletion {
     pub keys: Which,
     /// Whether the WAL has all entries since the first, and so gives the exact state before this one.
     pub is_replayable: bool,
+    /// Whether a later entry may have written the deleted key again.
+    pub is_put_again: bool,
 }
 
 /// Finds the last deletion of one of the keys.
@@ -42,9 +44,10 @@ pub fn deletion(
         let wal = WalChanges::read(input, progress)?;
         let last = wal.deleted_keys().iter().rev().find_map(|deleted| {
             let index = deleted.deleted_by.filter(|index| *index <= report.applied_to())?;
-            (deleted.value.is_some() && which.has(deleted.key)).then_some((index, deleted.key))
+            (deleted.value.is_some() && which.has(deleted.key)).then_some((index, deleted))
         });
-        let Some((index, key)) = last else { return Ok(None) };
+        let Some((index, deleted)) = last else { return Ok(None) };
+        let key = deleted.key;
         let request =
             wal.requests().rfind(|it| it.index == index && it.outcome != Outcome::Overruled);
         let mut writes = request.iter().flat_map(|request| &request.writes);
@@ -56,6 +59,7 @@ pub fn deletion(
             written: wal.written(index),
             keys: prefix.unwrap_or_else(|| which.clone()),
             is_replayable,
+            is_put_again: deleted.is_put_again,
         }))
     });
     Ok(found?.answer)

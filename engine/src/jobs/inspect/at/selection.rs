@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{At, Wanted, choose};
 use crate::{
     base::{progress::Progress, time::Time},
-    error::{Cause, Error},
+    error::{Cause, Error, Hint},
     input::member::{InputKind, Moment, Options, Unpack},
     jobs::{Input, ask, not_negative, reading::past::Past},
 };
@@ -55,11 +55,36 @@ pub fn select_past(
     let is_before = matches!(moment, Moment::Before(_));
     let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
     let Some(at) = ask(path, &reading.needing(Unpack::Records), progress, in_wal)?.answer else {
-        return select(path, reading, moment, progress);
+        return select(path, reading, moment, progress).map_err(|error| match error.next() {
+            // The caller has already followed this hint.
+            Some(Hint::Past) => error.hint(Hint::PastVersions),
+            _ => error,
+        });
     };
     let moment = Some(Moment::Revision(at.revision));
     let reading = Options { moment, doubts: at.findings(time), ..reading.clone() };
     Ok(Selected { reading, revision: at.revision, at: Some(at) })
+}
+
+/// Like [`select_past`], for the end of a list of changes. If a damaged input does not show the revision of a time, the job
+/// lists the changes by their own times.
+///
+/// # Errors
+/// As [`select`].
+pub fn select_until(
+    path: &Path,
+    reading: &Options,
+    moment: Moment,
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
+    let is_time = matches!(moment, Moment::At(_) | Moment::Before(_));
+    match select_past(path, reading, moment, progress) {
+        Err(error) if is_time && matches!(error.cause(), Cause::Incomplete(_)) => {
+            let reading = Options { moment: Some(moment), ..reading.clone() };
+            Ok(Selected { reading, revision: 0, at: None })
+        }
+        selected => selected,
+    }
 }
 
 /// Returns `None` unless the WAL shows that the revision of `time` is one that the db lacks.

@@ -8,7 +8,7 @@ use crate::{
     input::clock::Clock,
     jobs::{
         Answered, Input,
-        reading::past::{Listed, Past},
+        reading::past::{Listed, Past, Until},
     },
     keyspace::mvcc::KeySpace,
 };
@@ -73,7 +73,7 @@ impl Since {
     ) -> Self {
         let by_db = Self::of(time, input, space, clock);
         let Some((time, period)) = time.zip(past.period) else { return by_db };
-        if by_db.first > space.compact_revision() {
+        if by_db.first > space.compact_revision() && !input.is_wal_only() {
             return by_db;
         }
         let earlier = past.known_by(time.minus(Duration::from_nanos(1)));
@@ -87,7 +87,8 @@ impl Since {
             );
             findings.push(Finding::warning(Code::MomentNotReached, Place::File, message));
         }
-        if past.written(first).not_before.is_none_or(|bound| time.since(bound.time) > EXACT) {
+        let earliest = past.written(first).not_before;
+        if !input.is_wal_only() && earliest.is_none_or(|bound| time.since(bound.time) > EXACT) {
             let message = format!(
                 "the changes from revision {first} on are listed, and some may be earlier than {time}"
             );
@@ -96,9 +97,9 @@ impl Since {
         Self { first, findings }
     }
 
-    /// The changes to list, from `time` up to `last_revision`.
-    pub fn listed(&self, time: Option<Time>, last_revision: i64) -> Listed {
-        Listed { first_revision: self.first, last_revision, since: time }
+    /// The changes to list, from `time` up to `last_revision` and `until`.
+    pub fn listed(&self, time: Option<Time>, last_revision: i64, until: Option<Until>) -> Listed {
+        Listed { first_revision: self.first, last_revision, since: time, until }
     }
 
     /// Adds the findings to the state of an answer.

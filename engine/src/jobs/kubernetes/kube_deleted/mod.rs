@@ -210,6 +210,10 @@ pub fn deleted<T: Send, S: Sink<T>>(
     let answered =
         ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
             let wal = WalChanges::read(store.input, progress)?;
+            if store.input.is_wal_only() {
+                let found = wal_only::with_sources(&wal, options, |it| list(store, it, None))?;
+                return Ok((found, Since::default()));
+            }
             let clock = Clock::read(store.input, progress)?;
             let since = Since::of(options.since, store.input, store.space, &clock);
             let sources = Sources { wal: &wal, layout: store.layout, has_db: true };

@@ -32,14 +32,8 @@ pub(super) fn ask_wal<T>(
         is_open.set(true);
         let Some(finding) = unusable_db(input, &error, CONSEQUENCE) else { return Ok(None) };
         let wal = WalChanges::read(input, progress)?;
-        let deleted = wal.deleted_keys().iter();
-        let values = BTreeMap::from_iter(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
-        let keys = Vec::from_iter(values.keys().copied());
-        let layout = Layout::survey(&keys, options.objects.prefix.as_deref(), |keys| {
-            Ok(keys.iter().map(|key| Held::of(key, values[key])).collect())
-        })?;
         let (answer, _) = with_store(&empty_input(input)?, &options.objects, progress, |store| {
-            question(store, Sources { wal: &wal, layout: &layout, has_db: false })
+            with_sources(&wal, options, |sources| question(store, sources))
         })?;
         Ok(Some((answer, finding)))
     });
@@ -49,4 +43,19 @@ pub(super) fn ask_wal<T>(
     let Answered { answer, committed, state } = answered?;
     let (answer, finding) = answer.ok_or(error)?;
     Ok(Answered { answer: (answer, Some(finding)), committed, state }.remarked())
+}
+
+/// Asks `question` about `wal` alone. Its deleted keys show where the objects are.
+pub(super) fn with_sources<T>(
+    wal: &WalChanges<'_>,
+    options: &Options,
+    question: impl FnOnce(Sources<'_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let deleted = wal.deleted_keys().iter();
+    let values = BTreeMap::from_iter(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
+    let keys = Vec::from_iter(values.keys().copied());
+    let layout = Layout::survey(&keys, options.objects.prefix.as_deref(), |keys| {
+        Ok(keys.iter().map(|key| Held::of(key, values[key])).collect())
+    })?;
+    question(Sources { wal, layout: &layout, has_db: false })
 }

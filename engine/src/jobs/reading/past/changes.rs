@@ -15,7 +15,7 @@ use crate::{
     input::{
         clock::Bounds,
         member::WalFacts,
-        wal_changes::{BATCH, Effect, Outcome, Request, WalChanges, Write, WriteKind},
+        wal_changes::{BATCH, Branch, Effect, Outcome, Request, WalChanges, Write, WriteKind},
     },
     jobs::Input,
     keyspace::{
@@ -41,8 +41,11 @@ pub(crate) struct Logged<'a> {
     /// Whether the end of a lease deleted the key.
     pub revokes: bool,
     /// The `mod_revision` that the request required of the key.
-    #[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects are compared"))]
     pub compared_revision: Option<i64>,
+    /// See [`FromWal::branch`](crate::jobs::FromWal::branch).
+    pub branch: Option<Branch>,
+    /// See [`FromWal::nested_transaction`](crate::jobs::FromWal::nested_transaction).
+    pub nested_transaction: Option<usize>,
     /// The revision of the change is above this one.
     pub after: i64,
     /// The revision of the change is below this one.
@@ -67,6 +70,8 @@ pub(super) struct PastChange<'a> {
     /// Revisions and the version are 0 if they are not proven, and the sub revision is then −1.
     pub record: Record<'a>,
     pub logged: Logged<'a>,
+    /// It is listed before the db's records from this revision on, even if [`Logged::before`] is later.
+    pub listed_before: Option<i64>,
 }
 
 /// The proven revisions in consecutive entries of the WAL. Damage divides a WAL into several runs.
@@ -123,14 +128,36 @@ impl<'a> Past<'a> {
             // The db has every change after its compaction, with a revision.
             past.changes.retain(|change| change.logged.after < space.compact_revision());
         }
+        if wal.ends_before_db() {
+            past.list_before_db_end(space.current_revision());
+        }
+        let may_be_stored = |change: &PastChange<'_>| {
+            change.record.key.revision.main == 0 && change.logged.before > space.compact_revision()
+        };
+        let may_repeat_db =
+            !is_db_intact && !input.is_wal_only() && past.changes.iter().any(may_be_stored);
         past.period = first.map(|(first_index, written)| WalPeriod {
             first_index,
             written,
             is_complete: input.wal().is_some_and(WalFacts::is_complete)
                 && input.wal().is_some_and(|wal| wal.restored.is_none()),
             contradicts_db: wal.contradicts_db(),
+            may_repeat_db,
         });
         Ok(past)
+    }
+
+    /// Places the changes that no proven revision follows, for a db that has applied all of them and ends at `db_revision`.
+    /// Each comes directly after the newest revision that a client had seen by then. That only decides the order of the rows.
+    fn list_before_db_end(&mut self, db_revision: i64) {
+        let mut seen = 0;
+        for PastChange { logged, listed_before, .. } in &mut self.changes {
+            let compared = logged.compared_revision.filter(|revision| *revision < db_revision);
+            seen = seen.max(logged.after).max(compared.unwrap_or_default());
+            if logged.before == i64::MAX {
+                *listed_before = Some(seen.saturating_add(1));
+            }
+        }
     }
 
     /// Like [`Past::read`], but has no changes unless `is_wanted`.
@@ -153,7 +180,7 @@ impl<'a> Past<'a> {
 
     /// Drops the range deletions without named keys, except those that `is_wanted` accepts by their key and range end.
     pub(crate) fn retain_ranges(&mut self, is_wanted: impl Fn(&[u8], &[u8]) -> bool) {
-        self.changes.retain(|PastChange { record, logged }| {
+        self.changes.retain(|PastChange { record, logged, .. }| {
             logged.range_end.is_empty() || is_wanted(record.kv.key, logged.range_end)
         });
     }
@@ -208,13 +235,18 @@ impl<'a> Collector<'a> {
                 run.last_revision = Some(revision);
             }
         }
-        request.writes.iter().for_each(|write| self.add_write(request, write));
+        let may_write_on_failure = request.branch.is_none()
+            && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
+        for write in &request.writes {
+            self.add_write(request, write, may_write_on_failure);
+        }
         if let Some(revision) = request.revision {
             (self.revision, self.unbounded_from) = (revision, self.past.changes.len());
         }
     }
 
-    fn add_write(&mut self, request: &Request<'a>, write: &Write<'a>) {
+    fn add_write(&mut self, request: &Request<'a>, write: &Write<'a>, may_write_on_failure: bool) {
+        let nested = write.nested.filter(|_| write.effect == Effect::Unknown);
         let logged = Logged {
             index: request.index,
             written: request.written,
@@ -227,6 +259,8 @@ impl<'a> Collector<'a> {
             user: request.user,
             revokes: write.kind == WriteKind::RevokeLease,
             compared_revision: write.compared_revision,
+            branch: nested.map(|it| it.branch).or(write.branch.filter(|_| may_write_on_failure)),
+            nested_transaction: nested.map(|it| it.transaction),
             after: request.revision.map_or(self.revision, |revision| revision.saturating_sub(1)),
             before: request.revision.map_or(i64::MAX, |revision| revision.saturating_add(1)),
             run: self.past.runs.len().saturating_sub(1),
@@ -272,6 +306,7 @@ impl<'a> Collector<'a> {
                 is_lease_unknown: write.lease.is_none(),
                 ..logged
             },
+            listed_before: None,
         });
     }
 
@@ -281,7 +316,7 @@ impl<'a> Collector<'a> {
         }
         let kv = KeyValueRef { key, ..KeyValueRef::default() };
         let record = Record { key: RecordKey { revision, tombstone: true }, kv };
-        self.past.changes.push(PastChange { record, logged });
+        self.past.changes.push(PastChange { record, logged, listed_before: None });
     }
 
     /// Adds a possible deletion of each key that a range deletion or the end of a lease may have removed.

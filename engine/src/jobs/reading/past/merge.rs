@@ -58,7 +58,7 @@ pub(crate) struct Merge<'p, 'a> {
 impl<'p, 'a> Merge<'p, 'a> {
     pub(crate) fn new(past: &'p Past<'a>) -> Self {
         let (mut by_revision, mut last_of) = (HashMap::new(), HashMap::new());
-        for (position, PastChange { record, logged }) in past.changes.iter().enumerate() {
+        for (position, PastChange { record, logged, .. }) in past.changes.iter().enumerate() {
             let revision = record.key.revision.main;
             if revision > 0 && logged.range_end.is_empty() {
                 by_revision.insert((revision, record.kv.key), position);
@@ -90,9 +90,9 @@ impl<'p, 'a> Merge<'p, 'a> {
     }
 
     fn take_before(&mut self, revision: i64, merged: &mut Vec<Merged<'p, 'a>>) {
-        while let Some(change) =
-            self.changes.get(self.next).filter(|it| it.logged.before <= revision)
-        {
+        let is_earlier =
+            |it: &&PastChange<'_>| it.listed_before.unwrap_or(it.logged.before) <= revision;
+        while let Some(change) = self.changes.get(self.next).filter(is_earlier) {
             if self.is_stored.get(self.next) == Some(&false) {
                 merged.push(Merged {
                     record: change.record,
@@ -116,7 +116,7 @@ impl<'p, 'a> Merge<'p, 'a> {
         }
         // An equal value alone proves nothing, because a later put may have repeated it.
         let position = *self.last_of.get(record.kv.key)?;
-        let PastChange { record: last, logged } = self.changes.get(position)?;
+        let PastChange { record: last, logged, .. } = self.changes.get(position)?;
         let is_same =
             (last.key.tombstone, last.kv.value) == (record.key.tombstone, record.kv.value);
         if is_same && logged.took_effect() && logged.after < revision && revision < logged.before {

@@ -11,4 +11,4 @@ mod value;
 pub(crate) use changes::{Logged, Past, is_before_end};
 pub(crate) use merge::{Merge, Merged};
 pub use period::WalPeriod;
-pub(crate) use period::{Listed, db_revision};
+pub(crate) use period::{Listed, Searched, Until, db_revision};

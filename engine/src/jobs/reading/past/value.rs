@@ -37,12 +37,20 @@ impl<'a> Past<'a> {
             it.logged.took_effect() && it.logged.before.saturating_sub(1) <= revision
         };
         let last = own.iter().rposition(is_earlier);
-        let next = own.get(last.map_or(0, |last| last + 1)).copied();
-        if let Some(next) = next.filter(|next| next.logged.after < revision) {
+        let later = own.get(last.map_or(0, |last| last + 1)..).unwrap_or_default();
+        let next = later.first().copied();
+        let last_possible = later.iter().rfind(|it| it.logged.after < revision);
+        if let Some((next, last_possible)) = next.zip(last_possible) {
+            let (first, last) = (next.logged.index, last_possible.logged.index);
+            if first != last {
+                return Err(format!(
+                    "several WAL entries from {first} to {last} may have changed it, and it is unknown which of them had taken effect by then"
+                ));
+            }
             let what = if next.logged.took_effect() { "revision" } else { "outcome" };
-            return Err(format!("the {what} of WAL entry {} is unknown", next.logged.index));
+            return Err(format!("the {what} of WAL entry {first} is unknown"));
         }
-        let Some(PastChange { record, logged }) = last.and_then(|last| own.get(last)) else {
+        let Some(PastChange { record, logged, .. }) = last.and_then(|last| own.get(last)) else {
             if self.is_absent_before(revision, next) {
                 return Ok(None);
             }
@@ -76,7 +84,7 @@ impl<'a> Past<'a> {
             return true;
         }
         // A later creation proves it, if nothing can have deleted the key in between.
-        let Some(PastChange { record, logged }) = next else { return false };
+        let Some(PastChange { record, logged, .. }) = next else { return false };
         let Some(run) = self.runs.get(logged.run) else { return false };
         logged.took_effect()
             && record.kv.version == 1

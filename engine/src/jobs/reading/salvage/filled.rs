@@ -6,6 +6,7 @@ use crate::{
     error::Error,
     input::member::Committed,
     input::replay::Commit,
+    input::wal_changes::is_only_voter,
     recovery::join::{Copy, Digest, Family, Files, Joined, Mending},
 };
 
@@ -17,6 +18,8 @@ pub(crate) struct Filled {
     /// Number of entries that were applied after it.
     pub replayed: u64,
     pub committed: Committed,
+    /// Whether the member is the only voter and can read all of its WAL. It then commits every entry that it has.
+    pub commits_alone: bool,
     pub mending: Mending,
 }
 
@@ -55,7 +58,9 @@ impl Filled {
                 entries_uncommitted: after(known),
                 revision_committed: Some(mending.revision_committed),
             };
-            Self { db, start, replayed: after(start), committed, mending }
+            let log = wal.raft.as_log();
+            let commits_alone = log.behind.is_none() && is_only_voter(log);
+            Self { db, start, replayed: after(start), committed, commits_alone, mending }
         }))
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     forensics::salvage::{BucketFrom, Doubt, Report},
     formats::bolt::Db,
-    input::member::{Losses, SalvagedDb},
+    input::member::{Committed, Losses, SalvagedDb},
     input::replay,
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{Store, bucket},
@@ -43,6 +43,8 @@ impl Account {
 
     /// Notes that the db has no record at all.
     pub fn nothing_read(&mut self) {
+        self.losses.wal_only = true;
+        self.losses.committed = Some(Committed::default());
         self.warn("no record of the db can be read, so only the WAL shows changes");
     }
 
@@ -54,7 +56,7 @@ impl Account {
                 page.saturating_add(1)
             });
         let counts = ranges.iter().map(|(first, last)| (last - first).saturating_add(1));
-        self.losses.lost_pages = counts.fold(0, u64::saturating_add);
+        self.losses.lost_pages = Some(counts.fold(0, u64::saturating_add));
         if !ranges.is_empty() && !self.damage.is_cut {
             self.damage.cause = format!("{} of the db cannot be read", named("page", &ranges));
         }
@@ -128,7 +130,7 @@ impl Account {
         if filled.replayed > 0 && !mending.holes.is_empty() {
             self.replayed(mending.replayed_after, filled.start);
         }
-        if committed.entries_uncommitted > 0 {
+        if committed.entries_uncommitted > 0 && !filled.commits_alone {
             self.losses.committed = Some(*committed);
             let entries = counted(committed.entries_uncommitted, "WAL entry is", "WAL entries are");
             self.warn(format!("{entries} included, but possibly uncommitted"));
@@ -184,7 +186,7 @@ impl Account {
             ));
         }
         missing.truncate(limits.max_findings);
-        self.losses.missing_revisions = missing;
+        self.losses.missing_revisions = (!self.losses.wal_only).then_some(missing);
         if let Some(why) = self.damage.distrust.take() {
             self.warn(why);
         }

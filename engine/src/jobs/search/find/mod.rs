@@ -165,7 +165,8 @@ pub fn find<T, S: Sink<T>>(
         let mut report = Report::new(options, &mut push);
         let strays = strays::of(input, options.past, progress)?;
         let revision = if has_db {
-            finder.run(input, &strays, &mut report)?
+            let revision = finder.run(input, &strays, &mut report)?;
+            if input.is_wal_only() { 0 } else { revision }
         } else {
             past::search(
                 &finder,
