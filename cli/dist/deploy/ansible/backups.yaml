@@ -29,7 +29,7 @@
   block:
     - name: Ask doctor about both
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['doctor', '-w', 'json', snapshot] + etcd_backups + input_flags | reject('==', '--salvage') | list }}"
+        argv: "{{ etcdsnap_command + ['doctor', '-w', 'json', snapshot] + etcdsnap_backups + input_flags | reject('==', '--salvage') | list }}"
       register: compared
       failed_when: compared.rc > 1 or 'members' not in compared.stdout | from_json
       changed_when: false

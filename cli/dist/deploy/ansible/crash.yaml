@@ -32,7 +32,7 @@
 - name: List the inputs
   ansible.builtin.set_fact:
     inputs: >-
-      {{ nodes | map('extract', hostvars, 'evidence') | flatten + etcd_backups | default([])
+      {{ nodes | map('extract', hostvars, 'evidence') | flatten + etcdsnap_backups
       + nodes | map('extract', hostvars, 'log_flags') | flatten + input_flags }}
 
 - name: Compare the members

@@ -4,10 +4,29 @@
 - name: Account for every node
   hosts: "{{ etcd_hosts | mandatory('name the nodes of etcd with -e etcd_hosts=GROUP') }}"
   gather_facts: false
-  vars:
-    named_off: "{{ etcd_powered_off | default([]) }}"
-    powered_off: "{{ named_off.split(',') if named_off is string else named_off }}"
   tasks:
+    # `-e NAME=VALUE` always gives a string. Commas separate its names or paths, and spaces its flags.
+    - name: Read the lists
+      ansible.builtin.set_fact:
+        "etcdsnap_{{ item.key }}": >-
+          {{ (given or []) if given is not string else given | from_yaml if given.startswith('[')
+          else given.split(item.value) | map('trim') | select | list }}
+      vars:
+        given: "{{ query('vars', 'etcd_' + item.key, default=[])[0] }}"
+      loop: &lists "{{ {'powered_off': ',', 'backups': ',', 'input_flags': ' ', 'node_flags': ' '} | dict2items }}"
+      loop_control: {label: "etcd_{{ item.key }}"}
+      any_errors_fatal: true
+
+    - name: Require that each is a list
+      ansible.builtin.fail:
+        msg: etcd_{{ item.key }} must be a list or a string. Nothing was changed.
+      when: value is string or value is mapping or value is not sequence
+      vars:
+        value: "{{ query('vars', 'etcdsnap_' + item.key)[0] }}"
+      loop: *lists
+      loop_control: {label: "etcd_{{ item.key }}"}
+      any_errors_fatal: true
+
     - name: Call the nodes
       ansible.builtin.ping:
       ignore_unreachable: true
@@ -17,9 +36,9 @@
     # A node that is only cut off from here may still take writes.
     - name: Require that each node answers or is powered off
       ansible.builtin.assert:
-        that: (inventory_hostname in powered_off) | ternary(called is unreachable, called.ping is defined)
+        that: (inventory_hostname in etcdsnap_powered_off) | ternary(called is unreachable, called.ping is defined)
         fail_msg: >-
-          {{ inventory_hostname }} {{ 'answers, so it is not powered off' if inventory_hostname in powered_off
+          {{ inventory_hostname }} {{ 'answers, so it is not powered off' if inventory_hostname in etcdsnap_powered_off
           else 'does not answer. Power it off, and name it in etcd_powered_off' if called is unreachable
           else 'answers, but Ansible cannot work there: see the error above, and check sudo and the version of Python' }}. Nothing was changed.
         quiet: true
@@ -56,8 +75,8 @@
     nodes: "{{ etcdsnap_order | select('in', groups.etcdsnap_up) | list }}"
     absent: "{{ groups.etcdsnap_off | default([]) }}"
     first: "{{ etcd_first | default(nodes[0]) }}"
-    node_flags: "{{ etcd_node_flags | default([]) }}"
-    input_flags: "{{ etcd_input_flags | default([]) }}"
+    node_flags: "{{ etcdsnap_node_flags }}"
+    input_flags: "{{ etcdsnap_input_flags }}"
     loss_flags: "{{ ['--accept-loss'] if etcd_accept_loss | default(false) | bool else [] }}"
     states: "{{ nodes | map('extract', hostvars, 'node') | list }}"
     # A lone member counts only if etcdsnap made its cluster. Otherwise a node that lost its data may have founded it.
@@ -141,7 +160,7 @@
 
     - name: Compare a running cluster with the backups
       ansible.builtin.include_tasks: backups.yaml
-      when: etcd_backups | default([]) | length > 0 and etcd_restore is not defined and not loss_flags and running | length > 0
+      when: etcdsnap_backups | length > 0 and etcd_restore is not defined and not loss_flags and running | length > 0
 
     - name: Restore the chosen backup
       ansible.builtin.include_tasks: restore.yaml
