@@ -170,12 +170,13 @@ fn the_empty_db_of_a_failed_start_does_not_hide_the_log() {
 fn a_log_that_etcd_began_beside_a_db_is_no_rival_unless_it_has_writes() {
     let dir = case("restarted-without-files");
     let dir = dir.path();
-    for (member, keys) in [("behind", 5), ("caught-up", 2)] {
+    for (member, keys) in [("behind", 5), ("caught-up", 2), ("other-ids", 7)] {
         let told = shown(dir, &format!("recover {member} --output {member}.db"), 0);
         assert!(told.contains(&format!("from {member}, 0 entries applied")), "{told}");
         assert!(told.contains("later writes may be missing"), "{told}");
         assert_eq!(values(&dir.join(format!("{member}.db"))).len(), keys);
-
+    }
+    for member in ["caught-up", "other-ids"] {
         append(&dir.join(member).join("member/wal"), &[put("only-in-the-log", "1")]);
         shown(dir, &format!("recover {member} --output {member}-2.db"), 1);
     }

@@ -531,11 +531,12 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
     found.ways = if usable { vec![Way::NoWal] } else { Vec::new() };
     let code = not_replayed_code(why);
     match code {
+        // A log without keys is no alternative to an intact db. etcd begins one if it starts without its WAL, and derives its ids
+        // from its settings again.
+        Code::ForeignWal | Code::RestoredDb if usable && has_never_had_keys(opened) => {}
         Code::ForeignWal if opened.wal().is_some_and(WalFacts::is_complete) => {
             found.ways.push(Way::FromWal);
         }
-        // A log without keys is no alternative to an intact db. etcd begins one if it starts without its WAL.
-        Code::RestoredDb if usable && !has_logged_keys(opened) => {}
         Code::RestoredDb if opened.wal().is_some_and(|wal| wal.begins_at_first) => {
             found.ways.push(Way::FromWal);
         }
@@ -549,11 +550,13 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
     found.damage(Verdict::RecoverableWithLoss, code, why.to_string());
 }
 
-/// Whether the log has, or may have had, an entry that writes keys.
-fn has_logged_keys(opened: &Opened) -> bool {
+/// Whether the log has the whole history of its cluster, and no entry writes a key.
+fn has_never_had_keys(opened: &Opened) -> bool {
     let Some(raft) = opened.raft_files() else { return false };
     let mut requests = raft.as_log().entries.iter().filter_map(|logged| logged.request());
-    opened.has_damaged_wal() || requests.any(|request| request.writes().next().is_some())
+    opened.wal().is_some_and(|wal| wal.begins_at_first && wal.restored.is_none())
+        && !opened.has_damaged_wal()
+        && requests.all(|request| request.writes().next().is_none())
 }
 
 /// Describes a missing db.
