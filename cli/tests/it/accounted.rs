@@ -292,3 +292,29 @@ fn entries_may_be_applied_twice_if_the_previous_commit_is_lost() {
     let answer = said(dir.path(), "recover data --output o.db", 1);
     assert!(answer["recovery"]["ledger"].to_string().contains("those entries twice"), "{answer}");
 }
+
+#[test]
+fn revision_zero_is_the_same_as_no_flag() {
+    let dir = case("revision-zero");
+    let line = "recover n1 --all-members new --dry-run";
+    let [plain, zero] = [line.to_owned(), format!("{line} --rev 0")].map(|line| {
+        let output = crate::recover::run(dir.path(), &line);
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    });
+    assert!(plain.1.contains("later writes may be missing"), "{plain:?}");
+    assert_eq!((zero.0, zero.1.lines().next()), (plain.0, plain.1.lines().next()));
+}
+
+#[test]
+fn a_suggestion_changes_the_input_and_not_a_name_that_equals_it() {
+    let dir = case("suggestion-rewrites-flag");
+    let dir = dir.path();
+    fs::create_dir_all(dir.join("cp1/var/lib")).unwrap();
+    fs::rename(dir.join("copy"), dir.join("cp1/var/lib/etcd")).unwrap();
+    let url = "http://127.0.0.1:2380";
+    let flags = format!("--initial-cluster cp1={url} --initial-advertise-peer-urls {url}");
+    let refusal = shown(dir, &format!("restore cp1 --name cp1 --data-dir new {flags}"), 2);
+    let next = refusal.lines().find_map(|line| line.strip_prefix("next: etcdsnap ")).unwrap();
+    assert!(next.starts_with("restore cp1/var/lib/etcd --name cp1 "), "{next}");
+    shown(dir, next, 0);
+}

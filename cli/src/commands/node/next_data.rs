@@ -86,12 +86,10 @@ impl<'a> Source<'a> {
         facts.losses.extend(
             misfits.iter().map(|it| Loss { kind: LossKind::Misfit, text: it.message.clone() }),
         );
-        facts.voters = host
-            .node
-            .others(staged.voters.clone(), host.data()?.member)
-            .iter()
-            .map(name_of)
-            .collect();
+        // A restore without flags leaves a member with etcd's default peer URL, which no other machine can have.
+        let mut voters = staged.voters.clone();
+        voters.retain(|voter| voter.peer_urls != ["http://localhost:2380"]);
+        facts.voters = host.node.others(voters, host.data()?.member).iter().map(name_of).collect();
         facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
         facts.replaces_kubernetes =
             staged.going_back.iter().any(|it| it.vanishing.counts.contains_key("namespaces"));

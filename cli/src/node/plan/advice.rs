@@ -448,7 +448,9 @@ impl Adviser<'_> {
             None if seen.is_held => {
                 self.start(State::Stopped, "`node stop` keeps this node stopped")
             }
-            None if !seen.data.is_running => self.start(State::Down, "etcd does not run"),
+            None if !seen.data.is_running && !seen.old_dirs.iter().any(|dir| dir.is_running) => {
+                self.start(State::Down, "etcd does not run")
+            }
             None if seen.lacks_kubelet() => self.start(State::Down, "the kubelet does not run"),
             None if has_others && !has_leader => {
                 self.of_others(State::Starting, "etcd runs on this node")

@@ -107,8 +107,10 @@ impl Adviser<'_> {
         let readings = |round: &[Sample]| -> Vec<Reading> {
             round.iter().filter_map(|sample| sample.reading).collect()
         };
+        // If the number of voters is unknown, no side has a quorum.
+        let voters = self.seen.voters().unwrap_or(usize::MAX);
         let rounds = [&readings(first)[..], &readings(second)];
-        let found = Disagreement::find(local.member, self.seen.voters()?, rounds)?;
+        let found = Disagreement::find(local.member, voters, rounds)?;
         let right = if found.is_outvoted() {
             Right::Quorum
         } else if found.has_quorum() {

@@ -40,7 +40,11 @@ impl<'o> Standing<'o> {
         request: &NodeRequest,
     ) -> Result<Option<&'o Journal>, Refusal> {
         let (verb, has_other_input) = (request.verb, seen.leftovers.has_other_input);
-        let is_same = |last: &Journal| last.request == request.line.identity() && !has_other_input;
+        let is_same = |last: &Journal| {
+            // Release 0.1.5 stored this flag, which means nothing.
+            let words = last.request.iter().filter(|word| *word != "--rev=0");
+            words.eq(&request.line.identity()) && !has_other_input
+        };
         let Self::Open(last) = self else {
             // People repeat a printed step, also one that has finished.
             let is_done = |last: &&Journal| {
