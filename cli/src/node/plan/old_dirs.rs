@@ -120,11 +120,14 @@ impl Observation {
             let found = result.comparisons.iter().find(|it| it.path == dir.path);
             let found = found.map(|it| &it.comparison);
             let Some(what) = lack(found, result) else { continue };
+            let is_current = dir.modified + CURRENT_SECONDS >= result.modified;
+            // Whoever has just replaced a damaged db did not want to go back.
+            let was_replaced =
+                dir.relation == Relation::Replaced && (dir.revision.is_some() || !is_current);
             let is_chosen = result.is_chosen
-                || (dir.relation == Relation::Replaced && has_data)
+                || (was_replaced && has_data)
                 || found.is_some_and(|found| was_left_on_purpose(dir, found, result));
             let is_proven = found.is_some_and(|found| found.lacking > 0);
-            let is_current = dir.modified + CURRENT_SECONDS >= result.modified;
             let is_readable = found.is_none_or(|found| !found.lacks_history);
             all.push(Concern {
                 dir,

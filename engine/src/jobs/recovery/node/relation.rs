@@ -35,7 +35,7 @@ pub enum Relation {
     Ahead,
     /// Both continue the same raft log, each with writes of its own.
     Forked,
-    /// After its last write, another cluster was restored or founded in its place, and clients have written to that.
+    /// After its last write, etcd started on a restore in its place, or on another cluster to which clients have written.
     Replaced,
     /// The files do not show it.
     #[default]
@@ -102,6 +102,12 @@ impl<'a> MemberLog<'a> {
         }
     }
 
+    /// When this member first started on its WAL, in Unix seconds.
+    fn first_start(&self) -> Option<i64> {
+        let starts = Processes::of_log(self.wal?).starts();
+        Some(starts.iter().find(|start| start.member_id == self.member)?.time.seconds())
+    }
+
     /// Whether its WAL began at `time` or later. A copy has new files, so the ids of the requests must show it too.
     fn began_after(&self, time: i64) -> bool {
         let Some(wal) = self.wal else { return false };
@@ -122,10 +128,15 @@ impl Node {
         if let Some(shared) = present.entries.shared(&old.entries.entries) {
             return self.relation_after(shared, old, present);
         }
+        if present.is_restored() {
+            // People restore into a new directory while the old etcd still runs, so only the start counts.
+            let is_later = present.first_start() >= Some(old.modified);
+            return if is_later { Relation::Replaced } else { Relation::Unknown };
+        }
         let is_same_log =
             old.has_cluster_of(present) && present.entries.rival(&old.entries.entries, 0).is_none();
         let is_behind = old.last_index() <= present.last_index();
-        let may_be_earlier_state = is_same_log && is_behind && !present.is_restored();
+        let may_be_earlier_state = is_same_log && is_behind;
         if !may_be_earlier_state && present.began_after(old.modified) {
             return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
         }
