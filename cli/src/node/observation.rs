@@ -43,6 +43,8 @@ pub struct Observation {
     pub files: Probed<Files>,
     /// Whether etcd serves from a deleted db, which can still be read through its process.
     pub has_deleted_db: bool,
+    /// Whether a file with the settings of etcd's unit has changed since its start.
+    pub has_newer_settings: bool,
     pub old_dirs: Vec<OldDir>,
     /// The old dirs whose writes the user has given up.
     pub dropped_dirs: Vec<DroppedDir>,

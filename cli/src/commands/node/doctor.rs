@@ -267,7 +267,7 @@ impl Report<'_> {
             "silentVoters": self.silent(),
             "unasked": Vec::from_iter(seen.unasked().iter().map(|(url, why)| json!({ "url": url, "why": why }))),
             "unidentifiedCallers": seen.unidentified,
-            "oldDirs": Vec::from_iter(seen.better_dirs().iter().map(|it| it.path.to_string_lossy())),
+            "oldDirs": Vec::from_iter(seen.better_dirs().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
             "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),
                 "clusterId": dir.cluster,

@@ -79,6 +79,9 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
         };
     }
     seen.has_deleted_db = !seen.local.is_closed() && node.deleted_db().is_some();
+    if verb == Verb::Doctor && !seen.local.is_closed() && !seen.data.is_running {
+        seen.has_newer_settings = has_newer_settings(node);
+    }
     let is_resumable =
         seen.journal.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
@@ -164,6 +167,15 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
         rescued_revision: rescued_revision(host),
         has_playbook: Path::new(PLAYBOOK).exists(),
     }
+}
+
+fn has_newer_settings(node: &Node) -> bool {
+    let Some(Ok(Some(started))) = node.unit.as_deref().map(systemd::started_at) else {
+        return false;
+    };
+    let changes =
+        node.settings_files.iter().filter_map(|file| file.metadata().ok()?.modified().ok());
+    changes.map(Time::from).any(|changed| changed > started)
 }
 
 fn rescued_revision(host: &Host<'_>) -> Option<i64> {

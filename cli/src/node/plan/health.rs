@@ -162,11 +162,13 @@ impl Adviser<'_> {
 
     fn check_data_dir(&self, local: &MemberStatus) -> Outcome {
         let (seen, data, settings) = (self.seen, &self.seen.data, &self.seen.settings);
-        if !data.has_db || !data.has_log {
+        let running = seen.old_dirs.iter().find(|dir| dir.is_running);
+        let is_repointed =
+            seen.has_newer_settings && running.is_some_and(|dir| dir.path.ends_with("member"));
+        if (!data.has_db || !data.has_log) && !is_repointed {
             return Outcome::Failed(self.of_vanished_files());
         }
         let named = settings.data_dir.display();
-        let running = seen.old_dirs.iter().find(|dir| dir.is_running);
         let (state, cause, task) = if let Some(dir) = running.filter(|_| !data.is_running) {
             let used = super::old_dirs::data_dir_of(dir).display();
             (

@@ -67,7 +67,20 @@ impl Observation {
     /// The old dirs that a recovery of this node should read, the most promising first.
     pub fn better_dirs(&self) -> Vec<&OldDir> {
         if !self.has_lost_data() {
-            return self.dir_ahead().into_iter().collect();
+            // If only the data dir was moved, the separate WAL needs the db that has gone with it.
+            let needs_db =
+                self.files.known().is_some_and(|files| !files.are_enough && files.damage.is_some());
+            let is_moved_db = |dir: &&OldDir| {
+                needs_db
+                    && dir.relation == Relation::Behind
+                    && dir.cluster.is_none()
+                    && dir.revision.is_some()
+            };
+            return self
+                .dir_ahead()
+                .or_else(|| self.counting_dirs().find(is_moved_db))
+                .into_iter()
+                .collect();
         }
         let mut all = self.counting_dirs();
         let Some(best) = all.next() else { return Vec::new() };
@@ -93,7 +106,9 @@ impl Observation {
                     "has writes that the present data lacks, and lacks some of its writes"
                 }
                 _ if self.was_recovered_from(dir) => return None,
-                Relation::Replaced => "has the data from before the present cluster",
+                Relation::Replaced => {
+                    "may have writes that were dropped when the present cluster replaced it"
+                }
                 _ => "may have writes that the present data lacks",
             };
             Some(format!("{}, and {what}", introduce(dir)))
@@ -123,9 +138,9 @@ impl Observation {
             let is_current = dir.modified + CURRENT_SECONDS >= result.modified;
             // Whoever has just replaced a damaged db did not want to go back.
             let was_replaced =
-                dir.relation == Relation::Replaced && (dir.revision.is_some() || !is_current);
+                dir.has_successor || (dir.relation == Relation::Replaced && has_data);
             let is_chosen = result.is_chosen
-                || (was_replaced && has_data)
+                || (was_replaced && (dir.revision.is_some() || !is_current))
                 || found.is_some_and(|found| was_left_on_purpose(dir, found, result));
             let is_proven = found.is_some_and(|found| found.lacking > 0);
             let is_readable = found.is_none_or(|found| !found.lacks_history);
@@ -143,7 +158,14 @@ impl Observation {
 }
 
 fn introduce(dir: &OldDir) -> String {
-    format!("{} is an old data dir of this member", dir.path.display())
+    let what = if dir.is_file {
+        "a copy of this member's db"
+    } else if dir.is_running {
+        "the data dir that etcd uses"
+    } else {
+        "an old data dir of this member"
+    };
+    format!("{} is {what}", dir.path.display())
 }
 
 /// What `result` lacks of a directory, as the end of a sentence. Returns `None` if it has all of its writes.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::jobs::doctor::Server;
+use etcdsnap_engine::jobs::{doctor::Server, node::Relation};
 
 use super::{
     Guard, Refusal,
@@ -48,7 +48,10 @@ pub enum LossKind {
     V2,
     Unsaved,
     Founded,
+    /// An old dir that `recover` can take as an input.
     OldDir(PathBuf),
+    /// An old dir whose history has parted from that of the present data.
+    ForkedDir,
 }
 
 #[derive(Debug, Default)]
@@ -161,9 +164,10 @@ fn add_old_dirs(seen: &Observation, request: &NodeRequest, next: &Facts, verdict
             verdict.dropped_dirs.push(DroppedDir::of(dir));
         }
         if is_loss {
-            verdict
-                .losses
-                .push(Loss { kind: LossKind::OldDir(path.to_owned()), text: concern.text });
+            let is_forked = uses_own && dir.relation == Relation::Forked;
+            let kind =
+                if is_forked { LossKind::ForkedDir } else { LossKind::OldDir(path.to_owned()) };
+            verdict.losses.push(Loss { kind, text: concern.text });
         } else {
             verdict.warnings.push(concern.text);
         }
@@ -190,6 +194,9 @@ impl Verdict {
                 "the new data would replace Kubernetes, so nothing was changed: choose the other etcd with --unit or --manifest, or add --accept-loss"
             } else if has(LossKind::Misfit) {
                 MISFIT
+            } else if has(LossKind::ForkedDir) {
+                "an old data dir and the present one each have writes of their own, and no recovery can join them, so nothing was changed. \
+                 Add --accept-loss to keep the present data; the old data dir stays, and `etcdsnap diff` shows what only it has"
             } else if has(LossKind::V2) {
                 "the new data lacks the v2 keys, so nothing was changed: save them with `etcdsnap export-v2`, and add --accept-loss"
             } else {

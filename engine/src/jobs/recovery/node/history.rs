@@ -85,7 +85,8 @@ impl Node {
 
     /// Like [`Node::history`], for one of the node's old data dirs.
     pub fn history_of(&self, dir: &OldDir, reading: &Options, progress: &dyn Progress) -> History {
-        self.history_in(&dir.path, &Options::new(reading.access), progress)
+        let reading = Options { wal_dir: dir.wal_dir.clone(), ..Options::new(reading.access) };
+        self.history_in(&dir.path, &reading, progress)
     }
 
     fn history_in(&self, member: &Path, reading: &Options, progress: &dyn Progress) -> History {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Node, Relation, Voter, data::revision_in, processes::open_dbs, relation::MemberLog,
-    settings::DEFAULT_PEER_URL, unasked::is_unasked,
+    settings::DEFAULT_PEER_URL, stage::plain_bytes, unasked::is_unasked,
 };
 use crate::{
     base::{
@@ -22,6 +22,8 @@ use crate::{
         time::Time,
     },
     formats::wal::LogEnd,
+    input::archive::real_path,
+    input::clock::Processes,
     input::datadir::{self, MemberFiles},
     input::member::Options,
     keyspace::mvcc::{KeySpace, View},
@@ -54,6 +56,18 @@ pub struct OldDir {
     /// Whether no client has written to it since its cluster was founded or restored.
     #[serde(default)]
     pub is_unused: bool,
+    /// Whether etcd started on a restore after its last write, and that restore is an old dir now too.
+    #[serde(default)]
+    pub has_successor: bool,
+    /// When etcd first started on it, in Unix seconds, if it is a restore to which clients have written.
+    #[serde(skip)]
+    in_service_since: Option<i64>,
+    /// Whether `path` is a copy of the db alone. Such files are listed only if the node has neither a db nor a WAL.
+    #[serde(default)]
+    pub is_file: bool,
+    /// Its WAL dir, if the node has a separate one, and that was moved or copied too.
+    #[serde(default)]
+    pub wal_dir: Option<PathBuf>,
     /// How it relates to the node's present data.
     #[serde(default)]
     pub relation: Relation,
@@ -78,12 +92,15 @@ impl Node {
     /// The other data dirs of this member, in and beside its data dir, whatever their clusters. The one that most likely has the
     /// newest writes comes first. What a command has set aside on request is not among them.
     pub fn old_dirs(&self, reading: &Options) -> Vec<OldDir> {
-        let paths = self.other_member_dirs();
+        let files =
+            MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).unwrap_or_default();
+        let mut paths = self.other_member_dirs();
+        if files.segments.is_empty() && revision_in(&files.db, reading) <= Some(1) {
+            paths.extend(self.other_dbs());
+        }
         if paths.is_empty() {
             return Vec::new();
         }
-        let files =
-            MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).unwrap_or_default();
         let voters = self.voters(&files, reading).unwrap_or_default();
         let raft = reading.raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
@@ -91,6 +108,11 @@ impl Node {
         let mut all = Vec::from_iter(
             paths.into_iter().filter_map(|path| self.old_dir(path, &present, reading)),
         );
+        let last_restore = all.iter().filter_map(|dir| dir.in_service_since).max();
+        for dir in &mut all {
+            dir.has_successor =
+                last_restore > dir.in_service_since && last_restore >= Some(dir.modified);
+        }
         // A copy may be newer than its original, so within a cluster the raft index decides.
         let times = Vec::from_iter(all.iter().map(|dir| (dir.cluster, dir.modified)));
         let last_write_of = |cluster| {
@@ -99,13 +121,47 @@ impl Node {
         all.sort_by_key(|dir| {
             let is_empty = dir.revision == Some(1) && dir.is_unused;
             let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
-            (is_empty, dir.is_unused, age)
+            (is_empty, dir.is_unused, dir.is_file, dir.has_successor, age)
         });
         all
     }
 
+    /// The dbs that lie directly in the data dir, or in a directory beside it whose name begins like its own.
+    fn other_dbs(&self) -> Vec<PathBuf> {
+        let is_alike =
+            |path: &PathBuf| path.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy());
+        let places = subfolders(parent(&self.data_dir)).into_iter().filter(is_alike);
+        let entries = places.flat_map(|place| fs::read_dir(place).into_iter().flatten().flatten());
+        entries.map(|entry| entry.path()).filter(|path| plain_bytes(path).is_some()).collect()
+    }
+
+    /// The WAL dir of the old member dir `member`, if the node has a separate one that somebody has moved or copied too.
+    pub(super) fn moved_wal_dir(&self, member: &Path, reading: &Options) -> Option<PathBuf> {
+        let present = self.wal_dir.as_ref()?;
+        let own = MemberFiles::list(member, None).ok()?;
+        if !own.segments.is_empty() {
+            return None;
+        }
+        let db_time = modified(&own)?.seconds();
+        // Either the WAL dir itself was renamed, or the directory around it.
+        let mut places = subfolders(parent(present));
+        let around = subfolders(parent(parent(present)));
+        places.extend(around.iter().filter_map(|it| Some(it.join(present.file_name()?))));
+        let distance = |place: &PathBuf| {
+            let id = datadir::raft_identity(place)?.member;
+            let files = MemberFiles::list(member, Some(place)).ok()?;
+            let voters = self.voters(&files, reading)?;
+            let voter = voters.iter().find(|voter| voter.id == Some(id))?;
+            let is_own = voter.peer_urls.iter().any(|url| self.peer_urls.contains(url));
+            is_own.then_some(modified(&files)?.seconds().abs_diff(db_time))
+        };
+        let others = places.into_iter().filter(|place| real_path(place) != real_path(present));
+        let (_, nearest) = others.filter_map(|place| Some((distance(&place)?, place))).min()?;
+        Some(nearest)
+    }
+
     /// The member dirs in and beside the data dir, and the one that the unit's process uses. They may belong to any etcd.
-    fn other_member_dirs(&self) -> BTreeSet<PathBuf> {
+    pub(super) fn other_member_dirs(&self) -> BTreeSet<PathBuf> {
         let name =
             |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let is_alike =
@@ -135,7 +191,17 @@ impl Node {
     }
 
     fn old_dir(&self, path: PathBuf, present: &MemberLog<'_>, reading: &Options) -> Option<OldDir> {
-        let files = MemberFiles::list(&path, None).ok()?;
+        let (is_file, wal_dir) = (path.is_file(), self.moved_wal_dir(&path, reading));
+        let files = if is_file {
+            MemberFiles {
+                db: path.clone(),
+                member: path.clone(),
+                wal_dir: path.join("wal"),
+                ..MemberFiles::default()
+            }
+        } else {
+            MemberFiles::list(&path, wal_dir.as_deref()).ok()?
+        };
         let voters = self.voters(&files, reading).unwrap_or_default();
         if !self.is_of_this_member(&files, &voters) {
             return None;
@@ -144,6 +210,7 @@ impl Node {
         let raft = reading.raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
         let log = MemberLog::new(&files, wal, ids(&voters), reading);
+        let is_unused = self.is_unused(&log);
         Some(OldDir {
             cluster: identity.map(|it| it.cluster),
             revision: revision_in(&files.db, reading),
@@ -152,7 +219,15 @@ impl Node {
             is_running: datadir::is_running(&files) == Some(true),
             last_index: log.last_index(),
             is_restored: log.is_restored(),
-            is_unused: self.is_unused(&log),
+            is_unused,
+            has_successor: false,
+            in_service_since: if log.is_restored() && !is_unused {
+                log.first_start()
+            } else {
+                None
+            },
+            is_file,
+            wal_dir,
             relation: self.relation(&log, present),
             path,
         })
@@ -203,10 +278,12 @@ impl Node {
             return None;
         }
         let now = SystemTime::now();
-        let born =
-            Time::from(segment.metadata().and_then(|it| it.created()).unwrap_or(now)).seconds();
+        let created = Time::from(segment.metadata().and_then(|it| it.created()).unwrap_or(now));
+        // A copy of a WAL is a new file with old requests.
+        let starts = Processes::of_log(raft.as_log()).starts();
+        let born = starts.first().map_or(created, |first| first.time.min(created)).seconds();
         let is_earlier = |dir: &OldDir| {
-            let other = MemberFiles::list(&dir.path, None)
+            let other = MemberFiles::list(&dir.path, dir.wal_dir.as_deref())
                 .ok()
                 .and_then(|files| reading.raft_files(&files).ok());
             dir.modified <= born

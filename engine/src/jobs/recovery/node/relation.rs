@@ -103,7 +103,7 @@ impl<'a> MemberLog<'a> {
     }
 
     /// When this member first started on its WAL, in Unix seconds.
-    fn first_start(&self) -> Option<i64> {
+    pub fn first_start(&self) -> Option<i64> {
         let starts = Processes::of_log(self.wal?).starts();
         Some(starts.iter().find(|start| start.member_id == self.member)?.time.seconds())
     }
@@ -136,7 +136,8 @@ impl Node {
         let is_same_log =
             old.has_cluster_of(present) && present.entries.rival(&old.entries.entries, 0).is_none();
         let is_behind = old.last_index() <= present.last_index();
-        let may_be_earlier_state = is_same_log && is_behind;
+        // A WAL with every entry would have the requests of an earlier state too.
+        let may_be_earlier_state = is_same_log && is_behind && !present.entries.has(1);
         if !may_be_earlier_state && present.began_after(old.modified) {
             return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
         }

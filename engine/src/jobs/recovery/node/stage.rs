@@ -18,7 +18,7 @@ use crate::{
     formats::wal::SEGMENT_BYTES,
     input::archive::{HEAD, is_database, real_path},
     input::datadir::raft_identity,
-    input::member::LogClaim,
+    input::member::{self, LogClaim},
     jobs::{
         Input, Words,
         recovery::{
@@ -143,7 +143,7 @@ impl Node {
     ) -> Result<Option<Found>, Error> {
         let (mut inputs, mut options) = (Vec::new(), options.clone());
         let mut given = std::mem::take(&mut options.wal_dirs).into_iter();
-        let has_wal_dirs = given.len() > 0 || (with_own && self.wal_dir.is_some());
+        let mut has_wal_dirs = given.len() > 0 || (with_own && self.wal_dir.is_some());
         if with_own {
             inputs.push(self.data_dir.clone());
             options.wal_dirs.push(self.log_dir());
@@ -153,6 +153,8 @@ impl Node {
             let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
             let named = has_log.then(|| given.next()).flatten();
             if !self.is_own(path) {
+                let named = named.or_else(|| self.wal_dir_of_old(path, &options.reading));
+                has_wal_dirs |= named.is_some();
                 inputs.push(path.clone());
                 options.wal_dirs.extend(has_log.then(|| named.unwrap_or_else(usual)));
             } else if let Some(dir) = named.filter(|_| with_own) {
@@ -167,6 +169,14 @@ impl Node {
         (!inputs.is_empty())
             .then(|| recover::find_beside(&inputs, Some(&self.data_dir), &options, progress, words))
             .transpose()
+    }
+
+    /// The separate WAL dir of `path`, if that is one of the node's old dirs.
+    fn wal_dir_of_old(&self, path: &Path, reading: &member::Options) -> Option<PathBuf> {
+        self.wal_dir.as_ref()?;
+        let member = if path.join("snap").is_dir() { path.to_owned() } else { path.join("member") };
+        let is_old = self.other_member_dirs().iter().any(|it| real_path(it) == real_path(&member));
+        if is_old { self.moved_wal_dir(&member, reading) } else { None }
     }
 
     /// Whether `path` is the node's data dir, or lies in its `member`.
@@ -379,7 +389,7 @@ fn now() -> Time {
 }
 
 /// The size of `path`, if it is a db that is not packed.
-fn plain_bytes(path: &Path) -> Option<u64> {
+pub(super) fn plain_bytes(path: &Path) -> Option<u64> {
     let bytes = path.metadata().ok().filter(fs::Metadata::is_file)?.len();
     let mut head = Vec::new();
     os::open_input(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
