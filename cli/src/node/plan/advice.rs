@@ -412,7 +412,9 @@ impl Adviser<'_> {
         let lacks_entries = log.is_some_and(|it| it.lacks_entries);
         let outdated = seen.dir_ahead().map(|dir| {
             let (old, present) = (data_dir_of(dir).display(), seen.settings.data_dir.display());
-            format!("{present} is an outdated copy: {old} has the same history, and later writes")
+            format!(
+                "{present} is an outdated copy: {old} was in use after it, and has later writes"
+            )
         });
         let broken = match seen.damage() {
             _ if seen.has_lost_data() => Some((State::NoData, "this node has lost its data")),

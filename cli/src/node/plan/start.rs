@@ -77,7 +77,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     }
     if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
         let message = format!(
-            "{} has the same history as {}, and later writes. A start would leave them behind; --accept-loss gives them up",
+            "{} was in use after {}, and has later writes. A start would leave them behind; --accept-loss gives them up",
             data_dir_of(dir).display(),
             seen.settings.data_dir.display()
         );

@@ -31,9 +31,9 @@ use crate::{
 pub enum Relation {
     /// It is an earlier state of the same raft log.
     Behind,
-    /// It continues the same raft log with more writes, and the present data has taken none since.
+    /// It continues the same raft log, or a restore that followed it, with more writes, and the present data has taken none since.
     Ahead,
-    /// Both continue the same raft log, each with writes of its own.
+    /// Both continue the same history, each with writes of its own.
     Forked,
     /// After its last write, etcd started on a restore in its place, or on another cluster to which clients have written.
     Replaced,
@@ -128,6 +128,9 @@ impl Node {
         if let Some(shared) = present.entries.shared(&old.entries.entries) {
             return self.relation_after(shared, old, present);
         }
+        if let Some(relation) = self.relation_of_later_cluster(old, present) {
+            return relation;
+        }
         if present.is_restored() {
             // People restore into a new directory while the old etcd still runs, so only the start counts.
             let is_later = present.first_start() >= Some(old.modified);
@@ -149,6 +152,28 @@ impl Node {
             Relation::Ahead
         } else {
             Relation::Unknown
+        }
+    }
+
+    /// The relation if the present data is from before the restore or the recovery that began the cluster of `old`.
+    fn relation_of_later_cluster(
+        &self,
+        old: &MemberLog<'_>,
+        present: &MemberLog<'_>,
+    ) -> Option<Relation> {
+        // A cluster that etcd has founded on an empty data dir continues nothing.
+        let has_other_origin =
+            old.is_restored() || (!old.entries.has(1) && !old.has_cluster_of(present));
+        if !has_other_origin || self.is_unused(old) || self.is_unused(present) {
+            return None;
+        }
+        let started = old.first_start()?;
+        if started >= present.modified && present.last_index() > 0 {
+            Some(Relation::Ahead)
+        } else if present.first_start()? < started {
+            Some(Relation::Forked)
+        } else {
+            None
         }
     }
 
