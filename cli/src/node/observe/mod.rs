@@ -73,7 +73,9 @@ pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observa
     }
     if node.kubelet.is_some() && matches!(verb, Verb::Doctor | Verb::Start) {
         seen.restore_after_kubelet = match systemd::started_at("kubelet") {
-            Ok(Some(started)) => Probed::Known(node.restore_after(started, &host.reading)),
+            Ok(Some(started)) => {
+                node.restore_after(started, &host.reading).map_err(anyhow::Error::from).into()
+            }
             Ok(None) => Probed::Skipped,
             Err(error) => Err(error).into(),
         };

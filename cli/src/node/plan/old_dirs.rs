@@ -209,7 +209,17 @@ impl Adviser<'_> {
         };
         let Some(dir) = seen.dir_ahead().or_else(|| seen.counting_dirs().find(is_recent_fork))
         else {
-            return Outcome::Passed;
+            let is_open = |dir: &&OldDir| {
+                dir.relation == Relation::Unknown && dir.modified + CURRENT_SECONDS >= seen.now
+            };
+            let dirs = seen.dirs_beside_present();
+            return match dirs.iter().map(|(dir, _)| *dir).find(is_open) {
+                Some(dir) => Outcome::NotChecked(format!(
+                    "the files do not show whether {} has later writes",
+                    dir.path.display()
+                )),
+                None => Outcome::Passed,
+            };
         };
         let (old, present) = (data_dir_of(dir), seen.settings.data_dir.display());
         let cause =
@@ -217,8 +227,12 @@ impl Adviser<'_> {
         if dir.relation == Relation::Ahead && seen.is_alone() {
             return Outcome::Failed(self.recover(State::Alarm, &cause, vec![PathBuf::from(old)]));
         }
+        let why = match dir.relation {
+            Relation::Ahead => "the cluster goes on without those writes",
+            _ => "each has writes of its own",
+        };
         let task = format!(
-            "each has writes of its own. Save a snapshot, compare it with {} by `etcdsnap diff`, and write the missing keys again. Then run `{}`",
+            "{why}. Save a snapshot, compare it with {} by `etcdsnap diff`, and write the missing keys again. Then run `{}`",
             old.display(),
             self.request.sibling("node start").switched("--accept-loss")
         );

@@ -13,6 +13,7 @@ pub mod joining_wal;
 pub mod lent;
 pub mod memberships;
 pub mod mended;
+pub mod new_wal;
 pub mod partial_logs;
 pub mod power_cut;
 pub mod rebuilt;
@@ -37,6 +38,7 @@ pub fn trials(suite: &mut Suite) {
     lent::trials(suite);
     joined::trials(suite);
     joining_wal::trials(suite);
+    new_wal::trials(suite);
     starting::trials(suite);
     troubles::trials(suite);
     complaints::trials(suite);

@@ -768,4 +768,8 @@ catalogue! {
     SenderDiverged("sender-diverged", Snapshot, [Warning],
         "Two members have applied the same raft entries, but have different revisions. This is not lag, and it does not go away. The snapshot is intact, but it only has the right data if a quorum agrees with its member.",
         "Keep your older backups. Take a snapshot of each member, name each file after its member, and diagnose them together.", [DiagnoseAll]),
+    /// etcd lost its WAL, and began a new one beside its db.
+    NewWal("new-wal", Member, [Warning],
+        "A sole member of etcd 3.4 does this by itself. It serves the data of the db, which can lack the last writes before the loss. The new WAL cannot replace that db, and cannot be compared with it.",
+        "Take a new backup. Find out who removed the WAL.", [Save]),
 }

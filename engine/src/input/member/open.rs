@@ -10,6 +10,7 @@ use super::{
     by_kind::open_as,
     foreign_files::foreign_files,
     mended::{Values, with_conf, with_values},
+    new_wal::began_beside_db,
     on_disk::BaseFile,
     opened::{DbCheck, Raft, State},
     restored::if_restored,
@@ -403,9 +404,15 @@ pub(super) fn with_log(
     let base_file = file.as_ref().and_then(|file| BaseFile::of(&Image::of_member(file.bytes())));
     let (facts, built) = {
         let log = files.as_log();
-        let snapfiles = files.snapfiles();
-        let facts = facts(&member, file.is_some(), &files, log, &snapfiles);
-
+        let mut snapfiles = files.snapfiles();
+        let mut facts = facts(&member, file.is_some(), &files, log, &snapfiles);
+        let own_db = file.as_ref().filter(|_| !db_is_foreign).and_then(|file| db_of(file).ok());
+        if own_db.is_some_and(|db| began_beside_db(&member, log, &db)) {
+            facts.began_beside_db = true;
+            // A server ignores the snapfiles of the lost WAL.
+            facts.foreign_files.retain(|path| path.extension().is_none_or(|it| it != "snap"));
+            snapfiles.retain(|file| !file.shows_lost_end(log));
+        }
         let builder = StateBuilder {
             member: &member,
             log,
@@ -515,6 +522,7 @@ fn facts(
         foreign_files: foreign_files(member, raft, log, snapfiles),
         oversized: log.oversized,
         summary: (!has_db && any).then(|| log.summary()),
+        began_beside_db: false,
     }
 }
 
@@ -560,7 +568,6 @@ impl<'a> StateBuilder<'_, 'a> {
             Ok(base) => base,
             Err(built) => return Ok(built),
         };
-        let until = Until { commit: self.options.commit, to: self.options.to };
         let replayed = {
             let image = match self.outline.filter(|_| boot.base == Base::Db) {
                 Some(outline) => Image::abridged(base.bytes(), outline.original(base.bytes())),
@@ -568,11 +575,7 @@ impl<'a> StateBuilder<'_, 'a> {
             };
             let db = image.db(Limits::default());
             let db = unless_moved(Some(&base), db.map_err(Error::from))?;
-            let kin = match (self.db_is_foreign, boot.base) {
-                (true, Base::Db) => replay::require_kin(&db, self.log, progress),
-                _ => Ok(()),
-            };
-            kin.and_then(|()| replay::replay(&db, self.log, &boot, until, progress))
+            self.replay(&db, &boot, progress)
         };
         let replayed = match replayed {
             Ok(replayed) => replayed,
@@ -605,6 +608,25 @@ impl<'a> StateBuilder<'_, 'a> {
         Ok(Built { source, unused, db_check, state, taken })
     }
 
+    /// Applies the log to `db`, if it belongs to it.
+    fn replay(
+        &self,
+        db: &bolt::Db<'_>,
+        boot: &Boot<'a>,
+        progress: &dyn Progress,
+    ) -> Result<replay::Replayed, replay::Error> {
+        let until = Until { commit: self.options.commit, to: self.options.to };
+        if boot.base == Base::Db && self.facts.began_beside_db {
+            let index = MetaRecords::read(&Store::new(*db))?.0.consistent_index;
+            let target = boot.target(self.log, index.unwrap_or_default(), until)?;
+            return replay::replay_to(db, self.log, boot, target, progress);
+        }
+        if boot.base == Base::Db && self.db_is_foreign {
+            replay::require_kin(db, self.log, progress)?;
+        }
+        replay::replay(db, self.log, boot, until, progress)
+    }
+
     /// Determines how to create the state.
     fn boot(
         &self,
@@ -624,6 +646,9 @@ impl<'a> StateBuilder<'_, 'a> {
         if usable.is_none() && contained > last {
             // The damaged db contains more than the log, so the log alone would not give the newest state.
             return Err(BootError::LogBehind { committed: contained, last });
+        }
+        if usable.is_none() && self.facts.began_beside_db {
+            return Err(BootError::NewLog);
         }
         let boot = Boot::new(self.member, self.log, usable, &self.snapfiles)?;
         let received = |index: u64| self.member.received.iter().find(|(at, _)| *at == index);

@@ -190,12 +190,14 @@ pub struct WalFacts {
     pub oversized: Option<Oversized>,
     /// The kinds of entries in the log. Only computed if there is no db.
     pub summary: Option<Summary>,
+    /// Whether etcd lost its WAL, and began this one beside its old db.
+    pub(crate) began_beside_db: bool,
 }
 
 impl WalFacts {
-    /// Whether the log can replace a db: it has all entries since the first, and was not created by a restore.
+    /// Whether the log can replace a db: it has all entries since the first, and began with an empty db.
     pub fn is_complete(&self) -> bool {
-        self.begins_at_first && self.restored.is_none()
+        self.begins_at_first && self.restored.is_none() && !self.began_beside_db
     }
 }
 

@@ -191,6 +191,9 @@ pub enum BootError {
         /// Index of the log's last entry.
         last: u64,
     },
+    /// There is no usable db, and the log was begun beside a db that already had data.
+    #[error("etcd began this WAL beside an older db, so it lacks the earlier data")]
+    NewLog,
     /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.
     #[deprecated(note = "a damaged log is no error; see `Boot::broken`")]
     #[error("the log is damaged at {at}: {damage}; entries up to {good_to} are good")]

@@ -44,6 +44,7 @@ pub(crate) use listed::DbMembers;
 pub use matching::kin::require_kin;
 pub use reach::Broken;
 pub(crate) use rerun::{Ambiguous, Rerun};
+pub(crate) use run::replay_to;
 pub use run::{Notable, NotableKind, Replayed, Report, replay, target};
 pub use servers::Requests;
 pub(crate) use state::Divergent;

@@ -123,10 +123,23 @@ pub fn replay(
     progress: &dyn Progress,
 ) -> Result<Replayed, Error> {
     let store = Store::new(*db);
+    let revision = KeySpace::open(&store)?.current_revision();
+    let target = target(&store, revision, log, boot, until)?;
+    replay_to(db, log, boot, target, progress)
+}
+
+/// Like [`replay`], for a caller that knows that `log` continues `db`, and up to which entry.
+pub(crate) fn replay_to(
+    db: &Db<'_>,
+    log: &Log<'_>,
+    boot: &Boot<'_>,
+    target: Target,
+    progress: &dyn Progress,
+) -> Result<Replayed, Error> {
+    let store = Store::new(*db);
     let (meta, _) = MetaRecords::read(&store)?;
     let consistent_index = meta.consistent_index.unwrap_or_default();
     let revision = KeySpace::open(&store)?.current_revision();
-    let target = target(&store, revision, log, boot, until)?;
     let mut report = Report {
         line: boot.line,
         base: boot.base,

@@ -62,6 +62,10 @@ pub fn against_log(
     let report = opened.report().filter(own);
     let is_sound = opened.db_state() == Some(DbState::Sound);
     let (Some(report), Some(wal), true) = (report, opened.wal(), is_sound) else { return Ok(None) };
+    // Nothing shows which of its entries the server skipped.
+    if wal.began_beside_db {
+        return Ok(None);
+    }
     if report.broken.is_some() {
         return before_damage(opened, options, progress);
     }

@@ -5,7 +5,10 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::progress::Progress,
     formats::pb::raftpb::EntryType,
-    input::{clock::Clock, member::Opened},
+    input::{
+        clock::Clock,
+        member::{Opened, WalFacts},
+    },
     keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
 };
@@ -21,7 +24,7 @@ pub(super) fn newly_founded(
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
-    let is_original = opened.wal().is_some_and(|wal| wal.begins_at_first && wal.restored.is_none());
+    let is_original = opened.wal().is_some_and(WalFacts::is_complete);
     let (true, Some(founded), Some(raft)) =
         (is_original, clock.first_object(), opened.raft_files())
     else {

@@ -396,7 +396,13 @@ fn log(opened: &Opened, found: &mut Found) {
         found.damage(Verdict::Recoverable, Code::MixedHistories, message);
     }
     match (opened.report(), opened.not_replayed()) {
-        (Some(report), _) => replayed(opened, report, found),
+        (Some(report), _) => {
+            if opened.wal().is_some_and(|wal| wal.began_beside_db) {
+                let message = "etcd lost its WAL, and began a new one beside its db. Writes that only the old WAL had are lost";
+                found.warn(Verdict::Healthy, Code::NewWal, message);
+            }
+            replayed(opened, report, found);
+        }
         (None, Some(why)) => not_replayed(opened, why, found),
         (None, None) => {
             // The log is not applied to a damaged db, but it still has what was written since the restore.
@@ -530,6 +536,14 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
     let usable = matches!(opened.db_state(), Some(DbState::Sound));
     found.ways = if usable { vec![Way::NoWal] } else { Vec::new() };
     let code = not_replayed_code(why);
+    if let Error::Boot(BootError::LogBehind { committed, last }) = &*why.error
+        && opened.wal().is_some_and(|wal| wal.began_beside_db)
+    {
+        let message = format!(
+            "etcd lost its WAL, and began a new one beside its db. It answers no write until that WAL passes entry {committed}, and is at entry {last}"
+        );
+        return found.damage(Verdict::RecoverableWithLoss, code, message);
+    }
     match code {
         // A log without keys is no alternative to an intact db. etcd begins one if it starts without its WAL, and derives its ids
         // from its settings again.
@@ -575,7 +589,9 @@ fn missing(opened: &Opened) -> String {
 pub(super) fn not_replayed_code(why: &NotReplayed) -> Code {
     match &*why.error {
         Error::Boot(BootError::NoLog { .. }) => Code::WalMissing,
-        Error::Boot(BootError::Gap(_) | BootError::NoBase { .. }) => Code::WalPurged,
+        Error::Boot(BootError::Gap(_) | BootError::NoBase { .. } | BootError::NewLog) => {
+            Code::WalPurged
+        }
         Error::Boot(BootError::DbBehind { .. }) => Code::SnapDbMissing,
         Error::Boot(BootError::LogBehind { .. }) => Code::WalBehind,
         Error::Boot(BootError::Foreign { .. }) => Code::ForeignWal,

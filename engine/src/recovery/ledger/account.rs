@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 use super::{
     align::{Fit, fit, locate},
     line::{LedgerLine, LedgerStatus, Part},
-    log_entries::LogEntries,
+    log_entries::{LogEntries, request},
     logs::{HIGHEST, highest_named},
     parts::{DbAndLog, Error, Input},
     proof::{Proof, Reach, Splice},
@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     base::progress::Progress,
-    formats::pb::wire::EntryRef,
+    formats::pb::{
+        requestpb::{InternalRaftRequest, KeyWrite},
+        wire::EntryRef,
+    },
     input::datadir::is_empty_dir,
     input::member::{Base, Opened, Options, RunLog},
 };
@@ -172,7 +175,7 @@ impl Ledger {
                     inputs.len(),
                     Reach::tied(shown.unwrap_or_default().min(own.index), APPLIED),
                 );
-            } else if !ends_there || fit(own, own.revision, entries)? != Fit::No {
+            } else if may_have_made(own, entries)? {
                 proof.learn(inputs.len(), Reach::tied(own.index, APPLIED));
             }
             return Ok(BTreeMap::new());
@@ -350,6 +353,19 @@ impl Ledger {
             },
         );
     }
+}
+
+/// Whether the joined `state` can have applied `entries`.
+fn may_have_made(state: &Stored<'_>, entries: &[EntryRef<'_>]) -> Result<bool, Error> {
+    if entries.last().is_some_and(|last| last.index == state.index) {
+        return Ok(fit(state, state.revision, entries)? != Fit::No);
+    }
+    // A db may have been copied over that of a young cluster, whose log then ends before the db's index.
+    let is_young = entries.first().is_some_and(|first| first.index == 1);
+    let puts =
+        |request: InternalRaftRequest| request.writes().any(|it| matches!(it, KeyWrite::Put(_)));
+    let has_put = entries.iter().filter_map(request).any(puts);
+    Ok(!is_young || !has_put || locate(state, entries)?.is_some())
 }
 
 /// What is known about a holder before its lines are written.

@@ -110,13 +110,19 @@ impl<'a> DbAndLog<'a> {
             log_entries.promised = promised.fold(log_entries.promised, u64::max);
             log_entries.committed =
                 report.map_or(0, |report| report.target.known).max(log_entries.committed);
-            // The snapfiles beside a log that was begun anew belong to the lost one, whose entries the db has.
             if let Some(db) = &holder.db
-                && !holder.is_replayed
                 && !opened.has_damaged_wal()
-                && log_entries.is_unused_beside(db.index)
             {
-                log_entries = LogEntries { owner: log_entries.owner, ..LogEntries::default() };
+                let began_beside_db = opened.wal().is_some_and(|wal| wal.began_beside_db);
+                // The snapfiles beside a log that was begun anew belong to the lost one, whose entries the db has.
+                if began_beside_db
+                    || (!holder.is_replayed && log_entries.is_unused_beside(db.index))
+                {
+                    let entries = log_entries.after(db.index).to_vec();
+                    let promised = entries.last().map_or(0, |last| last.index);
+                    let owner = log_entries.owner;
+                    log_entries = LogEntries { entries, promised, owner, ..LogEntries::default() };
+                }
             }
             holder.log = (!log.segments.is_empty()).then_some(log_entries).or(holder.log);
         }

@@ -96,6 +96,20 @@ fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueForm) -> 
     put.key == kv.key && (put.ignore_value || form.value(kv.value).is(&put.value))
 }
 
+/// Whether the oldest value in `db` is one that no entry of `log` has written.
+pub(crate) fn has_older_record(db: &Db<'_>, log: &Log<'_>) -> bool {
+    let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
+    let mut records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
+    let Some(oldest) = records.find(|record| !record.key.tombstone) else { return false };
+    let form = ValueForm::of(db);
+    let wrote_oldest = |request: InternalRaftRequest| {
+        request.writes().any(
+            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &oldest.kv, form)),
+        )
+    };
+    !log.entries.iter().filter_map(LoggedEntry::request).any(wrote_oldest)
+}
+
 /// How many of the newest records in a db are looked for in its log.
 const NEWEST: usize = 16;
 

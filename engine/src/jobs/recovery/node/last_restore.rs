@@ -27,17 +27,25 @@ pub struct LastRestore {
 
 impl Node {
     /// The restore that began the node's WAL, if it ran after `time`. A WAL shows it until etcd purges its first segment.
-    pub fn restore_after(&self, time: Time, reading: &Options) -> Option<LastRestore> {
-        let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
+    ///
+    /// # Errors
+    /// If the files of the member cannot be read.
+    pub fn restore_after(
+        &self,
+        time: Time,
+        reading: &Options,
+    ) -> Result<Option<LastRestore>, Error> {
+        let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref())?;
         // The restore also wrote the oldest snapfile, whose time a copy of the data dir keeps.
         let snapfile = files.snapfiles.last().and_then(|(_, path)| path.metadata().ok());
         let written = snapfile.and_then(|file| file.modified().ok()).map(Time::from);
-        let restored = created(&files).into_iter().chain(written).min()?;
-        if restored <= time {
-            return None;
+        let Some(restored) = created(&files).into_iter().chain(written).min() else {
+            return Ok(None);
+        };
+        if restored <= time || reading.raft_files(&files)?.as_log().restored().is_none() {
+            return Ok(None);
         }
-        reading.raft_files(&files).ok()?.as_log().restored()?;
-        Some(LastRestore { time: restored, is_bumped: glance(&files.db, reading, is_bumped) })
+        Ok(Some(LastRestore { time: restored, is_bumped: glance(&files.db, reading, is_bumped) }))
     }
 }
 

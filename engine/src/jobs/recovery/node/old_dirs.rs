@@ -11,8 +11,13 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Node, Relation, Voter, data::revision_in, processes::open_dbs, relation::MemberLog,
-    settings::DEFAULT_PEER_URL, stage::plain_bytes, unasked::is_unasked,
+    Node, Relation, Voter,
+    data::revision_in,
+    processes::open_dbs,
+    relation::{MemberLog, has_new_wal},
+    settings::DEFAULT_PEER_URL,
+    stage::plain_bytes,
+    unasked::is_unasked,
 };
 use crate::{
     base::{
@@ -200,7 +205,13 @@ impl Node {
                 ..MemberFiles::default()
             }
         } else {
-            MemberFiles::list(&path, wal_dir.as_deref()).ok()?
+            // A directory that cannot be listed may still hold writes.
+            MemberFiles::list(&path, wal_dir.as_deref()).unwrap_or_else(|_| MemberFiles {
+                db: path.join("snap/db"),
+                member: path.clone(),
+                wal_dir: path.join("wal"),
+                ..MemberFiles::default()
+            })
         };
         let voters = self.voters(&files, reading).unwrap_or_default();
         if !self.is_of_this_member(&files, &voters) {
@@ -275,6 +286,9 @@ impl Node {
         let log = LogEntries::of(raft.as_log(), true);
         if log.restored.is_some() || !log.has(1) || matches!(raft.as_log().end, LogEnd::Damaged(..))
         {
+            return None;
+        }
+        if has_new_wal(&files, raft.as_log(), reading) {
             return None;
         }
         let now = SystemTime::now();

@@ -18,7 +18,7 @@ use crate::{
     input::{
         clock::Processes,
         datadir::{MemberFiles, raft_identity},
-        member::Options,
+        member::{Options, began_beside_db},
     },
     keyspace::schema::MetaRecords,
     recovery::ledger::log_entries::{LogEntries, split},
@@ -55,6 +55,8 @@ pub(super) struct MemberLog<'a> {
     modified: i64,
     /// When its first segment was created, in Unix seconds.
     created: Option<i64>,
+    /// Whether etcd began the WAL beside a db that already had data.
+    has_new_wal: bool,
 }
 
 impl<'a> MemberLog<'a> {
@@ -77,6 +79,7 @@ impl<'a> MemberLog<'a> {
             voters,
             modified: modified(files).map_or(0, Time::seconds),
             created: created(files).map(Time::seconds),
+            has_new_wal: wal.is_some_and(|wal| has_new_wal(files, wal, reading)),
         }
     }
 
@@ -114,6 +117,11 @@ impl<'a> MemberLog<'a> {
         self.created >= Some(time)
             && Processes::of_log(wal).starts().iter().all(|start| start.time.seconds() >= time)
     }
+}
+
+/// Whether etcd began `wal` beside the db in `files`, which already had data.
+pub(super) fn has_new_wal(files: &MemberFiles, wal: &Log<'_>, reading: &Options) -> bool {
+    glance(&files.db, reading, |store| Ok(began_beside_db(files, wal, store.db()))) == Some(true)
 }
 
 /// When the first segment of the WAL was created. A copy that keeps the times of its files is as old as its original.
@@ -205,6 +213,7 @@ impl Node {
     /// Whether the WAL shows that no client has written since the cluster was founded or restored.
     pub(super) fn is_unused(&self, log: &MemberLog<'_>) -> bool {
         log.entries.has(1)
+            && !log.has_new_wal
             && log.applied <= log.last_logged()
             && log.entries.promised <= log.last_logged()
             && !self.has_write(&log.entries.entries, is_unasked)
