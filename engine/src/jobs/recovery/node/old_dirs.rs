@@ -247,9 +247,10 @@ impl Node {
     /// Whether `files`, which list `voters`, were written for this member and not for another etcd of the machine.
     fn is_of_this_member(&self, files: &MemberFiles, voters: &[Voter]) -> bool {
         let member = datadir::raft_identity(&files.wal_dir).map(|it| it.member);
-        let is_owner = |voter: &&Voter| {
-            !voter.peer_urls.is_empty() && (member.is_none() || voter.id == member)
-        };
+        // etcd may have begun a new WAL, with another id, beside a db that had lost its own.
+        let is_listed = voters.iter().any(|voter| member.is_some() && voter.id == member);
+        let is_owner =
+            |voter: &&Voter| !voter.peer_urls.is_empty() && (!is_listed || voter.id == member);
         let has_own_url = |urls: &[String], own: &[String]| urls.iter().any(|it| own.contains(it));
         let owners = Vec::from_iter(voters.iter().filter(is_owner));
         if owners.iter().any(|owner| has_own_url(&owner.peer_urls, &self.peer_urls)) {
