@@ -24,7 +24,7 @@ const SNAPSHOTS: [&str; 9] = [
     "kube-37-secretbox",
 ];
 
-fn testdata() -> PathBuf {
+pub fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata")
 }
 

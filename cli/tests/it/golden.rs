@@ -12,6 +12,15 @@ pub fn assert_golden(name: &str, found: &str) {
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         expected == found,
-        "{name} differs; ETCDSNAP_BLESS=1 rewrites it\nexpected:\n{expected}\nfound:\n{found}"
+        "{name} differs; ETCDSNAP_BLESS=1 rewrites it\nexpected:\n{}\nfound:\n{}",
+        shown(&expected, found),
+        shown(found, &expected)
     );
+}
+
+/// All of a short `text`, and of a long one only the lines that `other` lacks.
+fn shown(text: &str, other: &str) -> String {
+    let is_short = text.lines().count() < 300;
+    let lines = text.lines().filter(|line| is_short || !other.lines().any(|it| it == *line));
+    Vec::from_iter(lines).join("\n")
 }

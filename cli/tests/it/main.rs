@@ -3,6 +3,8 @@
 
 mod accounted;
 mod advice;
+#[path = "../../../engine/tests/it/answers.rs"]
+mod answers;
 mod backup_folders;
 mod benching;
 mod beside;
@@ -57,6 +59,7 @@ mod past;
 #[path = "../../../engine/tests/it/paths.rs"]
 mod paths;
 mod periods;
+mod pinned;
 mod placed;
 mod places;
 mod recover;

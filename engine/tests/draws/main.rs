@@ -3,6 +3,9 @@
 //! `testdata/lives/README.md` has the rules, and the variables that select draws.
 
 mod all_copies_damaged;
+#[path = "../it/answers.rs"]
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+mod answers;
 mod harness;
 mod nights;
 mod packed;
@@ -19,4 +22,23 @@ fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
     });
     println!("{tally}");
     assert!(tally.passes(), "some draws failed; the lines above name them");
+    if tally.answers.is_empty() {
+        return;
+    }
+
+    // The answers of the fixed draws may only change on purpose.
+    let mut lines = Vec::new();
+    for (seed, (exit, json)) in &tally.answers {
+        answers::keep(&format!("draw {seed}"), json);
+        let answer = serde_json::from_str(json).unwrap();
+        lines.push(format!("{seed}: exit {exit} {}", answers::describe(&answer)));
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/draws/answers.txt");
+    if std::env::var_os("ETCDSNAP_BLESS").is_some() {
+        std::fs::write(path, lines.join("\n") + "\n").unwrap();
+    }
+    let pinned = std::fs::read_to_string(path).unwrap();
+    let changed = Vec::from_iter(pinned.lines().zip(&lines).filter(|(old, new)| old != new));
+    assert!(changed.is_empty(), "ETCDSNAP_BLESS=1 accepts these changes: {changed:#?}");
+    assert_eq!(pinned.lines().count(), lines.len());
 }

@@ -40,6 +40,11 @@ impl Outcome {
         Ok(Stored::read(&fs::read(path).unwrap()).ok_or("the snapshot is unreadable")?.state)
     }
 
+    /// The whole answer, or `null` after an error.
+    pub fn json(&self) -> String {
+        serde_json::to_string_pretty(&self.0.as_ref().ok().map(|found| &found.answer)).unwrap()
+    }
+
     pub fn words(&self) -> String {
         let answer = match &self.0 {
             Ok(found) => &found.answer,

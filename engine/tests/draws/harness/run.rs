@@ -113,6 +113,20 @@ fn seeds((short, long): (u64, u64)) -> Range<u64> {
     first..first + number("ETCDSNAP_DRAWS").unwrap_or(usual)
 }
 
+/// Whether the environment leaves the choice of the draws to the gate.
+fn has_fixed_seeds() -> bool {
+    let names = ["ETCDSNAP_DRAW_SEED", "ETCDSNAP_DRAWS", "ETCDSNAP_DRAW_ONLY"];
+    names.iter().all(|name| env::var_os(name).is_none())
+        && !env::var("ETCDSNAP_LONG").is_ok_and(|it| it == "1")
+}
+
+/// Removes the temporary directories from the paths in `text`.
+fn without_roots(text: &str, roots: &[&Path]) -> String {
+    roots
+        .iter()
+        .fold(text.to_owned(), |text, root| text.replace(&format!("{}/", root.display()), ""))
+}
+
 /// A draw on the disk.
 #[derive(Default)]
 struct Written {
@@ -169,24 +183,31 @@ impl Run<'_> {
             let paths = Vec::from_iter(kept.paths.iter().map(|it| it.display().to_string()));
             println!("seed {seed} {} {}\nkept: {}", life.name, judge.words(), paths.join(" "));
         }
-        let (sound, damaged) = (self.sound.join(&life.name), tempfile::tempdir().unwrap());
+        // Among equal inputs, the path decides. So a random name must not change the order of these two.
+        let sound = self.sound.join(&life.name);
+        let damaged = tempfile::TempDir::with_prefix_in("~", self.sound).unwrap();
         let written = Written::new(&drawn, damaged.path(), Some(&sound));
+        let roots = [sound.as_path(), damaged.path()];
         let _denied = Denied::new(&written.modes);
         let (answer, verdicts) =
-            catch_unwind(AssertUnwindSafe(|| self.check(seed, &judge, &written)))
+            catch_unwind(AssertUnwindSafe(|| self.check(seed, &judge, &written, &roots)))
                 .unwrap_or_else(|_| (String::new(), vec![Err((Fault::Panic, "see above".into()))]));
         for (fault, why) in verdicts.into_iter().filter_map(Result::err) {
-            let mut line =
+            let line =
                 format!("{} {} {why} <= {answer}", life.name, judge.words()).replace('\n', " ");
-            for root in [&sound, damaged.path()] {
-                line = line.replace(&format!("{}/", root.display()), "");
-            }
+            let line = without_roots(&line, &roots);
             self.tally.lock().unwrap().failures.entry(fault).or_default().insert(seed, line);
         }
     }
 
     /// Returns the answer in words, and the verdict of each rule that applies.
-    fn check(&self, seed: u64, judge: &Judge<'_>, written: &Written) -> (String, Vec<Verdict>) {
+    fn check(
+        &self,
+        seed: u64,
+        judge: &Judge<'_>,
+        written: &Written,
+        roots: &[&Path],
+    ) -> (String, Vec<Verdict>) {
         let recover = |paths: &[PathBuf]| Outcome((self.find)(paths, &self.options));
         let paths = &written.paths;
         let outcome = recover(paths);
@@ -217,6 +238,9 @@ impl Run<'_> {
             }
         }
         let mut tally = self.tally.lock().unwrap();
+        if has_fixed_seeds() {
+            tally.answers.insert(seed, (outcome.exit(), without_roots(&outcome.json(), roots)));
+        }
         tally.exits[outcome.exit()] += 1;
         tally.ordinary += usize::from(judge.is_ordinary());
         (outcome.words(), verdicts)

@@ -25,6 +25,8 @@ pub struct Tally {
     pub ordinary: usize,
     /// A line for each failure, by its kind and seed.
     pub failures: BTreeMap<Fault, BTreeMap<u64, String>>,
+    /// The exit code and the JSON of each fixed draw, by its seed. A long run leaves this empty.
+    pub answers: BTreeMap<u64, (usize, String)>,
 }
 
 impl Tally {
