@@ -250,23 +250,22 @@ impl Search<'_> {
             is_undecodable || (!head.is_empty() && (is_blank(head) || foreign(head).is_none()));
         let may_be_anything =
             is_undecodable && file.contains('.') && names::inner_extension(file).is_none();
-        let why = match file.rsplit_once('.') {
-            _ if is_delta(head) => Some("a delta without the name that places it in a chain"),
-            _ if foreign(head).is_some_and(|it| it.is_segment()) => {
-                let member = name.rsplit_once("/wal/").map(|(member, _)| member.to_owned());
-                self.renamed_log = self.renamed_log.take().or(member);
-                Some("a segment of a WAL under another name")
-            }
-            Some((_, "piece")) => {
-                Some("an archive's log file without the folder of its run, whose name it needs")
-            }
-            _ if is_ruined && (names::promises_backup(file) || may_be_anything) => {
-                Some(Unapplied::RUINED)
-            }
-            _ => None,
+        let unknown = |why: &str| Some(Unapplied::unknown(name, why));
+        let part = if is_delta(head) {
+            unknown("a delta without the name that places it in a chain")
+        } else if foreign(head).is_some_and(|it| it.is_segment()) {
+            let member = name.rsplit_once("/wal/").map(|(member, _)| member.to_owned());
+            self.renamed_log = self.renamed_log.take().or(member);
+            unknown("a segment of a WAL under another name")
+        } else if file.ends_with(".piece") {
+            unknown("an archive's log file without the folder of its run, whose name it needs")
+        } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
+            Some(Unapplied::ruined(name))
+        } else {
+            None
         };
-        if let Some(why) = why.filter(|_| self.unapplied.len() < MOST) {
-            self.unapplied.push(Unapplied::unknown(name, why));
+        if self.unapplied.len() < MOST {
+            self.unapplied.extend(part);
         }
         self.others.0 += 1;
         if self.others.1.len() < NAMED {

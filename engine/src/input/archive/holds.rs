@@ -23,6 +23,8 @@ pub(crate) enum Holds {
     Unknown,
     /// A sound archive or compressed file with something else.
     Other,
+    /// A database of SQLite.
+    Sqlite,
     /// Something that only another program unpacks or decrypts.
     Foreign,
     /// A delta of etcd-backup-restore.
@@ -31,7 +33,7 @@ pub(crate) enum Holds {
     Segment,
     /// No bytes, or only zeros.
     Blank,
-    /// An archive in which the backup is blank, or which cannot be unpacked.
+    /// The pages of a db without its meta pages, or an archive in which the backup is blank or which cannot be unpacked.
     Ruin,
     /// Something encrypted that the caller cannot decrypt.
     Secret,
@@ -41,6 +43,15 @@ pub(crate) enum Holds {
 
 fn is_packing(file: Foreign) -> bool {
     matches!(file.advice, Advice::Unpack(_) | Advice::Decrypt(_))
+}
+
+/// Whether `head` has a branch or leaf page of bbolt at the place that its id names, with the usual page size.
+fn has_bolt_page(head: &[u8]) -> bool {
+    let is_page = |(id, page): (u64, &[u8])| {
+        let flags = page.strip_prefix(&id.to_le_bytes());
+        matches!(flags, Some([1 | 2, 0, ..]))
+    };
+    (0..).zip(head.chunks(4096)).skip(2).any(is_page)
 }
 
 /// Whether an encrypted file cannot hold even a compressed empty database, as after a pipe whose first command failed.
@@ -77,6 +88,8 @@ impl Unpacking {
                 () if name.is_empty() && is_delta(head) => Holds::Delta,
                 () if name.is_empty() && is_blank(head) => Holds::Blank,
                 () if is_named && is_blank(head) => Holds::Ruin,
+                () if name.is_empty() && has_bolt_page(head) => Holds::Ruin,
+                () if name.is_empty() && head.starts_with(b"SQLite format 3\0") => Holds::Sqlite,
                 () if name.is_empty() && foreign(head).is_some_and(is_packing) => Holds::Foreign,
                 () if place.is_packed() || is_encrypted(&stored) => Holds::Other,
                 () => Holds::Unknown,

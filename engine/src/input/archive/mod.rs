@@ -51,6 +51,6 @@ pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;
 pub(crate) use stream::{Cursor, is_armoured, is_encrypted};
 pub(crate) use tree::PackedTree;
-pub(crate) use unapplied::Unapplied;
+pub(crate) use unapplied::{Unapplied, UnappliedKind};
 pub use unpacking::{Unpacking, is_file};
 pub(crate) use unpacking::{is_local, real_path};

@@ -11,23 +11,34 @@ pub(crate) struct Unapplied {
     pub last_revision: Option<i64>,
     /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
     pub why: String,
-    /// Whether the caller has chosen another entry instead.
-    pub is_declined: bool,
+    pub kind: UnappliedKind,
+}
+
+/// The parts that get a treatment of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnappliedKind {
+    /// The caller has chosen another entry instead.
+    Declined,
+    /// It should be a backup, but has no meta page.
+    Ruined,
+    Other,
 }
 
 impl Unapplied {
-    pub const RUINED: &str = "an entry with the name of a backup, but without a meta page";
-
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
-        Self {
-            is_declined: true,
-            ..Self::unknown(path, "another backup in the same archive, which may be newer")
-        }
+        let why = "another backup in the same archive, which may be newer";
+        Self { kind: UnappliedKind::Declined, ..Self::unknown(path, why) }
+    }
+
+    /// An entry of an archive that should be a backup, but is none.
+    pub fn ruined(path: impl Into<PathBuf>) -> Self {
+        let why = "an entry with the name of a backup, but without a meta page";
+        Self { kind: UnappliedKind::Ruined, ..Self::unknown(path, why) }
     }
 
     /// A part whose revisions are unknown.
     pub fn unknown(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
-        Self { path: path.into(), last_revision: None, why: why.into(), is_declined: false }
+        Self { path: path.into(), last_revision: None, why: why.into(), kind: UnappliedKind::Other }
     }
 }

@@ -1,20 +1,10 @@
-//! Says what one file or folder is.
+//! One file or folder of the inventory, and what it is.
 
-use std::{
-    borrow::Cow,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use crate::{
-    base::time::Time,
-    input::archive::{Holds, Stored},
-    input::shelf::{NameHint, has_other_extension, is_node_files},
-};
+use crate::{base::time::Time, input::shelf::Link};
 
-/// No database is smaller: it has at least four pages.
-const SMALLEST_DB: u64 = 16 << 10;
-
-/// What an entry is.
+/// What a file or folder is. `classify` decides that once, and no later step looks at its content or its name again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EntryKind {
     /// A member dir. Its db, WAL and snapfiles have no entries of their own, but its other files have.
@@ -23,12 +13,44 @@ pub(crate) enum EntryKind {
     Run,
     /// A folder that our own commands have set aside on request, with all its files.
     SetAside,
-    /// A file, and what its first bytes show.
-    File(Holds),
     /// A device, a FIFO, or a link to something that is listed under another path.
     Special,
-    /// A file or folder that could not be read, and why.
+    /// A file that contains a db or a member. It may be packed or damaged.
+    Backup,
+    /// A segment of a WAL, which may be packed.
+    Segment,
+    /// A delta of etcd-backup-restore.
+    Delta,
+    /// A file that should be a backup, and that the caller cannot open.
+    Locked(Lock),
+    /// A file that should be a backup, and whose bytes are something else.
+    Ruined,
+    /// A file that should be a backup, and has no bytes.
+    Empty,
+    /// A backup that still has the name under which it was being written.
+    Unfinished,
+    /// A database of another program under the name of a backup.
+    Foreign,
+    /// A file that may hold data, although nothing shows that it is a backup. `db.notes` and `pki.tar.age` are examples.
+    Ambiguous(Option<Lock>),
+    /// A file without etcd's data, such as a checksum or the log of a job.
+    Companion,
+    /// A file or folder that may hold backups and could not be read, with the error.
     Unread(String),
+    /// A file or folder that could not be read, and whose name suggests no backup.
+    UnreadCompanion { error: String, may_hold_data: bool },
+}
+
+/// What it takes to open a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lock {
+    /// The identity or the passphrase with which it was encrypted.
+    Key,
+    /// Another program that unpacks or decrypts it.
+    Program {
+        /// Whether its name or its series promised a backup that needs no other program.
+        is_unexpected: bool,
+    },
 }
 
 /// A file or folder.
@@ -41,150 +63,109 @@ pub(crate) struct Entry {
     pub bytes: Option<u64>,
     /// When a file was last written.
     pub modified: Option<Time>,
-    /// Whether a symbolic link led to it.
-    pub is_linked: bool,
 }
 
 impl Entry {
+    /// An entry without a length and a time, as a folder has it.
     pub fn new(path: PathBuf, kind: EntryKind) -> Self {
-        Self { path, kind, bytes: None, modified: None, is_linked: false }
+        Self { path, kind, bytes: None, modified: None }
     }
 
-    pub(super) fn of_file(file: Stored, kind: EntryKind) -> Self {
-        Self {
-            bytes: Some(file.bytes),
-            modified: Some(file.modified),
-            ..Self::new(file.path, kind)
-        }
-    }
-
-    /// Whether its content or its name shows keys or log entries, or it was not read and can have some.
+    /// Whether this entry has keys or WAL entries, or may have some.
     pub fn may_hold_data(&self) -> bool {
-        let hint = NameHint::of(&self.path);
-        match &self.kind {
-            EntryKind::Member | EntryKind::Run | EntryKind::SetAside => true,
-            EntryKind::Special => false,
-            _ if self.bytes == Some(0) || is_node_files(&self.path) => false,
-            _ if is_named_as_data(&self.path) => true,
-            EntryKind::File(Holds::Backup | Holds::Segment | Holds::Delta) => true,
-            EntryKind::File(Holds::Secret | Holds::Ruin | Holds::Foreign) => {
-                hint != NameHint::Other
-            }
-            EntryKind::File(Holds::Unknown | Holds::Other | Holds::Blank) => false,
-            // Only root may list `lost+found`, and only their owner may read private keys.
-            EntryKind::Unread(_) => {
-                let is_small = self.bytes.is_some_and(|bytes| bytes < SMALLEST_DB);
-                !(self.path.ends_with("lost+found") || (is_small && hint == NameHint::Other))
-            }
-        }
-    }
-
-    /// Whether a server left it among its own files.
-    pub fn is_left_by_server(&self) -> bool {
-        let is_in_snap = self.path.parent().is_some_and(|dir| dir.ends_with("snap"));
-        let is_broken =
-            [".wal.broken", ".snap.broken"].iter().any(|end| name(&self.path).ends_with(end));
-        self.bytes.is_some() && (is_broken || (is_in_snap && is_server_copy(&self.path)))
-    }
-
-    /// If it is a link that leads nowhere: where it should lead.
-    pub fn lost_target(&self) -> Option<PathBuf> {
-        let is_broken = matches!(self.kind, EntryKind::Unread(_))
-            && matches!(self.path.try_exists(), Ok(false));
-        is_broken.then(|| self.path.read_link().ok()).flatten()
-    }
-
-    /// Whether its name promises a backup that a key, a permission or another program would open.
-    pub fn is_closed_backup(&self) -> bool {
-        let name = name(&self.path).to_ascii_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
         match self.kind {
-            EntryKind::Unread(_) => self.lost_target().is_none(),
-            EntryKind::File(Holds::Secret | Holds::Foreign) => {
-                NameHint::of(&self.path) == NameHint::Backup
-                    || (has(&["etcd", "snap"]) && !has(&["pki", "cert", "ssl", "tls"]))
-            }
-            _ => false,
+            EntryKind::Special | EntryKind::Empty | EntryKind::Companion => false,
+            EntryKind::UnreadCompanion { may_hold_data, .. } => may_hold_data,
+            EntryKind::Member
+            | EntryKind::Run
+            | EntryKind::SetAside
+            | EntryKind::Backup
+            | EntryKind::Segment
+            | EntryKind::Delta
+            | EntryKind::Locked(_)
+            | EntryKind::Ruined
+            | EntryKind::Unfinished
+            | EntryKind::Foreign
+            | EntryKind::Ambiguous(_)
+            | EntryKind::Unread(_) => true,
         }
     }
 
-    /// Whether it is a db or a backup in one file, or may be one.
+    /// Whether this entry is a db or a backup in one file, or may be one.
     pub fn may_be_backup(&self) -> bool {
-        let is_log = matches!(self.kind, EntryKind::File(Holds::Segment | Holds::Delta));
+        let is_log = matches!(self.kind, EntryKind::Segment | EntryKind::Delta);
         self.bytes.is_some() && !is_log && self.may_hold_data()
     }
+
+    /// Whether this entry counts among the backups of its folder, whatever state it is in.
+    pub fn is_backup_of_folder(&self) -> bool {
+        self.is_standalone_file() && (self.may_be_backup() || self.kind == EntryKind::Empty)
+    }
+
+    /// Whether this entry may be an intact backup that a key, a permission or another program would open.
+    pub fn is_inaccessible_backup(&self) -> bool {
+        let is_unread = self.read_error().is_some() && self.missing_link_target().is_none();
+        is_unread || matches!(self.kind, EntryKind::Locked(_))
+    }
+
+    /// What it takes to open this file, if the caller lacks that.
+    pub fn lock(&self) -> Option<Lock> {
+        match self.kind {
+            EntryKind::Locked(lock) | EntryKind::Ambiguous(Some(lock)) => Some(lock),
+            _ => None,
+        }
+    }
+
+    /// The error with which reading this entry failed.
+    pub fn read_error(&self) -> Option<&str> {
+        match &self.kind {
+            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => Some(error),
+            _ => None,
+        }
+    }
+
+    /// If this entry is a symbolic link that leads nowhere, returns where it should lead.
+    pub fn missing_link_target(&self) -> Option<PathBuf> {
+        if self.read_error().is_some() && matches!(self.path.try_exists(), Ok(false)) {
+            return self.path.read_link().ok();
+        }
+        None
+    }
+
+    /// Whether etcd itself left this file among those of its member.
+    pub fn is_left_by_server(&self) -> bool {
+        self.bytes.is_some() && is_left_by_server(&self.path)
+    }
+
+    /// Whether this entry belongs to a continuous archive, or to a chain of a full snapshot and its deltas.
+    pub fn is_part_of_archive(&self) -> bool {
+        self.kind == EntryKind::Run || Link::of(&self.path).is_some()
+    }
+
+    /// Whether this entry is a file that belongs to no member and no chain of deltas.
+    pub fn is_standalone_file(&self) -> bool {
+        self.bytes.is_some() && is_standalone(&self.path)
+    }
 }
 
-fn name(path: &Path) -> Cow<'_, str> {
-    path.file_name().unwrap_or_default().to_string_lossy()
+/// Whether the file at `path` belongs to no member and no chain of deltas.
+pub(super) fn is_standalone(path: &Path) -> bool {
+    let is_in = |folder: &str| path.parent().is_some_and(|parent| parent.ends_with(folder));
+    let is_of_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");
+    !is_of_member && Link::of(path).is_none()
 }
 
-/// Whether a server gives this name to a copy of its db, or to one that a leader sent.
+/// Whether `path` names a file that etcd has renamed because of damage, or a copy of its db in `snap`.
+fn is_left_by_server(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_in_snap = path.parent().is_some_and(|parent| parent.ends_with("snap"));
+    name.ends_with(".wal.broken")
+        || name.ends_with(".snap.broken")
+        || (is_in_snap && is_server_copy(path))
+}
+
+/// Whether etcd gives the name of `path` to a copy of its db, or to a db that a leader sent.
 pub(crate) fn is_server_copy(path: &Path) -> bool {
-    let name = name(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("db.tmp") || name.starts_with("tmp") || name.ends_with(".snap.db")
-}
-
-/// Whether a person has put a db or a segment aside under this name.
-fn is_named_as_data(path: &Path) -> bool {
-    let name = name(path);
-    let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
-    let is_about_data = name.starts_with('.') || has_other_extension(path);
-    (has_word || NameHint::of(path) == NameHint::Backup) && !is_about_data && !is_server_copy(path)
-}
-
-/// Whether `--apply`, `node` or the printed steps of an earlier release gave a folder this name.
-pub(super) fn is_set_aside(path: &Path) -> bool {
-    let name = name(path);
-    let is_stamp = |rest: &str| {
-        let shape = rest.chars().map(|letter| if letter.is_ascii_digit() { '0' } else { letter });
-        String::from_iter(shape).starts_with("00000000T000000Z")
-    };
-    let purpose = ["etcdsnap-", "member.", "wal."].iter().find_map(|it| name.strip_prefix(it));
-    name.starts_with("etcdsnap-new")
-        || purpose
-            .and_then(|rest| rest.split_once('-'))
-            .is_some_and(|(what, rest)| matches!(what, "old" | "undone") && is_stamp(rest))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_our_own_names_count_as_set_aside() {
-        for (name, expected) in [
-            ("etcdsnap-old-20261229T050907Z", true),
-            ("etcdsnap-old-20261229T050907Z-2", true),
-            ("etcdsnap-new.tmp-17", true),
-            ("member.old-20261229T050907Z", true),
-            ("wal.undone-20261229T050907Z", true),
-            ("member.old", false),
-            ("member.old-2026-12-29", false),
-            ("member.bak-20261229T050907Z", false),
-        ] {
-            assert_eq!(is_set_aside(name.as_ref()), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn content_name_or_ignorance_make_an_entry_data() {
-        let unread = || EntryKind::Unread("denied".into());
-        for (name, kind, bytes, expected) in [
-            ("notes.txt", EntryKind::File(Holds::Backup), Some(1 << 20), true),
-            ("db.bak", EntryKind::File(Holds::Blank), Some(1 << 20), true),
-            ("db.bak", EntryKind::File(Holds::Blank), Some(0), false),
-            ("snapshot.db.sha256", EntryKind::File(Holds::Unknown), Some(77), false),
-            ("pki.tar.gz", EntryKind::File(Holds::Other), Some(9000), false),
-            ("a.db.zst.age.node.tar.zst.age", EntryKind::File(Holds::Secret), Some(40_000), false),
-            ("0.tmp", EntryKind::File(Holds::Blank), Some(64_000_000), false),
-            ("server.key", unread(), Some(1675), false),
-            ("copy", unread(), Some(1 << 20), true),
-            ("copy", unread(), None, true),
-            ("lost+found", unread(), None, false),
-        ] {
-            let entry = Entry { bytes, ..Entry::new(name.into(), kind) };
-            assert_eq!(entry.may_hold_data(), expected, "{entry:?}");
-        }
-    }
 }

@@ -1,10 +1,11 @@
 //! Lists everything below a path, alike in a directory, a tar or zip archive, and an object store.
 //!
 //! What cannot be read stays in the list, with its error. This module compares nothing, so the ledger may use it. Start at
-//! [`Inventory::below`]: `walk` visits the folders, and `entry` says what a file is.
+//! [`Inventory::below`]: `walk` visits the folders, and `classify` decides what each file is.
 
+mod classify;
 mod entry;
 mod walk;
 
-pub(crate) use entry::{Entry, EntryKind, is_server_copy};
+pub(crate) use entry::{Entry, EntryKind, Lock, is_server_copy};
 pub(crate) use walk::Inventory;

@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::entry::{Entry, EntryKind, is_set_aside};
+use super::{
+    classify::{ReadFile, classify_files, is_set_aside, kind_of_unread_folder},
+    entry::{Entry, EntryKind},
+};
 use crate::{
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
@@ -26,11 +29,12 @@ pub(crate) struct Inventory<'i> {
     is_wanted: &'i dyn Fn(&Path) -> bool,
     sift: Option<&'i mut dyn FnMut(&mut Folder)>,
     with_folders: bool,
+    /// The folders and links so far.
     entries: Vec<Entry>,
-    pending: VecDeque<PathBuf>,
-    links: VecDeque<PathBuf>,
-    /// Whether everything that needs no link has been listed.
-    is_linked: bool,
+    /// The files so far. They are classified together at the end.
+    files: Vec<ReadFile>,
+    pending_folders: VecDeque<PathBuf>,
+    pending_links: VecDeque<PathBuf>,
     /// The real paths of the folders and the linked files so far.
     visited: BTreeSet<PathBuf>,
     /// The folders in which a member has its db, and those with its segments.
@@ -47,9 +51,9 @@ impl<'i> Inventory<'i> {
             sift: None,
             with_folders: true,
             entries: Vec::new(),
-            pending: VecDeque::new(),
-            links: VecDeque::new(),
-            is_linked: false,
+            files: Vec::new(),
+            pending_folders: VecDeque::new(),
+            pending_links: VecDeque::new(),
             visited: BTreeSet::new(),
             snap_dirs: BTreeSet::new(),
             wal_dirs: BTreeSet::new(),
@@ -73,8 +77,8 @@ impl<'i> Inventory<'i> {
     /// If `dir` itself cannot be listed, or the work was interrupted.
     pub fn below(mut self, dir: &Path) -> Result<Vec<Entry>, Error> {
         self.visited.insert(real_path(dir));
-        self.folder(self.unpacking.folder(dir, self.with_folders)?)?;
-        Ok(self.finish()?)
+        self.visit_folder(self.unpacking.folder(dir, self.with_folders)?)?;
+        Ok(self.visit_pending(dir)?)
     }
 
     /// Everything below `top` and in the member's WAL dir, apart from the `files` that make up its state.
@@ -82,12 +86,12 @@ impl<'i> Inventory<'i> {
         let snap = files.member.join("snap");
         for dir in [&files.wal_dir, &snap, &files.member, top] {
             if self.visited.insert(real_path(dir)) {
-                self.pending.push_back(dir.to_owned());
+                self.pending_folders.push_back(dir.to_owned());
             }
         }
         self.snap_dirs.insert(snap);
         self.wal_dirs.insert(files.wal_dir.clone());
-        let mut entries = self.finish()?;
+        let mut entries = self.visit_pending(top)?;
         if !entries.is_empty() {
             // The member's own files may be links to files beside them.
             let own = files.segments.iter().map(|(_, path)| path).chain([&files.db]);
@@ -97,44 +101,58 @@ impl<'i> Inventory<'i> {
         Ok(entries)
     }
 
-    fn finish(mut self) -> Result<Vec<Entry>, Interrupted> {
+    /// Visits the remaining folders and then the links, and returns all entries below `top`, sorted by path.
+    fn visit_pending(mut self, top: &Path) -> Result<Vec<Entry>, Interrupted> {
         loop {
             self.progress.go_on()?;
-            if let Some(dir) = self.pending.pop_front() {
-                // A disk may fail only once. A store has retried already.
-                let list = || self.unpacking.folder(&dir, true);
-                match list().or_else(|error| if is_local(&dir) { list() } else { Err(error) }) {
-                    Ok(folder) => self.folder(folder)?,
+            if let Some(dir) = self.pending_folders.pop_front() {
+                match self.list_folder(&dir) {
+                    Ok(folder) => self.visit_folder(folder)?,
                     Err(error) if is_absent(&error) => {}
-                    Err(error) => self.add(Entry::new(dir, unread(&error))),
+                    Err(error) => self.add_unread_folder(dir, &error),
                 }
-            } else if let Some(path) = self.links.pop_front() {
-                self.is_linked = true;
-                self.link(path);
+            } else if let Some(path) = self.pending_links.pop_front() {
+                self.follow_link(path);
             } else {
-                self.entries.sort_by(|one, other| one.path.cmp(&other.path));
-                return Ok(self.entries);
+                break;
             }
+        }
+        self.entries.extend(classify_files(self.files, top));
+        self.entries.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(self.entries)
+    }
+
+    /// Lists `dir`. A local disk gets a second try, because it may fail only once. An object store has retried already.
+    fn list_folder(&self, dir: &Path) -> Result<Folder, Error> {
+        match self.unpacking.folder(dir, true) {
+            Err(_) if is_local(dir) => self.unpacking.folder(dir, true),
+            listed => listed,
         }
     }
 
-    fn folder(&mut self, mut folder: Folder) -> Result<(), Interrupted> {
-        let is_listed = |path: &Path| !self.is_of_member(path) && (self.is_wanted)(path);
+    /// Reads the wanted files of `folder`, and notes its subfolders and links for later.
+    fn visit_folder(&mut self, mut folder: Folder) -> Result<(), Interrupted> {
+        let is_listed = |path: &Path| !self.is_own_file_of_member(path) && (self.is_wanted)(path);
         folder.files.retain(|file| is_listed(&file.path));
         folder.folders.retain(|path| is_listed(path));
         folder.others.retain(|path| is_listed(path));
-        self.sift.iter_mut().for_each(|sift| sift(&mut folder));
+        if let Some(sift) = &mut self.sift {
+            sift(&mut folder);
+        }
         for file in folder.files {
             self.progress.go_on()?;
-            self.file(file);
+            self.read_file(file);
         }
-        folder.folders.into_iter().for_each(|dir| self.subfolder(dir));
-        self.links.extend(folder.others);
+        for dir in folder.folders {
+            self.add_subfolder(dir);
+        }
+        self.pending_links.extend(folder.others);
         Ok(())
     }
 
-    /// The name decides, because a running server adds such files at any time.
-    fn is_of_member(&self, path: &Path) -> bool {
+    /// Whether `path` is the db, a snapfile or a WAL segment of a member dir that was found. The name decides, because a running
+    /// server adds such files at any time.
+    fn is_own_file_of_member(&self, path: &Path) -> bool {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let is_in = |dirs: &BTreeSet<PathBuf>| path.parent().is_some_and(|dir| dirs.contains(dir));
         let is_of_wal = SegmentName::parse(name).is_some() || matches!(name, "0.tmp" | "1.tmp");
@@ -142,83 +160,89 @@ impl<'i> Inventory<'i> {
         (is_of_wal && is_in(&self.wal_dirs)) || (is_of_snap && is_in(&self.snap_dirs))
     }
 
-    fn subfolder(&mut self, dir: PathBuf) {
-        let kind = if !self.visited.insert(real_path(&dir)) {
+    /// Adds an entry for `dir` if it is a unit such as a member dir, and notes it for a visit if its files need entries too.
+    fn add_subfolder(&mut self, dir: PathBuf) {
+        if !self.visited.insert(real_path(&dir)) {
             return;
-        } else if is_set_aside(&dir) {
+        }
+        let kind = if is_set_aside(&dir) {
             EntryKind::SetAside
         } else if Run::format_of(&dir).is_some() {
             EntryKind::Run
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
-            EntryKind::Unread(format!("the search ends after {FOLDERS} folders"))
+            kind_of_unread_folder(&dir, format!("the search ends after {FOLDERS} folders"))
         } else if self.unpacking.is_member(&dir) {
             self.snap_dirs.insert(dir.join("snap"));
             self.wal_dirs.insert(dir.join("wal"));
-            self.pending.push_back(dir.clone());
+            self.pending_folders.push_back(dir.clone());
             EntryKind::Member
         } else {
-            return self.pending.push_back(dir);
+            self.pending_folders.push_back(dir);
+            return;
         };
-        self.add(Entry::new(dir, kind));
+        self.entries.push(Entry::new(dir, kind));
     }
 
-    fn file(&mut self, file: Stored) {
-        if is_node_files(&file.path) {
-            return self.add(Entry::of_file(file, EntryKind::File(Holds::Other)));
-        }
-        match self.unpacking.holds(&file.path, self.progress) {
-            Ok(holds) => self.add(Entry::of_file(file, EntryKind::File(holds))),
-            Err(error) if is_absent(&error) => {}
-            Err(error) => self.add(Entry::of_file(file, unread(&error))),
+    /// Reads the beginning of a file, and keeps the result. A file that has gone since it was listed is left out.
+    fn read_file(&mut self, stored: Stored) {
+        let content = if is_node_files(&stored.path) {
+            Ok(Holds::Other)
+        } else {
+            self.unpacking.holds(&stored.path, self.progress)
+        };
+        if !content.as_ref().is_err_and(is_absent) {
+            let content = content.map_err(|error| innermost_message(&error));
+            self.files.push(ReadFile { stored, content });
         }
     }
 
-    /// Follows a link, unless it leads to what is listed anyway, or in a circle.
-    fn link(&mut self, path: PathBuf) {
+    /// Follows the symbolic link at `path`, unless it leads to something that is listed anyway, or in a circle.
+    fn follow_link(&mut self, path: PathBuf) {
         let target = real_path(&path);
+        let mut member_dirs = self.snap_dirs.iter().chain(&self.wal_dirs);
         // A link to the member's own folder is that folder.
-        if self.snap_dirs.iter().chain(&self.wal_dirs).any(|dir| dir.starts_with(&path))
-            && self.visited.contains(&target)
-        {
+        if member_dirs.any(|dir| dir.starts_with(&path)) && self.visited.contains(&target) {
             return;
         }
-        let is_known =
+        let is_listed =
             self.visited.iter().any(|seen| target.starts_with(seen) || seen.starts_with(&target));
-        let kind = match path.metadata() {
-            // Its disk may not be mounted. But `latest` often outlives its backup.
+        match path.metadata() {
+            // The disk of a missing backup may not be mounted. But a link such as `latest` often outlives its backup.
             Err(error)
                 if error.kind() != io::ErrorKind::NotFound
-                    || NameHint::of(&path) != NameHint::Other =>
+                    || NameHint::of(&path) >= NameHint::Possible =>
             {
-                unread(&error)
+                self.add_unread_folder(path, &error);
             }
-            Ok(found) if !is_known && found.is_dir() => return self.subfolder(path),
-            Ok(_) if !is_known => match self.unpacking.stored(&path) {
+            Ok(found) if !is_listed && found.is_dir() => self.add_subfolder(path),
+            Ok(_) if !is_listed => match self.unpacking.stored(&path) {
                 Ok(Some(file)) => {
                     self.visited.insert(target);
-                    return self.file(file);
+                    self.read_file(file);
                 }
-                Ok(None) => EntryKind::Special,
-                Err(error) => unread(&error),
+                Ok(None) => self.entries.push(Entry::new(path, EntryKind::Special)),
+                Err(error) => self.add_unread_folder(path, &error),
             },
-            _ => EntryKind::Special,
-        };
-        self.add(Entry::new(path, kind));
+            _ => self.entries.push(Entry::new(path, EntryKind::Special)),
+        }
     }
 
-    fn add(&mut self, entry: Entry) {
-        self.entries.push(Entry { is_linked: self.is_linked, ..entry });
+    /// Adds the entry for a folder or a link that could not be read because of `error`.
+    fn add_unread_folder(&mut self, path: PathBuf, error: &dyn std::error::Error) {
+        let kind = kind_of_unread_folder(&path, innermost_message(error));
+        self.entries.push(Entry::new(path, kind));
     }
 }
 
+/// Whether `error` says that a path does not exist any more.
 fn is_absent(error: &Error) -> bool {
     error.is_gone() || matches!(error, Error::Io(it) if it.kind() == io::ErrorKind::NotADirectory)
 }
 
-/// The innermost error says why. The outer ones repeat the path.
-fn unread(mut error: &dyn std::error::Error) -> EntryKind {
+/// The message of the innermost cause of `error`. The outer ones only repeat the path.
+fn innermost_message(mut error: &dyn std::error::Error) -> String {
     while let Some(cause) = error.source() {
         error = cause;
     }
-    EntryKind::Unread(error.to_string())
+    error.to_string()
 }

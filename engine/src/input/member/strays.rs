@@ -14,7 +14,6 @@ use crate::{
     base::source::Access,
     formats::bolt::Db,
     formats::wal::{Log, LoggedEntry, Segment, SegmentName},
-    input::archive::Holds,
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory},
     input::replay::matching::differences::against_rest,
@@ -90,8 +89,8 @@ impl Opened {
                     members.push(path.clone());
                     Some(StrayKind::DataDir(member_revision(path, options)))
                 }
-                EntryKind::File(Holds::Segment) => segment(path, &log, options)?,
-                EntryKind::File(Holds::Backup) => {
+                EntryKind::Segment => segment(path, &log, options)?,
+                EntryKind::Backup | EntryKind::Unfinished => {
                     backup_revision(&entry, options).map(StrayKind::Db)
                 }
                 _ => None,

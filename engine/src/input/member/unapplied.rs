@@ -57,7 +57,9 @@ pub(super) fn within(
         let what = match entry.kind {
             EntryKind::Run => "a run of a continuous archive".to_owned(),
             EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
-            EntryKind::Unread(why) => format!("something that cannot be read ({why})"),
+            EntryKind::Unread(why) | EntryKind::UnreadCompanion { error: why, .. } => {
+                format!("something that cannot be read ({why})")
+            }
             _ => "another backup".to_owned(),
         };
         Unapplied::unknown(entry.path, format!("{what} in the same folder, which may be newer"))

@@ -16,7 +16,9 @@ mod years;
 pub(crate) use chain::{Chain, Link, chains};
 pub use job::Shard;
 pub(crate) use job::job;
-pub(crate) use names::{NameHint, has_other_extension, is_packed, named_day, shape};
+pub(crate) use names::{
+    NameHint, has_other_extension, is_about_keys, is_packed, is_unfinished, named_day, shape,
+};
 pub(crate) use own::Name;
 pub use own::Suspect;
 pub(crate) use pair::{backup_of, is_node_files, node_files_of};

@@ -3,20 +3,27 @@
 use std::path::Path;
 
 use crate::{
-    base::time::Time,
+    base::{staging::final_name, time::Time},
     input::archive::{PACKED, inner_extension, promises_backup},
 };
 
-/// What the name promises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What the name of a file promises, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NameHint {
-    /// A backup.
-    Backup,
+    /// Something else, such as a log, a checksum or a hidden file.
+    Other,
+    /// Nothing.
+    Silent,
     /// Nothing, but backups are often named like this.
     Possible,
-    /// Something else.
-    Other,
+    /// A packed file, or a backup of a certain day.
+    Likely,
+    /// A backup.
+    Backup,
 }
+
+/// The words that the names of backups often have.
+const BACKUP_WORDS: [&str; 4] = ["snap", "backup", "etcd", "db"];
 
 const OTHER: [&str; 26] = [
     "asc",
@@ -48,18 +55,56 @@ const OTHER: [&str; 26] = [
 ];
 
 impl NameHint {
-    /// What the name promises about the content, once that is unpacked.
+    /// What the name of `path` promises about the content, once that is unpacked.
     pub fn of(path: &Path) -> Self {
         let name = lower_name(path);
-        let is_usual = ["snap", "backup", "etcd", "db"].iter().any(|word| name.contains(word))
-            || name.contains(|c: char| c.is_ascii_digit());
-        match inner_extension(&name) {
-            _ if promises_backup(&name) => Self::Backup,
-            Some(extension) if OTHER.contains(&extension) => Self::Other,
-            _ if name.starts_with('.') || !(is_usual || is_packed(path)) => Self::Other,
-            _ => Self::Possible,
+        let has_other_content = inner_extension(&name).is_some_and(|inner| OTHER.contains(&inner));
+        let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
+        let is_dated_backup = has_backup_word(stem)
+            && named_day(path).is_some()
+            && matches!(extension, "" | "backup" | "bak" | "dump" | "etcd" | "snap");
+        if promises_backup(&name) {
+            Self::Backup
+        } else if has_other_content || name.starts_with('.') {
+            Self::Other
+        } else if (is_packed(path) || is_dated_backup) && !is_about_keys(path) {
+            Self::Likely
+        } else if is_packed(path)
+            || has_backup_word(&name)
+            || name.contains(|letter: char| letter.is_ascii_digit())
+        {
+            Self::Possible
+        } else {
+            Self::Silent
         }
     }
+
+    /// Whether the name of `path` speaks of a backup and has no extension, as `snapshot-monday` does.
+    pub fn is_bare_backup_name(path: &Path) -> bool {
+        let name = lower_name(path);
+        has_backup_word(&name) && !name.contains('.')
+    }
+}
+
+fn has_backup_word(name: &str) -> bool {
+    BACKUP_WORDS.iter().any(|word| name.contains(word))
+}
+
+/// Whether the name of `path` speaks of certificates or secrets, which people keep beside their backups.
+pub(crate) fn is_about_keys(path: &Path) -> bool {
+    let name = lower_name(path);
+    let mut words = name.split(|letter: char| !letter.is_ascii_alphabetic());
+    words.any(|word| {
+        let singular = word.strip_suffix('s').unwrap_or(word);
+        word == "tls"
+            || matches!(singular, "pki" | "cert" | "certificate" | "ssl" | "key" | "secret")
+    })
+}
+
+/// Whether `path` has the temporary name under which etcdctl or etcdsnap writes a backup.
+pub(crate) fn is_unfinished(path: &Path) -> bool {
+    path.file_name().and_then(final_name).is_some()
+        || path.extension().is_some_and(|extension| extension == "part")
 }
 
 /// Whether the name promises a compressed, encrypted or archived file.
@@ -193,10 +238,12 @@ mod tests {
         for (name, promise) in [
             ("night.db.zst.age", NameHint::Backup),
             ("on-demand-node.example.org-1795841060", NameHint::Possible),
-            ("monday.tar.gz", NameHint::Possible),
+            ("monday.tar.gz", NameHint::Likely),
+            ("etcd-2026-12-30.backup", NameHint::Likely),
+            ("pki.tar.gz", NameHint::Possible),
             ("backup.log.1.gz", NameHint::Other),
             ("._night.db", NameHint::Other),
-            ("_SUCCESS", NameHint::Other),
+            ("_SUCCESS", NameHint::Silent),
         ] {
             assert_eq!(NameHint::of(Path::new(name)), promise, "{name}");
         }

@@ -103,8 +103,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
     let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
-    let tars =
-        BTreeSet::from_iter(companions.extract_if(.., |it| it.is_paired()).map(|it| it.path));
+    let tars = BTreeSet::from_iter(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
     let mut backups = Vec::new();
     for item in &items {
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);

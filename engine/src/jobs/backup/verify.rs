@@ -21,7 +21,6 @@ use crate::{
     input::container::Checked,
     input::datadir::Kind,
     input::in_place::{Confirm, Wanted},
-    input::inventory::EntryKind,
     input::member::{self, Opened},
     jobs::{
         Answered, Input, ask,
@@ -207,11 +206,8 @@ fn of_strays(
         return Ok(None);
     }
     let entries = input.inventory(progress).map_err(member::Error::from)?;
-    let unread = entries.iter().filter(|it| it.may_hold_data()).find_map(|it| match &it.kind {
-        EntryKind::Unread(why) => {
-            Some(IoError::at("read", &it.path)(io::Error::other(why.clone())))
-        }
-        _ => None,
+    let unread = entries.iter().filter(|entry| entry.may_hold_data()).find_map(|entry| {
+        Some(IoError::at("read", &entry.path)(io::Error::other(entry.read_error()?)))
     });
     match unread {
         None => verification.add(

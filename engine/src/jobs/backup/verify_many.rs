@@ -221,7 +221,7 @@ fn list(
     shelf.archives.retain(|_| options.with_archives());
     let is_run = |path: &Path| Run::format_of(path).is_some() && options.with_archives();
     companions
-        .extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path) && !one.is_paired()));
+        .extend(shelf.companions.into_iter().filter(|one| !is_run(&one.path) && !one.is_paired));
     let items = shelf.items.into_iter().map(|item| {
         let path = item.file.path;
         Listed { job: root.join(job_of(&path, below(&path))), path, chain: Ok(item.chain) }

@@ -107,12 +107,14 @@ pub(super) fn unjudged(
             return None;
         }
         let (code, message) = described(opened, path);
+        if let Some(why) = entry.read_error()
+            && entry.may_hold_data()
+        {
+            let message =
+                format!("{}: it cannot be read ({why}), and may hold data", path.display());
+            return Some(Finding::warning(Code::StrayData, Place::File, message));
+        }
         let more = match &entry.kind {
-            EntryKind::Unread(why) if entry.may_hold_data() => {
-                let message =
-                    format!("{}: it cannot be read ({why}), and may hold data", path.display());
-                return Some(Finding::warning(Code::StrayData, Place::File, message));
-            }
             EntryKind::SetAside => "; etcdsnap set it aside on request; to use it, give its path",
             _ if entry.may_hold_data() => "; it may hold data, so keep it",
             _ if is_among_own(opened, path) => "",

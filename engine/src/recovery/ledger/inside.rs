@@ -16,6 +16,7 @@ use super::{
 use crate::{
     base::{finding::Code, limits::Limits},
     formats::bolt::Db,
+    input::archive::UnappliedKind,
     input::member::{Opened, Options, RunLog},
 };
 
@@ -89,7 +90,7 @@ impl Ledger {
                 Some(last) => {
                     LedgerLine { revisions: Some((next, last)), ..LedgerLine::left_out(&part.why) }
                 }
-                None if part.is_declined => {
+                None if part.kind == UnappliedKind::Declined => {
                     LedgerLine::new(LedgerStatus::AsAsked, "another entry was chosen")
                 }
                 None => LedgerLine::unknown(&part.why),

@@ -8,7 +8,6 @@ use super::{
     strays::Strays,
 };
 use crate::input::{
-    archive::Holds,
     inventory::{Entry, EntryKind},
     member::{FallCause, Sibling, SiblingRole, Stated},
 };
@@ -157,13 +156,13 @@ impl Strays<'_> {
         let is_later = match role {
             SiblingRole::Unusable(stated) => {
                 stated.revision.is_some()
-                    || (entry.kind == EntryKind::File(Holds::Backup)
+                    || (entry.kind == EntryKind::Backup
                         && !is_copied
                         && stated.is_surely_after(&logs))
             }
-            SiblingRole::Later => entry.bytes.is_none() && entry.lost_target().is_none(),
+            SiblingRole::Later => entry.bytes.is_none() && entry.missing_link_target().is_none(),
             _ => true,
         };
-        self.proof.has_complete_logs() && !is_later && !entry.is_closed_backup()
+        self.proof.has_complete_logs() && !is_later && !entry.is_inaccessible_backup()
     }
 }

@@ -15,9 +15,9 @@ use super::{
 use crate::{
     base::limits::Limits,
     formats::wal::{Log, LogEnd, Segment, SegmentName},
-    input::archive::{Holds, real_path},
+    input::archive::real_path,
     input::datadir,
-    input::inventory::{Entry, EntryKind, is_server_copy},
+    input::inventory::{Entry, EntryKind, Lock, is_server_copy},
     input::member::{self, FallCause, Opened, Options},
     keyspace::{mvcc, snapshot::verify},
 };
@@ -51,8 +51,7 @@ impl Strays<'_> {
                 Some(sibling) => self.sibling(ledger, sibling)?,
                 None => self.entry(ledger, entry)?,
             }
-            let is_unread =
-                matches!(entry.kind, EntryKind::Unread(_) | EntryKind::File(Holds::Secret));
+            let is_unread = entry.read_error().is_some() || entry.lock() == Some(Lock::Key);
             for line in ledger.lines.iter_mut().skip(from) {
                 line.origin = if is_unread { Origin::Unread } else { Origin::Stray };
             }
@@ -92,11 +91,12 @@ impl Strays<'_> {
                 LedgerLine::skipped("etcdsnap set it aside on request; to use it, give its path")
             }
             EntryKind::Special => LedgerLine::skipped("it is a device, or a link to nothing new"),
-            EntryKind::Unread(why) if entry.may_hold_data() => {
+            EntryKind::Unread(why)
+            | EntryKind::UnreadCompanion { error: why, may_hold_data: true } => {
                 ledger.unread(&entry.path, why);
                 return Ok(());
             }
-            EntryKind::Unread(why) => LedgerLine::skipped(format!(
+            EntryKind::UnreadCompanion { error: why, .. } => LedgerLine::skipped(format!(
                 "it cannot be read ({why}), and is no data by its name"
             )),
             EntryKind::Member | EntryKind::Run => {
@@ -108,13 +108,13 @@ impl Strays<'_> {
                     }
                 };
             }
-            EntryKind::File(holds) => return self.file(ledger, entry, *holds),
+            _ => return self.file(ledger, entry),
         };
         ledger.add(&entry.path, Part::File, line);
         Ok(())
     }
 
-    fn file(&self, ledger: &mut Ledger, entry: &Entry, holds: Holds) -> Result<(), Error> {
+    fn file(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let path = &entry.path;
         // A defragmentation that was interrupted leaves a db that looks sound, but lacks records.
         let is_partial =
@@ -156,11 +156,10 @@ impl Strays<'_> {
             // The printed steps give a damaged db this name.
             let is_own = is_server_copy(path) || path.ends_with("snap/db.aside");
             // An interrupted `etcdctl snapshot save` leaves the beginning of the member's db.
-            let is_unfinished =
-                self.owner.files().is_some() && path.extension().is_some_and(|it| it == "part");
+            let is_unfinished = self.owner.files().is_some() && entry.kind == EntryKind::Unfinished;
             let is_covered =
                 self.is_whole && (is_unfinished || (is_own && self.is_in_member(path)));
-            let line = match (remains.highest, holds) {
+            let line = match (remains.highest, &entry.kind) {
                 (Some(_), _) => remains.line(self.proof, is_covered)?,
                 (None, _) if !is_data || is_covered => {
                     // A server's text log may lie here too, and grow meanwhile.
@@ -171,10 +170,13 @@ impl Strays<'_> {
                     ledger.add(path, Part::File, line);
                     return Ok(());
                 }
-                (None, Holds::Segment | Holds::Foreign) => {
+                (None, kind)
+                    if *kind == EntryKind::Segment
+                        || matches!(entry.lock(), Some(Lock::Program { .. })) =>
+                {
                     LedgerLine::unread("it is packed, and must be unpacked first")
                 }
-                (None, Holds::Delta) => {
+                (None, EntryKind::Delta) => {
                     LedgerLine::unknown("it is a delta without its full snapshot")
                 }
                 (None, _) => {

@@ -11,13 +11,12 @@ use crate::{
     base::progress::Progress,
     base::staging::{final_name, in_use},
     input::archive::{Folder, Stored},
-    input::shelf::{Chain, Link, backup_of, chains, is_node_files},
+    input::shelf::{Chain, Link, backup_of, chains, is_node_files, is_unfinished},
 };
 
 /// How many levels of subfolders are searched. kOps stores its backups five levels below its bucket.
 const LEVELS: usize = 6;
 pub(super) const SPECIAL: &str = "a link or a special file";
-pub(super) const PAIRED: &str = "the node files of a backup";
 pub(super) const UNFINISHED: &str = "unfinished";
 
 pub(super) struct Sieve<'s> {
@@ -44,7 +43,7 @@ impl Sieve<'_> {
         let unwanted = folder.files.extract_if(.., |file| !(self.is_wanted)(&file.path));
         taken.unwanted.extend(unwanted.map(|file| file.path));
         let mut skip = |path: &Path, (reason, may_hold_data)| {
-            taken.companions.push(Companion { path: path.to_owned(), reason, may_hold_data });
+            taken.companions.push(Companion::new(path, reason, may_hold_data));
         };
         let (chains, orphans) = chains(&folder.files);
         for delta in orphans {
@@ -74,10 +73,16 @@ impl Sieve<'_> {
         let others = BTreeSet::from_iter(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in tars {
             let backup = backup_of(&path).unwrap_or_default();
-            let reason =
-                if others.contains(&backup) { PAIRED } else { "node files without their backup" };
+            let is_paired = others.contains(&backup);
+            let reason = if is_paired {
+                "the node files of a backup"
+            } else {
+                "node files without their backup"
+            };
             if (self.is_wanted)(&backup) {
-                taken.companions.push(Companion { path, reason, may_hold_data: false });
+                taken
+                    .companions
+                    .push(Companion { is_paired, ..Companion::new(&path, reason, false) });
             }
         }
     }
@@ -110,10 +115,4 @@ impl Sieve<'_> {
             () => return None,
         })
     }
-}
-
-/// etcdctl writes to a name with `.part` until it is done.
-pub(super) fn is_unfinished(path: &Path) -> bool {
-    path.file_name().and_then(final_name).is_some()
-        || path.extension().is_some_and(|it| it == "part")
 }

@@ -9,18 +9,18 @@ use std::{
 
 use serde::Serialize;
 
-use super::sieve::{PAIRED, SPECIAL, Sieve, Sifted, UNFINISHED, is_unfinished};
+use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED};
 use crate::{
     base::progress::Progress,
     base::staging::IoError,
     base::time::Time,
     error::Error,
-    input::archive::{self, Folder, Holds, Stored, is_local},
+    input::archive::{self, Folder, Stored, is_local},
     input::continuous::Run,
     input::datadir::{Located, locate, size_bytes},
-    input::inventory::{Entry, EntryKind, Inventory},
+    input::inventory::{Entry, EntryKind, Inventory, Lock},
     input::member,
-    input::shelf::{self, Chain, Link, Name, NameHint},
+    input::shelf::{self, Chain, Link, Name},
     jobs::reading::{input::of_archive, json, sibling_backups},
 };
 
@@ -44,12 +44,14 @@ pub struct Companion {
     pub reason: &'static str,
     #[serde(skip)]
     pub(in crate::jobs) may_hold_data: bool,
+    /// Whether these are node files, and their backup lies beside them.
+    #[serde(skip)]
+    pub(in crate::jobs) is_paired: bool,
 }
 
 impl Companion {
-    /// Whether these are node files, and their backup lies beside them.
-    pub(in crate::jobs) fn is_paired(&self) -> bool {
-        self.reason == PAIRED
+    pub(super) fn new(path: &Path, reason: &'static str, may_hold_data: bool) -> Self {
+        Self { path: path.to_owned(), reason, may_hold_data, is_paired: false }
     }
 }
 
@@ -134,7 +136,7 @@ impl Shelf {
     ) -> Result<Self, Error> {
         let (sieve, mut sifted) =
             (Sieve { is_wanted, top: dir, depth, progress }, Sifted::default());
-        let entries = entries(&sieve, reading, &mut sifted)?;
+        let entries = list_entries(&sieve, reading, &mut sifted)?;
         let Sifted { mut companions, chains, orphans, unwanted } = sifted;
         let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
         let members = BTreeSet::from_iter(members.map(|entry| entry.path.clone()));
@@ -143,32 +145,24 @@ impl Shelf {
         companions.retain(|it| is_shown(&it.path));
         let has_more = unwanted.iter().any(|path| is_shown(path));
         let shelf = Self { companions, has_more, ..Self::default() };
-        let mut survey = Survey { sieve, reading, chains, shelf, strangers: Vec::new() };
+        let mut survey = Survey { sieve, reading, chains, shelf };
         for delta in orphans {
-            survey.shelf.items.push(survey.item(delta, Role::Corrupt));
+            survey.add_item(delta, Role::Corrupt);
         }
         for entry in entries.into_iter().filter(|entry| is_shown(&entry.path)) {
             if !(entry.is_left_by_server() && is_in_member(&entry.path)) {
-                survey.add(entry)?;
+                survey.add_entry(entry)?;
             }
         }
-        let Survey { mut shelf, strangers, .. } = survey;
-        // Whatever a file of a series has become, it should have been a backup.
-        let backups = shelf.items.iter().filter(|item| item.role == Role::Backup);
-        let shapes: BTreeSet<String> = backups.map(|item| item.shape.clone()).collect();
-        for (item, companion) in strangers {
-            match shapes.contains(&item.shape) {
-                true => shelf.items.push(item),
-                false => shelf.companions.push(companion),
-            }
-        }
+        let mut shelf = survey.shelf;
         shelf.items.sort_by(|one, other| one.file.path.cmp(&other.file.path));
         shelf.companions.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(shelf)
     }
 }
 
-fn entries(
+/// Lists the folder of `sieve`, without what the sieve takes out into `sifted`.
+fn list_entries(
     sieve: &Sieve<'_>,
     reading: &member::Options,
     sifted: &mut Sifted,
@@ -193,63 +187,61 @@ struct Survey<'s> {
     reading: &'s member::Options,
     chains: BTreeMap<PathBuf, Arc<Chain>>,
     shelf: Shelf,
-    /// The files that are no backups, and whose names alone promise none.
-    strangers: Vec<(Item, Companion)>,
 }
 
 impl Survey<'_> {
-    fn add(&mut self, entry: Entry) -> Result<(), Error> {
-        let (path, may_hold_data) = (entry.path.as_path(), entry.may_hold_data());
-        let companion =
-            |reason, may_hold_data| Companion { path: path.to_owned(), reason, may_hold_data };
-        let skipped = match (&entry.kind, entry.bytes.zip(entry.modified)) {
-            (kind, Some((bytes, modified)))
-                if self.chains.contains_key(path) || !is_unfinished(path) =>
-            {
-                let (file, role) =
-                    (Stored { path: path.to_owned(), bytes, modified }, role(path, kind));
-                let item = self.item(file, role.unwrap_or(Role::Corrupt));
-                match role.err().filter(|_| item.chain.is_none()) {
-                    Some(reason) => self.strangers.push((item, companion(reason, may_hold_data))),
-                    None => self.shelf.items.push(item),
-                }
-                return Ok(());
+    /// Adds `entry` to the shelf, as an item or as a companion.
+    fn add_entry(&mut self, entry: Entry) -> Result<(), Error> {
+        let path = entry.path.as_path();
+        if let (Some(bytes), Some(modified)) = (entry.bytes, entry.modified) {
+            let file = Stored { path: path.to_owned(), bytes, modified };
+            match role_of_file(&entry.kind) {
+                Ok(role) => self.add_item(file, role),
+                // The full snapshot of a chain is an item, whatever it has become.
+                Err(_) if self.chains.contains_key(path) => self.add_item(file, Role::Corrupt),
+                Err(reason) => self.add_companion(path, reason, entry.may_hold_data()),
             }
-            (_, Some(_)) => companion(UNFINISHED, may_hold_data),
-            // Its bases look like backups, but its pieces need them.
+            return Ok(());
+        }
+        match (&entry.kind, entry.read_error()) {
+            // The bases of a run look like backups, but its pieces need them.
             (EntryKind::Run, _) => {
                 self.shelf.archives.extend(path.parent().map(Path::to_owned));
-                companion("a part of a continuous archive, which is verified on its own", false)
+                let reason = "a part of a continuous archive, which is verified on its own";
+                self.add_companion(path, reason, false);
             }
-            (EntryKind::SetAside, _) => companion("data that was set aside", true),
+            (EntryKind::SetAside, _) => self.add_companion(path, "data that was set aside", true),
             (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {
-                companion("a copy of the v2 store without keys", false)
+                self.add_companion(path, "a copy of the v2 store without keys", false);
             }
             (EntryKind::Member, _) => {
                 let data_dir = path.parent().filter(|_| path.ends_with("member"));
-                return self.directory(data_dir.unwrap_or(path), Role::DataDir);
+                self.add_directory(data_dir.unwrap_or(path), Role::DataDir)?;
             }
-            (EntryKind::Unread(_), _) if self.sieve.depth == Depth::Hidden => {
-                companion(UNREAD, may_hold_data)
+            (_, Some(_)) if self.sieve.depth == Depth::Hidden => {
+                self.add_companion(path, UNREAD, entry.may_hold_data());
             }
-            // Its backups are unknown, so it must not pass in silence.
-            (EntryKind::Unread(_), _) if is_local(path) => {
-                return self.directory(path, Role::Corrupt);
+            // The backups in a folder that cannot be read are unknown, so it must not pass in silence.
+            (_, Some(_)) if is_local(path) => self.add_directory(path, Role::Corrupt)?,
+            (_, Some(error)) => {
+                return Err(IoError::at("list", path)(io::Error::other(error)).into());
             }
-            (EntryKind::Unread(why), _) => {
-                return Err(IoError::at("list", path)(io::Error::other(why.clone())).into());
-            }
-            (EntryKind::Special | EntryKind::File(_), _) => companion(SPECIAL, false),
-        };
-        self.shelf.companions.push(skipped);
+            (_, None) => self.add_companion(path, SPECIAL, false),
+        }
         Ok(())
     }
 
+    fn add_companion(&mut self, path: &Path, reason: &'static str, may_hold_data: bool) {
+        self.shelf.companions.push(Companion::new(path, reason, may_hold_data));
+    }
+
+    /// Whether no key was ever written to the member dir `member`, while a backup lies beside it.
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
         !sibling_backups::instead_of(member, self.reading, self.sieve.progress).is_empty()
     }
 
-    fn directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
+    /// Adds the directory at `path` as an item, with its size and the time of its db, if the caller wants it.
+    fn add_directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
         if !(self.sieve.is_wanted)(path) {
             self.shelf.has_more = true;
             return Ok(());
@@ -258,35 +250,36 @@ impl Survey<'_> {
         let modified = db.as_deref().unwrap_or(path).metadata().and_then(|it| it.modified());
         let modified = modified.map_err(IoError::at("open", path))?.into();
         let file = Stored { path: path.to_path_buf(), bytes: size_bytes(path), modified };
-        self.shelf.items.push(self.item(file, role));
+        self.add_item(file, role);
         Ok(())
     }
 
-    fn item(&self, file: Stored, role: Role) -> Item {
+    /// Adds `file` as an item, with the name of its series and with its deltas.
+    fn add_item(&mut self, file: Stored, role: Role) {
         let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
         // The suffixes of gardener's snapshots follow its settings.
         let shape = shelf::shape(
             &Link::of(below).map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
         );
-        Item { chain: self.chains.get(&file.path).cloned(), file, role, shape }
+        let chain = self.chains.get(&file.path).cloned();
+        self.shelf.items.push(Item { file, role, shape, chain });
     }
 }
 
-/// Returns the role of a file, or the reason to skip it if neither its content nor its name suggests a backup.
-fn role(path: &Path, kind: &EntryKind) -> Result<Role, &'static str> {
-    let hint = NameHint::of(path);
-    let EntryKind::File(holds) = kind else {
-        return if hint == NameHint::Other { Err(UNREAD) } else { Ok(Role::Corrupt) };
-    };
-    let is_corrupt = match holds {
-        Holds::Secret if hint == NameHint::Other => false,
-        Holds::Backup | Holds::Secret => return Ok(Role::Backup),
-        Holds::Foreign if hint == NameHint::Possible => return Err(FOREIGN),
-        Holds::Unknown if shelf::is_packed(path) => hint != NameHint::Other,
-        Holds::Blank | Holds::Ruin => hint != NameHint::Other,
-        Holds::Other | Holds::Unknown | Holds::Foreign | Holds::Delta | Holds::Segment => {
-            hint == NameHint::Backup
-        }
-    };
-    if is_corrupt { Ok(Role::Corrupt) } else { Err("holds no database") }
+/// The role of a file of this `kind` on a shelf. The error is the reason to skip it.
+fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
+    match kind {
+        EntryKind::Backup
+        | EntryKind::Locked(Lock::Key)
+        | EntryKind::Ambiguous(Some(Lock::Key)) => Ok(Role::Backup),
+        EntryKind::Ruined
+        | EntryKind::Empty
+        | EntryKind::Foreign
+        | EntryKind::Unread(_)
+        | EntryKind::Locked(Lock::Program { is_unexpected: true }) => Ok(Role::Corrupt),
+        EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
+        EntryKind::Unfinished => Err(UNFINISHED),
+        EntryKind::UnreadCompanion { .. } => Err(UNREAD),
+        _ => Err("holds no database"),
+    }
 }

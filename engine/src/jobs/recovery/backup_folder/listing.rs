@@ -8,13 +8,13 @@ use std::{
 
 use super::{BackupFolder, clusters};
 use crate::{
-    base::{progress::Progress, staging::final_name},
+    base::progress::Progress,
     error::{Cause, Error},
-    input::archive::{self, HEAD, Holds, PackedTree, Unapplied},
+    input::archive::{self, PackedTree, UnappliedKind},
     input::datadir,
-    input::inventory::{Entry, EntryKind, Inventory},
+    input::inventory::{Entry, EntryKind, Inventory, Lock},
     input::member::{Opened, Options, Stated},
-    input::shelf::{Link, NameHint, shape},
+    input::shelf::{NameHint, shape},
     jobs::reading::sibling_backups,
 };
 
@@ -51,7 +51,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let has_ruin = opened.unapplied.iter().any(|it| it.why == Unapplied::RUINED);
+        let has_ruin = opened.unapplied.iter().any(|it| it.kind == UnappliedKind::Ruined);
         if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
@@ -71,7 +71,7 @@ impl BackupFolder {
             it.kind != EntryKind::Member
                 || sibling_backups::instead_of(&it.path, &options, progress).is_empty()
         });
-        if tree.is_some() && entries.iter().any(is_of_archive) {
+        if tree.is_some() && entries.iter().any(Entry::is_part_of_archive) {
             return None;
         }
         Some(Self { _tree: tree, ..Self::of(path, entries, options, progress)? })
@@ -85,14 +85,13 @@ impl BackupFolder {
         progress: &dyn Progress,
     ) -> Option<Self> {
         let mut entries = member.inventory(progress).ok()?;
-        entries.retain(|it| {
-            let is_of_job = NameHint::of(&it.path) != NameHint::Other && !it.path.ends_with("db");
-            let is_log = matches!(it.kind, EntryKind::File(Holds::Segment | Holds::Delta));
-            (is_loose_file(it) || it.lost_target().is_some())
+        entries.retain(|entry| {
+            let is_of_job =
+                NameHint::of(&entry.path) >= NameHint::Possible && !entry.path.ends_with("db");
+            (entry.is_backup_of_folder() || entry.missing_link_target().is_some())
                 && is_of_job
-                && !is_log
-                && !is_unfinished(&it.path)
-                && !is_given(&it.path)
+                && entry.kind != EntryKind::Unfinished
+                && !is_given(&entry.path)
         });
         let folder = Self::of(&member.located().path, entries, reading.for_file(), progress)?;
         Some(Self { _tree: reading.unpacking.tree(member.top()), ..folder })
@@ -104,24 +103,16 @@ impl BackupFolder {
         options: Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let shapes = |is_wanted: fn(&Entry) -> bool| {
-            BTreeSet::from_iter(
-                entries
-                    .iter()
-                    .filter(|it| is_loose_file(it) && is_wanted(it))
-                    .map(|it| shape(&it.path)),
-            )
+        let is_backup = |entry: &Entry| {
+            matches!(entry.kind, EntryKind::Backup | EntryKind::Unfinished)
+                || entry.lock() == Some(Lock::Key)
         };
-        let (jobs, named) = (
-            shapes(|it| matches!(it.kind, EntryKind::File(Holds::Backup | Holds::Secret))),
-            shapes(Entry::may_be_backup),
-        );
-        if jobs.is_empty() {
+        if !entries.iter().any(|entry| entry.is_standalone_file() && is_backup(entry)) {
             return None;
         }
-        // Whatever a file of a series has become, it should have been a backup.
-        let is_backup = |entry: &Entry| is_loose_file(entry) && named.contains(&shape(&entry.path));
-        entries.retain(|entry| entry.may_hold_data() || is_backup(entry) || is_of_archive(entry));
+        entries.retain(|entry| {
+            entry.may_hold_data() || entry.is_backup_of_folder() || entry.is_part_of_archive()
+        });
         let (mut backups, mut foreign) = (Vec::new(), BTreeMap::new());
         for entry in entries.iter().take_while(|_| !progress.interrupted()) {
             let is_here = |target: PathBuf| {
@@ -129,19 +120,16 @@ impl BackupFolder {
                     .iter()
                     .any(|it| it.bytes.is_some() && it.path.file_name() == target.file_name())
             };
-            if entry.lost_target().is_some_and(is_here) {
+            if entry.missing_link_target().is_some_and(is_here) {
                 foreign.insert(
                     entry.path.clone(),
                     "it is a broken link, and the file that it names is in this folder",
                 );
-            } else if is_backup(entry) {
+            } else if entry.is_backup_of_folder() {
                 let stated = Stated::of(entry, &options);
-                if stated.is_foreign
-                    || (!jobs.contains(&shape(&entry.path))
-                        && has_other_format(entry, &options, progress))
-                {
+                if stated.is_foreign || entry.kind == EntryKind::Foreign {
                     foreign.insert(stated.path, OTHER_PROGRAM);
-                } else if stated.revision.is_some() || !is_unfinished(&stated.path) {
+                } else if stated.revision.is_some() || entry.kind != EntryKind::Unfinished {
                     backups.push(stated);
                 }
             }
@@ -187,7 +175,7 @@ impl BackupFolder {
 
     /// The continuous archives and the folders of etcd-backup-restore in it. Each is an input of its own.
     pub fn archives(&self) -> BTreeSet<PathBuf> {
-        let parts = self.entries.iter().filter(|entry| is_of_archive(entry));
+        let parts = self.entries.iter().filter(|entry| entry.is_part_of_archive());
         parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect()
     }
 
@@ -202,38 +190,10 @@ impl BackupFolder {
     /// The same folder without what lies in one of the `dirs`.
     pub fn without(mut self, dirs: &[&Path]) -> Self {
         self.entries.retain(|entry| {
-            is_loose_file(entry) || !dirs.iter().any(|dir| entry.path.starts_with(dir))
+            entry.is_standalone_file() || !dirs.iter().any(|dir| entry.path.starts_with(dir))
         });
         self
     }
-}
-
-fn is_of_archive(entry: &Entry) -> bool {
-    entry.kind == EntryKind::Run || Link::of(&entry.path).is_some()
-}
-
-/// Whether it is a file that belongs to no member and no chain.
-fn is_loose_file(entry: &Entry) -> bool {
-    let is_in = |name: &str| entry.path.parent().is_some_and(|dir| dir.ends_with(name));
-    entry.bytes.is_some()
-        && !is_of_archive(entry)
-        && !entry.is_left_by_server()
-        && !is_in("member/snap")
-        && !is_in("member/wal")
-}
-
-fn has_other_format(entry: &Entry, options: &Options, progress: &dyn Progress) -> bool {
-    matches!(entry.kind, EntryKind::File(Holds::Unknown | Holds::Other))
-        && options
-            .unpacking
-            .head(&entry.path, HEAD, progress)
-            .is_some_and(|head| head.starts_with(b"SQLite format 3\0"))
-}
-
-/// etcdctl writes to a name with `.part` until it is done.
-pub(super) fn is_unfinished(path: &Path) -> bool {
-    path.file_name().and_then(final_name).is_some()
-        || path.extension().is_some_and(|it| it == "part")
 }
 
 /// Only unpacking shows the revision of a large backup that another program has packed. Of each job's files, these are worth it even

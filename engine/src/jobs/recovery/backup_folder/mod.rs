@@ -15,12 +15,12 @@ use std::{
 };
 
 pub(super) use self::naming::with_newest;
-use self::{clusters::Series, listing::is_unfinished, timeline::Timeline};
+use self::{clusters::Series, timeline::Timeline};
 use crate::{
     base::finding::{self, Code, Finding, Place, Severity, counted, listed},
     base::progress::Progress,
     error::{Cause, Error},
-    input::archive::{Holds, PackedTree},
+    input::archive::PackedTree,
     input::inventory::{Entry, EntryKind},
     input::member::{FallCause, Options, Sibling, SiblingRole},
     recovery::diagnose::cluster::Examined,
@@ -109,9 +109,8 @@ impl BackupFolder {
         let mut all =
             chosen.map(|(timeline, at, ())| self.siblings(&timeline, at)).unwrap_or_default();
         all.retain(|it| {
-            it.entry.lost_target().is_some()
-                || (matches!(it.entry.kind, EntryKind::File(Holds::Secret | Holds::Foreign))
-                    && !it.entry.is_closed_backup())
+            it.entry.missing_link_target().is_some()
+                || matches!(it.entry.kind, EntryKind::Ambiguous(Some(_)))
                 || matches!(
                     it.role,
                     SiblingRole::Skipped(_)
@@ -176,7 +175,9 @@ impl BackupFolder {
                 None if all.contains(&entry.path) => {
                     SiblingRole::Skipped("it is a backup of another cluster")
                 }
-                None if is_unfinished(&entry.path) => SiblingRole::Skipped("it is unfinished"),
+                None if entry.kind == EntryKind::Unfinished => {
+                    SiblingRole::Skipped("it is unfinished")
+                }
                 None => self
                     .foreign
                     .get(&entry.path)

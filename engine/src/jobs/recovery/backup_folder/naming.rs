@@ -66,7 +66,7 @@ impl BackupFolder {
                         && self
                             .entries
                             .iter()
-                            .any(|it| it.path == path && it.is_closed_backup()) =>
+                            .any(|it| it.path == path && it.is_inaccessible_backup()) =>
                 {
                     Some(format!(
                         "the newest one is {shown}, which was not verified ({})",

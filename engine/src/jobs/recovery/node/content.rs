@@ -34,7 +34,7 @@ fn of_folder(folder: &Path, unpacking: &Unpacking) -> Option<String> {
     for entry in Inventory::new(unpacking, &Silent).below(folder).ok()? {
         let content = match entry.kind {
             EntryKind::Member => of_db(&entry.path).unwrap_or_default(),
-            EntryKind::File(_) if entry.may_hold_data() => {
+            _ if entry.bytes.is_some() && entry.may_hold_data() => {
                 let modified = entry.modified.map(|time| time.to_string()).unwrap_or_default();
                 format!("{} {modified}", entry.bytes.unwrap_or_default())
             }

@@ -22,7 +22,7 @@ use crate::{
         pb::wire::KeyValueRef,
         wal::{Log, LoggedEntry, Segment, SegmentName},
     },
-    input::archive::{HEAD, Holds, is_database},
+    input::archive::{HEAD, is_database},
     input::datadir::{MemberFiles, foreign},
     input::inventory::{Entry, EntryKind},
     input::member::DbState,
@@ -80,9 +80,9 @@ pub(super) fn search(
                 ),
                 Err(_) => report.skip(entry),
             },
-            EntryKind::File(holds)
-                if is_plain(&entry.path)
-                    || (entry.is_left_by_server() && holds != Holds::Backup) =>
+            _ if entry.bytes.is_none() || entry.read_error().is_some() => report.skip(entry),
+            _ if is_plain(&entry.path)
+                || (entry.is_left_by_server() && entry.kind != EntryKind::Backup) =>
             {
                 paths.push(entry.path.clone())
             }

@@ -21,8 +21,6 @@ pub(in crate::jobs) fn of(
 
 /// Why `entry` is not read.
 pub(in crate::jobs) fn reason(entry: &Entry) -> String {
-    match &entry.kind {
-        EntryKind::Unread(why) => why.clone(),
-        _ => "no server reads it, but it may hold data; give its own path".to_owned(),
-    }
+    let unused = "no server reads it, but it may hold data; give its own path";
+    entry.read_error().unwrap_or(unused).to_owned()
 }

@@ -70,7 +70,7 @@ impl Shelf {
         let (unread, companions): (Vec<_>, _) = found
             .companions
             .into_iter()
-            .filter(|it| !it.is_paired())
+            .filter(|it| !it.is_paired)
             .partition(|it| it.may_hold_data);
         let archive = |path| (path, "a continuous archive, which is read by its own path");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));

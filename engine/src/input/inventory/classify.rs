@@ -1,0 +1,213 @@
+//! Decides what each file of the inventory is.
+//!
+//! The content decides first. If it shows no backup, the file still should be one if other files of its series are. Its name decides last.
+
+use std::{collections::BTreeSet, path::Path};
+
+use super::entry::{Entry, EntryKind, Lock, is_server_copy, is_standalone};
+use crate::input::{
+    archive::{Holds, Stored},
+    shelf::{NameHint, has_other_extension, is_about_keys, is_node_files, is_unfinished, shape},
+};
+
+/// No database is smaller, because it has at least four pages.
+const SMALLEST_DB: u64 = 16 << 10;
+
+/// A file whose beginning has been read.
+pub(super) struct ReadFile {
+    pub stored: Stored,
+    /// What its beginning shows, or the error of reading it.
+    pub content: Result<Holds, String>,
+}
+
+/// Returns the entries for `files`, which all lie below `top`.
+pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
+    let series_of = |file: &ReadFile| {
+        let path = &file.stored.path;
+        is_standalone(path).then(|| shape(path.strip_prefix(top).unwrap_or(path)))
+    };
+    let mut backup_series = BTreeSet::new();
+    for file in &files {
+        if matches!(kind_of_file(file, false), EntryKind::Backup | EntryKind::Locked(Lock::Key)) {
+            backup_series.extend(series_of(file));
+        }
+    }
+    let entry_of = |file: ReadFile| {
+        let is_in_series = series_of(&file).is_some_and(|own| backup_series.contains(&own));
+        let kind = kind_of_file(&file, is_in_series);
+        let Stored { path, bytes, modified } = file.stored;
+        Entry { path, kind, bytes: Some(bytes), modified: Some(modified) }
+    };
+    files.into_iter().map(entry_of).collect()
+}
+
+/// The kind of a folder or a link that could not be read because of `error`.
+pub(super) fn kind_of_unread_folder(path: &Path, error: String) -> EntryKind {
+    // Only root may list `lost+found`.
+    if path.ends_with("lost+found") {
+        return EntryKind::UnreadCompanion { error, may_hold_data: false };
+    }
+    EntryKind::Unread(error)
+}
+
+/// Classifies one file. `is_in_series` says whether a backup has the same path, apart from dates and numbers.
+fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
+    let Stored { path, bytes, .. } = &file.stored;
+    if is_node_files(path) {
+        return EntryKind::Companion;
+    }
+    let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };
+    let kind = match &file.content {
+        _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
+        _ if *bytes == 0 => EntryKind::Companion,
+        Ok(content) => kind_by_content(*content, path, hint),
+        Err(error) if hint >= NameHint::Possible || is_named_as_data(path) => {
+            EntryKind::Unread(error.clone())
+        }
+        // Only their owner may read private keys, which are small.
+        Err(error) => EntryKind::UnreadCompanion {
+            error: error.clone(),
+            may_hold_data: *bytes >= SMALLEST_DB,
+        },
+    };
+    let may_be_backup = matches!(
+        kind,
+        EntryKind::Backup | EntryKind::Locked(_) | EntryKind::Ruined | EntryKind::Ambiguous(_)
+    );
+    if may_be_backup && is_unfinished(path) { EntryKind::Unfinished } else { kind }
+}
+
+/// Classifies a file with this `content`. `hint` is what its series or its name promises.
+fn kind_by_content(content: Holds, path: &Path, hint: NameHint) -> EntryKind {
+    let is_promised = hint == NameHint::Backup;
+    match content {
+        Holds::Backup => EntryKind::Backup,
+        Holds::Segment => EntryKind::Segment,
+        Holds::Delta => EntryKind::Delta,
+        Holds::Secret => kind_of_locked_file(Lock::Key, path, hint),
+        Holds::Foreign => {
+            kind_of_locked_file(Lock::Program { is_unexpected: is_promised }, path, hint)
+        }
+        Holds::Sqlite if NameHint::of(path) == NameHint::Backup => EntryKind::Foreign,
+        Holds::Sqlite if !is_promised => EntryKind::Companion,
+        Holds::Sqlite | Holds::Other if is_promised => EntryKind::Ruined,
+        Holds::Ruin if hint > NameHint::Other => EntryKind::Ruined,
+        Holds::Blank if should_have_bytes(path, hint) => EntryKind::Ruined,
+        Holds::Unknown if hint >= NameHint::Likely => EntryKind::Ruined,
+        _ if is_named_as_data(path) => EntryKind::Ambiguous(None),
+        _ => EntryKind::Companion,
+    }
+}
+
+/// A file that cannot be opened counts as a backup, unless its name says that it is something else.
+fn kind_of_locked_file(lock: Lock, path: &Path, hint: NameHint) -> EntryKind {
+    if hint == NameHint::Backup || (hint > NameHint::Other && !is_about_keys(path)) {
+        EntryKind::Locked(lock)
+    } else if hint >= NameHint::Possible || is_named_as_data(path) {
+        // An archive of the certificates may have the db in it too.
+        EntryKind::Ambiguous(Some(lock))
+    } else {
+        EntryKind::Companion
+    }
+}
+
+/// Whether an empty file at `path` is a failed backup, and not a marker such as `backup.done`.
+fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
+    let is_plain_name = hint == NameHint::Possible && NameHint::is_bare_backup_name(path);
+    hint >= NameHint::Likely || is_plain_name
+}
+
+/// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`.
+fn is_named_as_data(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
+    let is_about_data = name.starts_with('.') || has_other_extension(path);
+    (has_word || NameHint::of(path) == NameHint::Backup) && !is_about_data && !is_server_copy(path)
+}
+
+/// Whether `--apply`, `node` or the printed steps of an earlier release gave the folder at `path` its name.
+pub(super) fn is_set_aside(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with("etcdsnap-new") {
+        return true;
+    }
+    let rest = ["etcdsnap-", "member.", "wal."].iter().find_map(|prefix| name.strip_prefix(prefix));
+    let Some(("old" | "undone", time)) = rest.and_then(|rest| rest.split_once('-')) else {
+        return false;
+    };
+    time.replace(|letter: char| letter.is_ascii_digit(), "0").starts_with("00000000T000000Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{EntryKind::*, *};
+    use crate::base::time::Time;
+
+    const KEY: EntryKind = Locked(Lock::Key);
+
+    /// Classifies a file that lies beside the backup `night-20261229`.
+    fn kind(name: &str, bytes: u64, content: Result<Holds, String>) -> EntryKind {
+        let file = |name: &str, bytes, content| ReadFile {
+            stored: Stored { path: name.into(), bytes, modified: Time::from_seconds(0) },
+            content,
+        };
+        let files = vec![file(name, bytes, content), file("night-20261229", 1, Ok(Holds::Backup))];
+        classify_files(files, Path::new("")).remove(0).kind
+    }
+
+    #[test]
+    fn only_our_own_names_count_as_set_aside() {
+        for (name, expected) in [
+            ("etcdsnap-old-20261229T050907Z", true),
+            ("etcdsnap-old-20261229T050907Z-2", true),
+            ("etcdsnap-new.tmp-17", true),
+            ("member.old-20261229T050907Z", true),
+            ("wal.undone-20261229T050907Z", true),
+            ("member.old", false),
+            ("member.old-2026-12-29", false),
+            ("member.bak-20261229T050907Z", false),
+        ] {
+            assert_eq!(is_set_aside(name.as_ref()), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_content_decides_first_then_the_series_and_the_name_last() {
+        for (name, content, bytes, expected) in [
+            ("notes.txt", Holds::Backup, 1 << 20, Backup),
+            ("snapshot.db.part", Holds::Backup, 1 << 20, Unfinished),
+            ("etcd-20261230.age", Holds::Secret, 9000, KEY),
+            ("backup-20261230.age", Holds::Secret, 9000, KEY),
+            ("cluster", Holds::Secret, 9000, KEY),
+            ("etcd-pki.tar.age", Holds::Secret, 9000, Ambiguous(Some(Lock::Key))),
+            ("notes.txt.age", Holds::Secret, 9000, Companion),
+            ("a.db.zst.age.node.tar.zst.age", Holds::Secret, 40_000, Companion),
+            ("night-20261230", Holds::Other, 9000, Ruined),
+            ("night-20261230", Holds::Blank, 0, Empty),
+            ("other-20261230", Holds::Unknown, 9000, Companion),
+            ("backup-20261230", Holds::Unknown, 9000, Ruined),
+            ("monday.tar.gz", Holds::Unknown, 9000, Ruined),
+            ("grafana.db", Holds::Sqlite, 9000, Foreign),
+            ("db.sqlite3", Holds::Sqlite, 9000, Companion),
+            ("db.bak", Holds::Blank, 1 << 20, Ambiguous(None)),
+            ("db.bak", Holds::Blank, 0, Companion),
+            ("backup.done", Holds::Blank, 0, Companion),
+            ("ballast-1", Holds::Blank, 1 << 30, Companion),
+            ("snapshot.db.sha256", Holds::Unknown, 77, Companion),
+            ("pki.tar.gz", Holds::Other, 9000, Companion),
+            ("0.tmp", Holds::Blank, 64_000_000, Companion),
+        ] {
+            assert_eq!(kind(name, bytes, Ok(content)), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_unread_file_may_hold_data_unless_it_is_small_and_has_another_name() {
+        for (name, bytes, expected) in
+            [("server.key", 1675, false), ("copy", 1 << 20, true), ("a.db", 100, true)]
+        {
+            let entry = Entry::new(name.into(), kind(name, bytes, Err("denied".into())));
+            assert_eq!(entry.may_hold_data(), expected, "{name}");
+        }
+    }
+}
