@@ -13,6 +13,7 @@
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
 mod archived;
+mod backups;
 mod by_kind;
 mod chained;
 mod committed;
@@ -29,8 +30,6 @@ mod releases;
 mod restored;
 mod retry;
 mod salvaged;
-mod siblings;
-mod stated;
 mod strays;
 mod unapplied;
 mod v2;
@@ -39,6 +38,10 @@ mod v2;
 pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
 pub(crate) use archived::{Archived, Changes, Goal, RunLog, Start};
+pub(crate) use backups::{
+    BackupFacts, BackupOrder, Grouping, group_into_series, is_clearly_later, may_share_members,
+    set_times_from_paths,
+};
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kind::{InputKind, LogClaim};
@@ -52,8 +55,6 @@ pub use retry::with;
 pub(crate) use retry::{open_shared, open_shared_by, still, until_still};
 pub use salvaged::Losses;
 pub(crate) use salvaged::SalvagedDb;
-pub(crate) use siblings::{FallCause, Sibling, SiblingRole};
-pub(crate) use stated::Stated;
 pub(crate) use strays::lacks_writes;
 pub use strays::{Stray, StrayKind};
 pub(crate) use unapplied::may_be_continued;

@@ -5,9 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{
-    Archived, Error, Lacking, Losses, NotReplayed, Sibling, WalComparison, on_disk::BaseFile,
-};
+use super::{Archived, Error, Lacking, Losses, NotReplayed, WalComparison, on_disk::BaseFile};
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
@@ -61,8 +59,6 @@ pub struct Opened {
     /// The parts of the input that may hold data, and were not read or not applied. Companions are not among them, nor what the
     /// caller's moment leaves out, nor the runs of `archived`.
     pub(crate) unapplied: Vec<Unapplied>,
-    /// If it was taken from a folder of backups: the other files there.
-    pub(crate) siblings: Vec<Sibling>,
     /// Keeps the files of a series in a tar or zip archive readable.
     pub(super) series: Option<Arc<PackedSeries>>,
     /// The folder in a tar or zip archive that has its files.
@@ -226,7 +222,6 @@ impl Opened {
             deltas: Vec::new(),
             archived: None,
             unapplied: Vec::new(),
-            siblings: Vec::new(),
             series: None,
             tree: None,
             unpacking: Unpacking::default(),

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Error, Opened, Options, Stated, open};
+use super::{BackupFacts, Error, Opened, Options, open};
 use crate::{
     base::finding::Severity,
     base::limits::Limits,
@@ -193,7 +193,7 @@ fn member_revision(dir: &Path, options: &Options) -> Option<i64> {
 
 /// A large backup that another program has packed is left to the ledger.
 fn backup_revision(entry: &Entry, options: &Options) -> Option<i64> {
-    Stated::of(entry, options).revision.or_else(|| {
+    BackupFacts::of_file(entry, options).revision.or_else(|| {
         let source = options.unpacking.source(&entry.path, options.access).ok()?;
         revision(&Store::new(Image::split(source.bytes()).db(Limits::default()).ok()?))
     })

@@ -168,22 +168,49 @@ fn begins_date(runs: &[&str]) -> bool {
     }
 }
 
-/// The beginning of the day in the file's name, if its year comes first.
-pub(crate) fn named_day(path: &Path) -> Option<Time> {
-    let name = lower_name(path);
-    let numbers = Vec::from_iter(name.split(|c: char| !c.is_ascii_digit()));
-    (0..numbers.len()).find_map(|at| {
-        let (year, month, day) = match numbers.get(at..)? {
-            [all, ..] if [8, 12, 14].contains(&all.len()) => {
+/// The order of the numbers in a date.
+#[derive(Clone, Copy)]
+pub(crate) enum DateOrder {
+    YearMonthDay,
+    DayMonthYear,
+    MonthDayYear,
+}
+
+impl DateOrder {
+    pub const ALL: [Self; 3] = [Self::YearMonthDay, Self::DayMonthYear, Self::MonthDayYear];
+
+    /// The beginning of the day that the first of these `numbers` name, in this order.
+    fn day_at_start(self, numbers: &[&str]) -> Option<Time> {
+        let (year, month, day) = match (self, numbers) {
+            (Self::YearMonthDay, [all, ..]) if [8, 12, 14].contains(&all.len()) => {
                 (all.get(..4)?, all.get(4..6)?, all.get(6..8)?)
             }
-            [year, month, day, ..] if [year.len(), month.len(), day.len()] == [4, 2, 2] => {
-                (*year, *month, *day)
-            }
+            (Self::YearMonthDay, [year, month, day, ..])
+            | (Self::DayMonthYear, [day, month, year, ..])
+            | (Self::MonthDayYear, [month, day, year, ..]) => (*year, *month, *day),
             _ => return None,
         };
-        Time::parse(&format!("{year}-{month}-{day}T00:00:00Z")).filter(|_| year.starts_with("20"))
-    })
+        if [year.len(), month.len(), day.len()] != [4, 2, 2] || !year.starts_with("20") {
+            return None;
+        }
+        Time::parse(&format!("{year}-{month}-{day}T00:00:00Z"))
+    }
+}
+
+/// The beginning of each day that `text` names in this `order`.
+fn days_in(text: &str, order: DateOrder) -> Vec<Time> {
+    let numbers = Vec::from_iter(text.split(|letter: char| !letter.is_ascii_digit()));
+    (0..numbers.len()).filter_map(|start| order.day_at_start(&numbers[start..])).collect()
+}
+
+/// The beginning of the day in the file's name, if its year comes first.
+pub(crate) fn named_day(path: &Path) -> Option<Time> {
+    days_in(&lower_name(path), DateOrder::YearMonthDay).first().copied()
+}
+
+/// The beginning of the last day that `path` names in this `order`, in the file's name or in that of a folder.
+pub(crate) fn day_in_path(path: &Path, order: DateOrder) -> Option<Time> {
+    days_in(&path.to_string_lossy(), order).last().copied()
 }
 
 pub(super) fn is_of_calendar(word: &str) -> bool {

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 pub use super::listing::Fall;
 use super::{
-    catalog::{Depth, Item, Origin, Role, Shelf, series},
+    catalog::{Depth, Item, Role, Shelf, describe_items, oldest_first, read_item},
     freshness::SKEW,
     list::Backup,
     listing::Listing,
@@ -28,6 +28,7 @@ use crate::{
     input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
     input::container::Facts,
     input::member,
+    input::member::{BackupFacts, Grouping, group_into_series},
     input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, is_node_files},
     jobs::{
         ask_container,
@@ -133,7 +134,7 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     let mut groups: BTreeMap<_, Vec<&mut Judged<'_>>> = BTreeMap::new();
     for (place, one) in all.iter_mut().enumerate().rev() {
         let group = match &of_series {
-            Some(numbers) => numbers.get(&place).map(|(number, revision)| {
+            Some(numbers) => numbers.get(&place).map(|InSeries { number, revision }| {
                 one.backup.revision = *revision;
                 Group::Series(*number)
             }),
@@ -327,22 +328,34 @@ impl Group {
     }
 }
 
-/// The number of its series and its revision, for the place of each backup that counts.
+/// The series of one backup, and the revision that was read to find it.
+struct InSeries {
+    number: usize,
+    revision: Option<i64>,
+}
+
+/// Groups the intact backups among `all` into series, and returns the series for the position of each.
 fn numbered_series(
     all: &[Judged<'_>],
     reading: &member::Options,
     progress: &dyn Progress,
-) -> BTreeMap<usize, (usize, Option<i64>)> {
-    let counts = |(_, one): &(usize, &Judged<'_>)| {
-        one.item.role == Role::Backup && one.backup.problem.is_none()
-    };
-    let items = all.iter().enumerate().filter(counts).map(|(place, one)| (place, one.item));
-    let series = series(items, reading, progress).into_iter().enumerate();
-    series
-        .flat_map(|(number, series)| {
-            series.into_iter().map(move |one| (one.place, (number, one.origin.revision)))
-        })
-        .collect()
+) -> BTreeMap<usize, InSeries> {
+    let is_intact =
+        |one: &Judged<'_>| one.item.role == Role::Backup && one.backup.problem.is_none();
+    let intact = Vec::from_iter((0..all.len()).filter(|position| is_intact(&all[*position])));
+    let facts =
+        describe_items(intact.iter().map(|position| all[*position].item), reading, progress);
+    let newest_first = Vec::from_iter(oldest_first(&facts).into_iter().rev());
+    let sorted = Vec::from_iter(newest_first.iter().map(|position| &facts[*position]));
+    let mut found = BTreeMap::new();
+    let series = group_into_series(&sorted, Grouping::ClusterIdOrElseJobAndMembers);
+    for (number, ranks) in series.into_iter().enumerate() {
+        for rank in ranks {
+            let revision = sorted[rank].revision;
+            found.insert(intact[newest_first[rank]], InSeries { number, revision });
+        }
+    }
+    found
 }
 
 /// Applies the policy to one group, which is sorted with the newest first. Notes in `pruned` what the caller must hear of.
@@ -404,18 +417,17 @@ fn keep_strangers(
 ) -> Result<(), Error> {
     let (going, staying): (Vec<_>, Vec<_>) =
         backups.iter_mut().filter(|one| !one.is_locked).partition(|one| one.removed);
-    let mut unread =
-        staying.iter().filter_map(|one| Origin::read(one.item, reading, progress).ok());
-    let mut origins: Vec<Origin> = Vec::new();
+    let mut unread = staying.iter().filter_map(|one| read_item(one.item, reading, progress).ok());
+    let mut origins: Vec<BackupFacts> = Vec::new();
     for one in going.into_iter().filter(|one| one.backup.facts.is_none()) {
-        match Origin::read(one.item, reading, progress) {
+        match read_item(one.item, reading, progress) {
             Ok(own) => {
-                while !origins.iter().any(|other| other.fits(&own))
+                while !origins.iter().any(|other| other.may_replace(&own))
                     && let Some(next) = unread.next()
                 {
                     origins.push(next);
                 }
-                if !origins.iter().any(|other| other.fits(&own)) {
+                if !origins.iter().any(|other| other.may_replace(&own)) {
                     (one.removed, one.reasons) = (false, vec!["newest of its cluster"]);
                     origins.push(own);
                 }

@@ -8,6 +8,7 @@ use super::{
     account::Ledger,
     align::Fit,
     dbs::KIN,
+    folder::FallCause,
     line::Part,
     logs::highest_named,
     parts::{DbAndLog, Error, Input},
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     base::time::Time,
-    input::member::{FallCause, Opened, Options, Stated},
+    input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
     keyspace::mvcc::Record,
 };
 
@@ -139,9 +140,9 @@ impl Strays<'_> {
             let new = db.stated(last_written(opened, self.options));
             // One copy may have given both their times, whatever the name of the backup says.
             let copied = self.options.unpacking.stored(&opened.located().db).ok().flatten();
-            let copy =
-                Stated { time: copied.map(|it| it.modified).max(new.time), ..Stated::default() };
-            if (has_own_time && old.is_surely_after(&copy)) || !old.members.is_disjoint(&db.removed)
+            let copy = copied.map(|it| it.modified).max(new.time);
+            if (has_own_time && is_clearly_later(old.time, copy))
+                || !old.members.is_disjoint(&db.removed)
             {
                 continue;
             }
@@ -155,8 +156,8 @@ impl Strays<'_> {
                         && self.proof.state.members == db.members
                 }
             };
-            if (new.follows_restore(&[&old])
-                && ((is_above && is_present) || new.is_surely_after(&old)))
+            if new.order_to(&old) == BackupOrder::AfterRestore
+                || (new.follows_restore(&[&old]) && is_above && is_present)
                 || (is_before_log && self.proof.fit(db, (db.index, db.revision))? == Fit::Yes)
             {
                 return Ok(true);
@@ -174,29 +175,29 @@ impl Strays<'_> {
 }
 
 impl Stored<'_> {
-    fn stated(&self, time: Option<Time>) -> Stated {
-        Stated {
+    fn stated(&self, time: Option<Time>) -> BackupFacts {
+        BackupFacts {
             time,
             revision: Some(self.revision),
             index: Some(self.index),
             members: self.members.clone(),
-            ..Stated::default()
+            ..BackupFacts::default()
         }
     }
 }
 
 impl DbAndLog<'_> {
     /// Without a db, the revisions that clients named in the log stand for its own.
-    fn stated(&self, time: Option<Time>) -> Option<Stated> {
+    fn stated(&self, time: Option<Time>) -> Option<BackupFacts> {
         self.db.as_ref().map(|db| db.stated(time)).or_else(|| {
             let log = self.log.as_ref()?;
             let revision = highest_named(log);
-            Some(Stated {
+            Some(BackupFacts {
                 time,
                 revision: Some(revision),
                 index: (revision > 0).then_some(log.promised),
                 members: log.owner.into_iter().collect(),
-                ..Stated::default()
+                ..BackupFacts::default()
             })
         })
     }
@@ -209,7 +210,7 @@ pub fn last_written(opened: &Opened, options: &Options) -> Option<Time> {
     if opened.files().is_none()
         && let Ok(Some(stored)) = options.unpacking.stored(file)
     {
-        return Some(Stated::time_of(file, stored.modified));
+        return Some(BackupFacts::likely_time(file, stored.modified));
     }
     // A log in a tar has only the time of that.
     let above = file.ancestors().find_map(|path| path.metadata().ok());

@@ -131,8 +131,16 @@ impl Ledger {
                         ledger.applied_twice(&proof, holder, opened, options)?;
                     }
                     let (proof, owner, given) = (&proof, opened, inputs);
-                    let around =
-                        Strays { proof, owner, is_whole, given, options, depth: 0, fall: None };
+                    let around = Strays {
+                        proof,
+                        owner,
+                        siblings: input.siblings,
+                        is_whole,
+                        given,
+                        options,
+                        depth: 0,
+                        fall: None,
+                    };
                     around.given_aside(&mut ledger, input, from)?;
                     ledger.inside(&around)?;
                 }

@@ -47,7 +47,7 @@ impl Ledger {
                 let opened = end.as_ref().ok_or("");
                 if !self.other(
                     proof,
-                    &Input { path: &run.path, opened, is_sound: true },
+                    &Input { path: &run.path, opened, is_sound: true, siblings: &[] },
                     Some(&log),
                     options,
                 )? && end.is_none()

@@ -19,6 +19,7 @@ mod account;
 mod align;
 mod dbs;
 mod ended;
+mod folder;
 mod forward;
 mod inside;
 mod leaves;
@@ -39,6 +40,7 @@ mod unapplied;
 mod vanished;
 
 pub use account::{Ledger, State};
+pub use folder::{FallCause, Sibling, SiblingRole, SkipCause};
 pub use line::{LedgerLine, LedgerStatus};
 pub(crate) use line::{Origin, Part};
 pub use parts::{Error, Input};

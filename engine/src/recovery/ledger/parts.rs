@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{log_entries::LogEntries, stored::Stored};
+use super::{folder::Sibling, log_entries::LogEntries, stored::Stored};
 use crate::{
     base::ids::MemberId,
     formats::bolt,
@@ -32,6 +32,8 @@ pub struct Input<'a> {
     pub opened: Result<&'a Opened, &'a str>,
     /// Whether that state has passed the checks of pages, records and digest, and agrees with its own log.
     pub is_sound: bool,
+    /// If it was taken from a folder: the other files there.
+    pub siblings: &'a [Sibling],
 }
 
 /// A db and the log that belongs to it. Either may be missing.

@@ -3,13 +3,14 @@
 use super::{
     abandoned::last_written,
     account::Ledger,
+    folder::{FallCause, Sibling, SiblingRole, SkipCause},
     line::{LedgerLine, LedgerStatus, Origin, Part},
     parts::Error,
     strays::Strays,
 };
 use crate::input::{
     inventory::{Entry, EntryKind},
-    member::{FallCause, Sibling, SiblingRole, Stated},
+    member::{BackupFacts, is_clearly_later},
 };
 
 impl Strays<'_> {
@@ -17,11 +18,24 @@ impl Strays<'_> {
         let Sibling { entry, role } = sibling;
         let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
         match role {
-            SiblingRole::Skipped(why) => {
-                ledger.add(&entry.path, Part::File, LedgerLine::skipped(*why))
-            }
-            SiblingRole::Foreign(what) => {
-                ledger.add(&entry.path, Part::File, LedgerLine::noted(*what))
+            SiblingRole::Skipped(cause) => {
+                let line = match cause {
+                    SkipCause::OtherCluster => {
+                        LedgerLine::skipped("it is a backup of another cluster")
+                    }
+                    SkipCause::OtherProgram => LedgerLine::noted("it is a file of another program"),
+                    SkipCause::Unfinished => LedgerLine::skipped("it is unfinished"),
+                    SkipCause::LinkToListedFile => LedgerLine::noted(
+                        "it is a broken link, and the file that it names is in this folder",
+                    ),
+                    SkipCause::BeforeRestore => LedgerLine::skipped(
+                        "it was not read, because the next backup follows a restore and has at least its revision",
+                    ),
+                    SkipCause::OlderByTime => {
+                        LedgerLine::skipped("it was not compared, because it is older by its time")
+                    }
+                };
+                ledger.add(&entry.path, Part::File, line);
             }
             SiblingRole::Unusable(stated) if self.has_passed(stated) => {
                 let why =
@@ -29,7 +43,7 @@ impl Strays<'_> {
                 ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
             }
             // A blank file still shows that the cluster ran on. Only a log can have the writes of that time.
-            SiblingRole::Unusable(Stated { revision, .. })
+            SiblingRole::Unusable(BackupFacts { revision, .. })
                 if !entry.may_hold_data()
                     && (revision.is_some() || self.proof.own_log().next().is_none()) =>
             {
@@ -79,10 +93,10 @@ impl Strays<'_> {
         &self,
         ledger: &mut Ledger,
         entry: &Entry,
-        own: &Stated,
-        next: &Stated,
+        own: &BackupFacts,
+        next: &BackupFacts,
     ) -> Result<(), Error> {
-        let has_sample = |backup: &Stated| -> Result<Option<bool>, Error> {
+        let has_sample = |backup: &BackupFacts| -> Result<Option<bool>, Error> {
             let writes = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
             let writes = Some(writes).filter(|it| !it.is_empty());
             Ok(writes.and_then(|it| backup.has_writes(&it, self.options, self.proof.progress)))
@@ -120,7 +134,7 @@ impl Strays<'_> {
     }
 
     /// Whether only a lower backup shows a restore. The state may have compacted every record that would show the fork.
-    fn may_follow_state(&self, lower: &Stated) -> bool {
+    fn may_follow_state(&self, lower: &BackupFacts) -> bool {
         let state = self.proof.state;
         lower.follows_restore(&[])
             && state.least_start() == 1
@@ -129,7 +143,7 @@ impl Strays<'_> {
     }
 
     /// Whether a backup lies between the one that was taken in its place and the state.
-    fn has_passed(&self, stated: &Stated) -> bool {
+    fn has_passed(&self, stated: &BackupFacts) -> bool {
         let (state, taken) = (self.proof.state, self.owner.known_revisions().map(|it| it.0));
         stated.revision.is_some_and(|revision| {
             let is_behind = stated.index.map_or(revision < state.revision, |it| it <= state.index);
@@ -139,26 +153,17 @@ impl Strays<'_> {
 
     /// Whether a file cannot hold later writes: the logs are complete, and it does not suggest that they are old copies.
     fn is_behind_logs(&self, Sibling { entry, role }: &Sibling) -> bool {
-        let logs = Stated {
-            time: self
-                .given
-                .iter()
-                .flat_map(|it| it.opened)
-                .filter(|it| it.files().is_some())
-                .filter_map(|it| last_written(it, self.options))
-                .max(),
-            ..Stated::default()
-        };
+        let members = self.given.iter().flat_map(|it| it.opened).filter(|it| it.files().is_some());
+        let logs = members.filter_map(|it| last_written(it, self.options)).max();
         // If even the backup that the logs continue looks later than they are, a copy has set the times.
         let taken = self.options.unpacking.stored(&self.owner.located().path).ok().flatten();
-        let is_copied = Stated { time: taken.map(|it| it.modified), ..Stated::default() }
-            .is_surely_after(&logs);
+        let is_copied = is_clearly_later(taken.map(|it| it.modified), logs);
         let is_later = match role {
             SiblingRole::Unusable(stated) => {
                 stated.revision.is_some()
                     || (entry.kind == EntryKind::Backup
                         && !is_copied
-                        && stated.is_surely_after(&logs))
+                        && is_clearly_later(stated.time, logs))
             }
             SiblingRole::Later => entry.bytes.is_none() && entry.missing_link_target().is_none(),
             _ => true,

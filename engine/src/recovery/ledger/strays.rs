@@ -5,6 +5,7 @@ use std::path::Path;
 use super::{
     abandoned::ABANDONED,
     account::{Known, Ledger},
+    folder::{FallCause, Sibling},
     line::{LedgerLine, LedgerStatus, Origin, Part},
     log_entries::LogEntries,
     parts::{DbAndLog, Error, Input},
@@ -18,7 +19,7 @@ use crate::{
     input::archive::real_path,
     input::datadir,
     input::inventory::{Entry, EntryKind, Lock, is_server_copy},
-    input::member::{self, FallCause, Opened, Options},
+    input::member::{self, Opened, Options},
     keyspace::{mvcc, snapshot::verify},
 };
 
@@ -30,6 +31,7 @@ const DEEPEST: usize = 2;
 pub(super) struct Strays<'s> {
     pub proof: &'s Proof<'s, 's>,
     pub owner: &'s Opened,
+    pub siblings: &'s [Sibling],
     /// Whether the state has all that the member of `owner` ever applied.
     pub is_whole: bool,
     pub given: &'s [Input<'s>],
@@ -47,7 +49,7 @@ impl Strays<'_> {
             .filter(|entry| !self.is_given(&entry.path) && !self.is_in_folder(&entry.path))
         {
             let from = ledger.lines.len();
-            match self.owner.siblings.iter().find(|it| it.entry == *entry) {
+            match self.siblings.iter().find(|it| it.entry == *entry) {
                 Some(sibling) => self.sibling(ledger, sibling)?,
                 None => self.entry(ledger, entry)?,
             }
@@ -57,7 +59,7 @@ impl Strays<'_> {
             }
         }
         let is_new = |path: &Path| entries.iter().all(|it| it.path != path) && !self.is_given(path);
-        let mut siblings = self.owner.siblings.iter().filter(|it| is_new(&it.entry.path));
+        let mut siblings = self.siblings.iter().filter(|it| is_new(&it.entry.path));
         siblings.try_for_each(|sibling| self.sibling(ledger, sibling))
     }
 
@@ -78,7 +80,7 @@ impl Strays<'_> {
         // The folder leaves the files in this input to it, unless its backup lies here too.
         let own = real_path(&self.owner.located().path);
         let inner = self.others().filter(|input| real_path(input.path).starts_with(&own));
-        let mut siblings = inner.flat_map(|input| input.opened).flat_map(|it| &it.siblings);
+        let mut siblings = inner.flat_map(|input| input.siblings);
         siblings.any(|it| {
             it.entry.path.file_name() == path.file_name()
                 && real_path(&it.entry.path) == real_path(path)
@@ -252,7 +254,7 @@ impl Strays<'_> {
     fn opened(&self, ledger: &mut Ledger, opened: &Opened, is_sound: bool) -> Result<(), Error> {
         let path = &opened.located().path;
         let run = opened.run_log(true, self.options)?;
-        let input = Input { path, opened: Ok(opened), is_sound };
+        let input = Input { path, opened: Ok(opened), is_sound, siblings: &[] };
         let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
         let is_whole = ledger.other(self.proof, &input, run.as_ref(), self.options)?;
         if ledger.may_be_abandoned(from)
@@ -261,7 +263,14 @@ impl Strays<'_> {
             ledger.note(from, (path, Part::File), ABANDONED);
             ledger.is_unbounded = was_unbounded;
         }
-        let inner = Strays { owner: opened, is_whole, depth: self.depth + 1, fall: None, ..*self };
+        let inner = Strays {
+            owner: opened,
+            siblings: &[],
+            is_whole,
+            depth: self.depth + 1,
+            fall: None,
+            ..*self
+        };
         // The inventory has listed the files of a member dir already, but not those in an archive.
         match opened.unpacked() {
             None => Ok(()),

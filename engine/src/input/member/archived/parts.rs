@@ -6,7 +6,7 @@ use crate::{
     formats::pb::{entry::Decoded, wire::EntryRef},
     input::continuous::{Run, block::Block, pieces},
     input::datadir::Located,
-    input::member::Stated,
+    input::member::BackupFacts,
     input::member::{Error, Opened, Options},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
@@ -176,13 +176,13 @@ impl Opened {
     }
 }
 
-fn first_base(run: &Run, options: &Options) -> Option<Stated> {
+fn first_base(run: &Run, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.bases.first()?;
-    Some(Stated {
+    Some(BackupFacts {
         revision: Some(base.revision),
         index: Some(base.index),
         cluster: Some(run.cluster),
-        ..Stated::default()
+        ..BackupFacts::default()
     })
 }

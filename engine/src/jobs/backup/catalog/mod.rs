@@ -1,14 +1,12 @@
-//! What `list`, `verify` and `prune` know about a folder of backups: `survey` accounts for each file, and `series` groups the
-//! backups.
+//! What `list`, `verify` and `prune` know about a folder of backups: `survey` accounts for each file, and `describe` reads the
+//! facts of the backups.
 
 mod bombs;
-mod origin;
-mod series;
+mod describe;
 mod sieve;
 mod survey;
 
 pub(in crate::jobs) use bombs::Bombs;
-pub(in crate::jobs) use origin::Origin;
-pub(in crate::jobs) use series::series;
+pub(in crate::jobs) use describe::{describe_items, oldest_first, read_item};
 pub use survey::Companion;
 pub(in crate::jobs) use survey::{Depth, Item, Role, Shelf};

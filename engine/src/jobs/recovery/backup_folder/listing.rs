@@ -13,16 +13,16 @@ use crate::{
     input::archive::{self, PackedTree, UnappliedKind},
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory, Lock},
-    input::member::{Opened, Options, Stated},
-    input::shelf::{NameHint, shape},
+    input::member::{BackupFacts, Opened, Options, set_times_from_paths},
+    input::shelf::NameHint,
     jobs::reading::sibling_backups,
+    recovery::ledger::SkipCause,
 };
 
-const OTHER_PROGRAM: &str = "it is a file of another program";
-
 impl BackupFolder {
-    /// Lists `path`, which gave this `error` as an input. Returns `None` if it has no backup, or holds something that only its own path opens.
-    pub fn list(
+    /// Lists `path` as a folder of backups, after opening it as one input has failed with `error`. Returns `None` if it has no backup,
+    /// or if the error shows that it is no such folder.
+    pub fn after_error(
         path: &Path,
         error: &Error,
         reading: &Options,
@@ -41,25 +41,27 @@ impl BackupFolder {
             }
             _ => return None,
         };
-        Self::below(path, tree, reading, progress)
+        Self::below_path(path, tree, reading, progress)
     }
 
-    /// Lists the tar or zip archive at `path` if it has a ruined backup beside the one that was `opened`.
-    pub fn around(
+    /// Lists the tar or zip archive at `path` as a folder, if it has a ruined backup beside the one that was `opened`.
+    pub fn of_archive_with_ruin(
         path: &Path,
         opened: &Opened,
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let has_ruin = opened.unapplied.iter().any(|it| it.kind == UnappliedKind::Ruined);
+        let has_ruin = opened.unapplied.iter().any(|part| part.kind == UnappliedKind::Ruined);
         if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
         let tree = reading.unpacking.unpack_tree(path, Path::new(""), progress).ok()??;
-        Self::below(path, Some(tree), reading, progress).filter(|it| it.count() > 1)
+        let folder = Self::below_path(path, Some(tree), reading, progress)?;
+        (folder.backup_count() > 1).then_some(folder)
     }
 
-    fn below(
+    /// Lists all below `path`. If that is a tar or zip archive, `tree` has its unpacked files. Returns `None` without any backup.
+    fn below_path(
         path: &Path,
         tree: Option<Arc<PackedTree>>,
         reading: &Options,
@@ -67,18 +69,20 @@ impl BackupFolder {
     ) -> Option<Self> {
         let options = reading.for_file();
         let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
-        entries.retain(|it| {
-            it.kind != EntryKind::Member
-                || sibling_backups::instead_of(&it.path, &options, progress).is_empty()
+        // An empty member beside a snapshot is only a copy of the v2 store.
+        entries.retain(|entry| {
+            entry.kind != EntryKind::Member
+                || sibling_backups::instead_of(&entry.path, &options, progress).is_empty()
         });
+        // A packed continuous archive or chain of deltas opens only by its own path.
         if tree.is_some() && entries.iter().any(Entry::is_part_of_archive) {
             return None;
         }
-        Some(Self { _tree: tree, ..Self::of(path, entries, options, progress)? })
+        Some(Self { _tree: tree, ..Self::of_entries(path, entries, options, progress)? })
     }
 
     /// The backups in the data dir of `member`, where a job in etcd's pod has to put them. Leaves out what `is_given` by another path.
-    pub fn within(
+    pub fn in_data_dir(
         member: &Opened,
         is_given: impl Fn(&Path) -> bool,
         reading: &Options,
@@ -93,11 +97,13 @@ impl BackupFolder {
                 && entry.kind != EntryKind::Unfinished
                 && !is_given(&entry.path)
         });
-        let folder = Self::of(&member.located().path, entries, reading.for_file(), progress)?;
+        let folder =
+            Self::of_entries(&member.located().path, entries, reading.for_file(), progress)?;
         Some(Self { _tree: reading.unpacking.tree(member.top()), ..folder })
     }
 
-    fn of(
+    /// Describes the backups among the `entries` of the folder at `path`. Returns `None` if no file contains a backup or is encrypted.
+    fn of_entries(
         path: &Path,
         mut entries: Vec<Entry>,
         options: Options,
@@ -113,82 +119,74 @@ impl BackupFolder {
         entries.retain(|entry| {
             entry.may_hold_data() || entry.is_backup_of_folder() || entry.is_part_of_archive()
         });
-        let (mut backups, mut foreign) = (Vec::new(), BTreeMap::new());
+        let (mut backups, mut no_backups) = (Vec::new(), BTreeMap::new());
         for entry in entries.iter().take_while(|_| !progress.interrupted()) {
-            let is_here = |target: PathBuf| {
-                entries
-                    .iter()
-                    .any(|it| it.bytes.is_some() && it.path.file_name() == target.file_name())
-            };
-            if entry.missing_link_target().is_some_and(is_here) {
-                foreign.insert(
-                    entry.path.clone(),
-                    "it is a broken link, and the file that it names is in this folder",
-                );
+            if is_broken_link_to_listed_file(entry, &entries) {
+                no_backups.insert(entry.path.clone(), SkipCause::LinkToListedFile);
             } else if entry.is_backup_of_folder() {
-                let stated = Stated::of(entry, &options);
-                if stated.is_foreign || entry.kind == EntryKind::Foreign {
-                    foreign.insert(stated.path, OTHER_PROGRAM);
-                } else if stated.revision.is_some() || entry.kind != EntryKind::Unfinished {
-                    backups.push(stated);
+                let facts = BackupFacts::of_file(entry, &options);
+                if facts.is_foreign || entry.kind == EntryKind::Foreign {
+                    no_backups.insert(facts.path, SkipCause::OtherProgram);
+                } else if facts.revision.is_some() || entry.kind != EntryKind::Unfinished {
+                    backups.push(facts);
                 }
             }
         }
-        let rivals = rivals(&backups);
-        let mut folder = Self {
-            path: path.to_owned(),
-            options,
-            entries,
-            series: vec![backups],
-            foreign,
-            _tree: None,
+        set_times_from_paths(&mut backups);
+        let candidates = candidates_for_newest(&backups);
+        let series = vec![backups];
+        let mut folder =
+            Self { path: path.to_owned(), options, entries, series, no_backups, _tree: None };
+        let is_open_candidate = |backup: &BackupFacts| {
+            backup.revision.is_none() && candidates.len() > 1 && candidates.contains(&backup.path)
         };
-        folder.read(
-            |one| one.revision.is_none() && rivals.len() > 1 && rivals.contains(&one.path),
-            progress,
-        );
-        if folder.is_mixed() {
-            // The indexes tell a restore from other falls.
-            folder.read(|one| one.index.is_none(), progress);
+        folder.read_dbs(is_open_candidate, progress);
+        if folder.has_several_histories() {
+            // The consistent indexes tell a restore from other falls of the revision.
+            folder.read_dbs(|backup| backup.index.is_none(), progress);
         }
-        (folder.count() > 0).then_some(folder)
+        (folder.backup_count() > 0).then_some(folder)
     }
 
-    /// Reads each revision that is still unknown. Returns whether there was one.
-    pub fn read_all(&mut self, progress: &dyn Progress) -> bool {
-        self.count() > 1 && self.read(|one| one.revision.is_none(), progress)
+    /// Reads each revision that is still unknown, unless the folder has only one backup. Returns whether it has read any.
+    pub fn read_unknown_revisions(&mut self, progress: &dyn Progress) -> bool {
+        self.backup_count() > 1 && self.read_dbs(|backup| backup.revision.is_none(), progress)
     }
 
-    fn read(&mut self, is_wanted: impl Fn(&Stated) -> bool, progress: &dyn Progress) -> bool {
-        let (mut all, mut has_read) = (self.series.concat(), false);
-        for one in
-            all.iter_mut().filter(|one| !one.is_read && is_wanted(one) && !progress.interrupted())
-        {
-            one.read(&self.options, progress);
-            has_read = true;
+    /// Reads the db of each backup that `is_wanted` and was not read before, and groups all backups anew. Returns whether it has read any.
+    fn read_dbs(
+        &mut self,
+        is_wanted: impl Fn(&BackupFacts) -> bool,
+        progress: &dyn Progress,
+    ) -> bool {
+        let (mut backups, mut has_read) = (self.series.concat(), false);
+        for backup in &mut backups {
+            if !backup.is_db_read && is_wanted(backup) && !progress.interrupted() {
+                backup.read_db(&self.options, progress);
+                has_read = true;
+            }
         }
-        self.foreign
-            .extend(all.extract_if(.., |one| one.is_foreign).map(|one| (one.path, OTHER_PROGRAM)));
-        self.series = clusters::grouped(all);
+        for foreign in backups.extract_if(.., |backup| backup.is_foreign) {
+            self.no_backups.insert(foreign.path, SkipCause::OtherProgram);
+        }
+        self.series = clusters::series_of(&backups);
         has_read
     }
 
-    /// The continuous archives and the folders of etcd-backup-restore in it. Each is an input of its own.
+    /// The continuous archives and the folders of etcd-backup-restore in this folder. Each is an input of its own.
     pub fn archives(&self) -> BTreeSet<PathBuf> {
         let parts = self.entries.iter().filter(|entry| entry.is_part_of_archive());
         parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect()
     }
 
-    /// The member dirs in it.
-    pub fn copies(&self) -> impl Iterator<Item = &Path> {
-        self.entries
-            .iter()
-            .filter(|entry| entry.kind == EntryKind::Member)
-            .map(|entry| entry.path.as_path())
+    /// The copies of member dirs in this folder.
+    pub fn member_dirs(&self) -> impl Iterator<Item = &Path> {
+        let members = self.entries.iter().filter(|entry| entry.kind == EntryKind::Member);
+        members.map(|entry| entry.path.as_path())
     }
 
-    /// The same folder without what lies in one of the `dirs`.
-    pub fn without(mut self, dirs: &[&Path]) -> Self {
+    /// The same folder without the members and their files in one of the `dirs`. The backups there stay.
+    pub fn without_dirs(mut self, dirs: &[&Path]) -> Self {
         self.entries.retain(|entry| {
             entry.is_standalone_file() || !dirs.iter().any(|dir| entry.path.starts_with(dir))
         });
@@ -196,22 +194,32 @@ impl BackupFolder {
     }
 }
 
-/// Only unpacking shows the revision of a large backup that another program has packed. Of each job's files, these are worth it even
-/// beside a log: all that may be the latest by time, the last by name, and one that is much larger, as before an empty start.
-fn rivals(backups: &[Stated]) -> BTreeSet<PathBuf> {
-    let mut jobs: BTreeMap<String, Vec<&Stated>> = BTreeMap::new();
-    backups.iter().for_each(|one| jobs.entry(shape(&one.path)).or_default().push(one));
-    let mut rivals = BTreeSet::new();
-    for files in jobs.values() {
-        let Some(latest) = files.iter().max_by_key(|one| one.order()) else { continue };
-        let larger =
-            files.iter().filter(|one| one.bytes / 2 > latest.bytes).max_by_key(|one| one.order());
-        let late = files.iter().filter(|one| !latest.is_surely_after(one));
-        rivals.extend(
-            late.chain(larger)
-                .chain(files.iter().max_by_key(|one| &one.path))
-                .map(|one| one.path.clone()),
-        );
+/// Whether `entry` is a link that leads nowhere, while a file with the name of its target is among `all` entries.
+fn is_broken_link_to_listed_file(entry: &Entry, all: &[Entry]) -> bool {
+    let Some(target) = entry.missing_link_target() else { return false };
+    all.iter().any(|other| other.bytes.is_some() && other.path.file_name() == target.file_name())
+}
+
+/// The paths of the `backups` that may have the highest revision, and so are worth unpacking even beside a WAL.
+///
+/// Of each job's files, these are all that may be the latest by time, the last one by name, and one that is much larger than the
+/// latest, as a backup from before an empty start is.
+fn candidates_for_newest(backups: &[BackupFacts]) -> BTreeSet<PathBuf> {
+    let mut jobs: BTreeMap<&str, Vec<&BackupFacts>> = BTreeMap::new();
+    for backup in backups {
+        jobs.entry(&backup.job).or_default().push(backup);
     }
-    rivals
+    let mut candidates = BTreeSet::new();
+    for files in jobs.values() {
+        let files = || files.iter().copied();
+        let Some(latest) = files().max_by_key(|file| file.sort_key()) else { continue };
+        let may_be_latest = files().filter(|file| !latest.order_to(file).is_later());
+        let last_by_name = files().max_by_key(|file| &file.path);
+        let larger = files().filter(|file| file.bytes / 2 > latest.bytes);
+        let last_larger = larger.max_by_key(|file| file.sort_key());
+        for file in may_be_latest.chain(last_by_name).chain(last_larger) {
+            candidates.insert(file.path.clone());
+        }
+    }
+    candidates
 }

@@ -1,11 +1,12 @@
 //! Takes one backup of a folder as an input, and tells the ledger about the others.
 //!
 //! No other code chooses among backups. `listing` finds them, `clusters` those of the wanted cluster, and `timeline` puts these in order.
-//! `naming` serves the jobs that refuse a folder.
+//! `sentences` words the choice, and `naming` serves the jobs that refuse a folder.
 
 mod clusters;
 mod listing;
 mod naming;
+mod sentences;
 mod timeline;
 
 use std::{
@@ -14,20 +15,17 @@ use std::{
     sync::Arc,
 };
 
-pub(super) use self::naming::with_newest;
+pub(super) use self::naming::with_newest_backup;
 use self::{clusters::Series, timeline::Timeline};
 use crate::{
-    base::finding::{self, Code, Finding, Place, Severity, counted, listed},
-    base::progress::Progress,
-    error::{Cause, Error},
+    base::{finding, progress::Progress},
+    error::Error,
     input::archive::PackedTree,
     input::inventory::{Entry, EntryKind},
-    input::member::{FallCause, Options, Sibling, SiblingRole},
+    input::member::{BackupFacts, Options},
     recovery::diagnose::cluster::Examined,
+    recovery::ledger::{FallCause, Sibling, SiblingRole, SkipCause},
 };
-
-/// Maximum number of paths in a message.
-const NAMED: usize = 5;
 
 /// Which backup to take. The first three differ only if the revision has fallen, or the cluster has new ids.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,185 +46,182 @@ pub(super) struct BackupFolder {
     options: Options,
     entries: Vec<Entry>,
     series: Vec<Series>,
-    /// The files that only have the name of a backup, and what they are.
-    foreign: BTreeMap<PathBuf, &'static str>,
+    /// The files that only have the name of a backup.
+    no_backups: BTreeMap<PathBuf, SkipCause>,
     /// Keeps the files of an archive readable.
     _tree: Option<Arc<PackedTree>>,
 }
 
+/// An input, with the other files of the folder that it was taken from.
+pub(super) struct WithSiblings {
+    pub examined: Examined,
+    pub siblings: Vec<Sibling>,
+}
+
+/// The result of a choice among the backups.
+struct Chosen<'f, T> {
+    timeline: Timeline<'f>,
+    /// The position of the backup in the timeline.
+    position: usize,
+    /// What the attempt to use it gave.
+    attempt: T,
+}
+
 impl BackupFolder {
-    /// Number of backups.
-    pub fn count(&self) -> usize {
-        self.series.iter().flatten().count()
+    /// The backups of all clusters in this folder.
+    fn backups(&self) -> impl Iterator<Item = &BackupFacts> {
+        self.series.iter().flatten()
+    }
+
+    pub fn backup_count(&self) -> usize {
+        self.backups().count()
     }
 
     pub fn has_backup(&self, path: &Path) -> bool {
-        self.series.iter().flatten().any(|one| one.path == path)
+        self.backups().any(|backup| backup.path == path)
     }
 
-    /// Whether the choice depends on the other inputs.
-    pub fn is_mixed(&self) -> bool {
-        self.series.len() > 1
-            || self.series.iter().any(|all| !all.iter().filter_map(|one| one.revision).is_sorted())
+    /// Whether this folder has several clusters, or a revision that falls. The choice then depends on the other inputs.
+    pub fn has_several_histories(&self) -> bool {
+        let only_rises = |series: &Series| series.iter().filter_map(|it| it.revision).is_sorted();
+        self.series.len() > 1 || !self.series.iter().all(only_rises)
     }
 
-    /// Examines backups until one is sound. If none is, returns the first.
+    /// Examines the backups of the cluster of `inputs` in the order of `preference`, and returns the first that is intact. If none
+    /// is, returns the first that was tried.
     ///
     /// # Errors
-    /// If the other `inputs` do not show which of several clusters is wanted, and those of `examine` if no backup is sound.
-    pub fn take(
+    /// If the `inputs` do not show which of several clusters is wanted, and those of `examine` if no backup is intact.
+    pub fn take_backup(
         &self,
-        wanted: (&[&Examined], Preference),
+        inputs: &[&Examined],
+        preference: Preference,
         progress: &dyn Progress,
         examine: impl Fn(&Path) -> Result<Examined, Error>,
-    ) -> Result<Examined, Error> {
-        let (timeline, at, examined) = self.choose(wanted, progress, |path| {
-            let examined = examine(path);
-            (examined.as_ref().is_ok_and(|it| it.facts.usable().is_some()), examined)
-        })?;
-        let mut examined = examined?;
-        if let Ok(judged) = &mut examined.facts.judged {
-            judged.findings.push(self.finding(&examined.facts.path, &timeline));
-            finding::sort(&mut judged.findings);
-        }
-        if let Some(opened) = &mut examined.opened {
-            opened.siblings.extend(self.siblings(&timeline, at));
-        }
-        Ok(examined)
-    }
-
-    /// The files that would not be taken for `member`, in whose data dir they lie. The others stay its stray files.
-    pub fn passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
-        let may_open = |path: &Path| {
-            !self
-                .series
-                .iter()
-                .flatten()
-                .any(|it| it.path == path && it.is_read && it.revision.is_none())
+    ) -> Result<WithSiblings, Error> {
+        let is_intact = |attempt: &Result<Examined, Error>| {
+            attempt.as_ref().is_ok_and(|examined| examined.facts.usable().is_some())
         };
-        let chosen =
-            self.choose((&[member], Preference::Present), progress, |path| (may_open(path), ()));
-        let mut all =
-            chosen.map(|(timeline, at, ())| self.siblings(&timeline, at)).unwrap_or_default();
-        all.retain(|it| {
-            it.entry.missing_link_target().is_some()
-                || matches!(it.entry.kind, EntryKind::Ambiguous(Some(_)))
-                || matches!(
-                    it.role,
-                    SiblingRole::Skipped(_)
-                        | SiblingRole::Earlier { .. }
-                        | SiblingRole::Unordered(_)
-                        | SiblingRole::Foreign(_)
-                        | SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. }
-                )
-        });
-        all
+        let Chosen { timeline, position, attempt } =
+            self.choose_backup(inputs, preference, progress, examine, is_intact)?;
+        let mut examined = attempt?;
+        if let Ok(diagnosis) = &mut examined.facts.judged {
+            diagnosis.findings.push(self.finding_about_choice(&examined.facts.path, &timeline));
+            finding::sort(&mut diagnosis.findings);
+        }
+        Ok(WithSiblings { examined, siblings: self.siblings_of(&timeline, position) })
     }
 
-    /// Calls `open` until it finds a backup usable. Returns the position and the result for that one, or else for the first.
-    fn choose<T>(
+    /// For a folder that is the data dir of `member`: the files that a recovery would not take, with the reasons. The ledger
+    /// compares all other files as strays of that member.
+    pub fn files_passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
+        let is_unreadable = |path: &Path| {
+            self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())
+        };
+        let chosen = self.choose_backup(
+            &[member],
+            Preference::Present,
+            progress,
+            is_unreadable,
+            |is_unreadable| !is_unreadable,
+        );
+        let Ok(chosen) = chosen else { return Vec::new() };
+        let mut siblings = self.siblings_of(&chosen.timeline, chosen.position);
+        siblings.retain(|Sibling { entry, role }| match role {
+            SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } | SiblingRole::Unordered(_) => {
+                true
+            }
+            SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. } => true,
+            _ => {
+                entry.missing_link_target().is_some()
+                    || matches!(entry.kind, EntryKind::Ambiguous(Some(_)))
+            }
+        });
+        siblings
+    }
+
+    /// Calls `try_backup` on the backups of the cluster of `inputs`, in the order of `preference`, until a result `is_usable`. If none
+    /// is, the choice falls on the first that was tried.
+    fn choose_backup<T>(
         &self,
-        (inputs, preference): (&[&Examined], Preference),
+        inputs: &[&Examined],
+        preference: Preference,
         progress: &dyn Progress,
-        open: impl Fn(&Path) -> (bool, T),
-    ) -> Result<(Timeline<'_>, usize, T), Error> {
-        let related = clusters::related(&self.series, inputs, &self.options, progress);
+        try_backup: impl Fn(&Path) -> T,
+        is_usable: impl Fn(&T) -> bool,
+    ) -> Result<Chosen<'_, T>, Error> {
+        let mut timeline = self.timeline_for(inputs, progress)?;
+        let mut first_failure = None;
+        while let Some(position) = preference.next_position(&timeline, inputs) {
+            let attempt = try_backup(&timeline.backups[position].path);
+            progress.go_on()?;
+            if is_usable(&attempt) {
+                return Ok(Chosen { timeline, position, attempt });
+            }
+            timeline.unusable.insert(position);
+            first_failure.get_or_insert((position, attempt));
+        }
+        match first_failure {
+            Some((position, attempt)) => Ok(Chosen { timeline, position, attempt }),
+            None => Err(self.several_clusters_error()),
+        }
+    }
+
+    /// The backups that may belong to the history of `inputs`, in order. Without inputs, all backups must have one history.
+    fn timeline_for(
+        &self,
+        inputs: &[&Examined],
+        progress: &dyn Progress,
+    ) -> Result<Timeline<'_>, Error> {
+        let related = clusters::related_series(&self.series, inputs, &self.options, progress);
         if inputs.is_empty() && related.contains(&false) {
-            return Err(self.undecided());
+            return Err(self.several_clusters_error());
         }
         let own = self.series.iter().zip(related).filter(|(_, is_related)| *is_related);
         let mut backups = Vec::from_iter(own.flat_map(|(series, _)| series));
-        backups.sort_by_cached_key(|one| one.order());
-        let mut timeline = Timeline { backups, unusable: BTreeSet::new() };
-        let next = |timeline: &Timeline<'_>| match preference {
-            Preference::Present => timeline.highest(timeline.present()),
-            Preference::HighestRevision => timeline.highest(0),
-            Preference::Latest => timeline
-                .latest(|one| clusters::is_of(one, inputs))
-                .or_else(|| timeline.latest(|_| true)),
-            Preference::Earlier(places) => {
-                let last = timeline.backups.iter().nth_back(places);
-                timeline
-                    .latest(|one| last.is_some_and(|last| one.order() <= last.order()))
-                    .or_else(|| timeline.highest(0))
-            }
-        };
-        let mut taken = None;
-        while let Some((at, one)) =
-            next(&timeline).and_then(|at| Some((at, timeline.backups.get(at)?)))
-        {
-            let (is_usable, opened) = open(&one.path);
-            progress.go_on()?;
-            if is_usable {
-                return Ok((timeline, at, opened));
-            }
-            timeline.unusable.insert(at);
-            taken.get_or_insert((at, opened));
-        }
-        taken.map(|(at, opened)| (timeline, at, opened)).ok_or_else(|| self.undecided())
+        backups.sort_by_key(|backup| backup.sort_key());
+        Ok(Timeline { backups, unusable: BTreeSet::new() })
     }
 
-    fn siblings(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<Sibling> {
-        let positions = BTreeMap::from_iter(timeline.backups.iter().map(|one| &one.path).zip(0..));
-        let all = BTreeSet::from_iter(self.series.iter().flatten().map(|one| &one.path));
-        let sibling = |entry: &Entry| {
-            let role = match positions.get(&entry.path) {
-                Some(at) => timeline.role(*at, taken)?,
-                None if all.contains(&entry.path) => {
-                    SiblingRole::Skipped("it is a backup of another cluster")
+    /// Every entry of this folder with its role, except the backup at the position `taken` of `timeline`.
+    fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<Sibling> {
+        let positions = BTreeMap::from_iter(timeline.backups.iter().map(|it| &it.path).zip(0..));
+        let all_backups = BTreeSet::from_iter(self.backups().map(|backup| &backup.path));
+        let mut siblings = Vec::new();
+        for entry in &self.entries {
+            let role = match (positions.get(&entry.path), self.no_backups.get(&entry.path)) {
+                (Some(position), _) if *position == taken => continue,
+                (Some(position), _) => timeline.role_of(*position, taken),
+                _ if all_backups.contains(&entry.path) => {
+                    SiblingRole::Skipped(SkipCause::OtherCluster)
                 }
-                None if entry.kind == EntryKind::Unfinished => {
-                    SiblingRole::Skipped("it is unfinished")
+                _ if entry.kind == EntryKind::Unfinished => {
+                    SiblingRole::Skipped(SkipCause::Unfinished)
                 }
-                None => self
-                    .foreign
-                    .get(&entry.path)
-                    .map_or(SiblingRole::Later, |what| SiblingRole::Foreign(what)),
+                (None, Some(cause)) => SiblingRole::Skipped(*cause),
+                (None, None) => SiblingRole::Later,
             };
-            Some(Sibling { entry: entry.clone(), role })
-        };
-        self.entries.iter().filter_map(sibling).collect()
-    }
-
-    fn finding(&self, taken: &Path, timeline: &Timeline<'_>) -> Finding {
-        let count = self.count();
-        let mut message = format!(
-            "took {} of the {} in {}",
-            taken.display(),
-            counted(count as u64, "backup", "backups"),
-            self.path.display()
-        );
-        if let foreign @ 1.. = count - timeline.backups.len() {
-            message +=
-                &format!("; {} to other clusters", counted(foreign as u64, "belongs", "belong"));
+            siblings.push(Sibling { entry: entry.clone(), role });
         }
-        let mut severity = Severity::Note;
-        if !timeline.unusable.is_empty() {
-            let unusable =
-                timeline.unusable.iter().rev().filter_map(|at| timeline.backups.get(*at));
-            message += &format!(
-                "; damaged or unreadable: {}",
-                listed(unusable.map(|it| it.path.display()), NAMED)
-            );
-            severity = Severity::Warning;
-        }
-        Finding::new(severity, Code::BackupChosen, Place::File, message)
+        siblings
     }
+}
 
-    fn undecided(&self) -> Error {
-        let latest = self.series.iter().rev().filter_map(|series| {
-            Some(series.iter().rfind(|it| it.bytes > 0).or(series.last())?.path.display())
-        });
-        let plural = if self.series.iter().all(clusters::has_ids) {
-            "clusters"
-        } else {
-            "clusters or series"
-        };
-        let message = format!(
-            "it contains backups of {}, and no data dir shows which one you want, so choose one; the newest of each: {}",
-            counted(self.series.len() as u64, "cluster", plural),
-            listed(latest, NAMED)
-        );
-        Error::new(Cause::Option(message.into())).at(&self.path)
+impl Preference {
+    /// The position of the backup to try next, or `None` if all in `timeline` are unusable.
+    fn next_position(self, timeline: &Timeline<'_>, inputs: &[&Examined]) -> Option<usize> {
+        match self {
+            Self::Present => timeline.with_highest_revision(timeline.start_of_present_history()),
+            Self::HighestRevision => timeline.with_highest_revision(0),
+            Self::Latest => timeline
+                .latest_wanted(|backup| clusters::has_ids_of_input(backup, inputs))
+                .or_else(|| timeline.latest_wanted(|_| true)),
+            Self::Earlier(places) => {
+                let limit = timeline.backups.iter().nth_back(places).map(|it| it.sort_key());
+                timeline
+                    .latest_wanted(|backup| Some(backup.sort_key()) <= limit)
+                    .or_else(|| timeline.with_highest_revision(0))
+            }
+        }
     }
 }

@@ -5,126 +5,143 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{BackupFolder, NAMED, Preference};
+use super::{BackupFolder, Chosen, Preference, sentences::NAMED};
 use crate::{
     base::finding::{counted, listed},
     base::progress::Progress,
     error::{Cause, Error, ErrorKind, Hint},
     input::datadir::{self, Nearby},
-    input::member::{Options, SiblingRole},
+    input::member::Options,
     input::shelf::Suspect,
     jobs::verify::{self, verify},
+    recovery::ledger::{Sibling, SiblingRole},
 };
 
-/// Adds the newest intact backup to the error for a folder. If other data there may be newer, it recommends a recovery instead.
+/// What an error says about the backups of a folder.
+struct Recommendation {
+    /// The backup to use, if one can be recommended.
+    backup: Option<PathBuf>,
+    phrase: String,
+    /// Whether other data in the folder may have writes that the newest backup lacks.
+    has_rivals: bool,
+}
+
+/// If `error` says that a folder is no input, adds the newest intact backup in it to that error. If other data there may be newer,
+/// the error recommends a recovery instead.
 ///
-/// `doubted` returns the paths that a recovery from the folder cannot account for, or `None` if that finds no state.
-pub(in crate::jobs::recovery) fn with_newest(
+/// `unaccounted_paths` returns the paths that a recovery from the folder cannot account for, or `None` if that finds no state.
+pub(in crate::jobs::recovery) fn with_newest_backup(
     error: Error,
     reading: &Options,
     progress: &dyn Progress,
-    doubted: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
+    unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
 ) -> Error {
     let Cause::Locate(datadir::Error::NoDatabase { path, nearby }) = error.cause() else {
         return error;
     };
-    let is_hopeless = nearby.cut_short && nearby.found.is_empty();
-    let Some(mut folder) =
-        (!is_hopeless).then(|| BackupFolder::list(path, &error, reading, progress)).flatten()
-    else {
+    if nearby.cut_short && nearby.found.is_empty() {
+        return error;
+    }
+    let Some(mut folder) = BackupFolder::after_error(path, &error, reading, progress) else {
         return error;
     };
-    folder.read_all(progress);
-    let newest = folder.newest(progress, doubted);
+    folder.read_unknown_revisions(progress);
+    let Recommendation { backup, phrase, has_rivals } =
+        folder.recommend_backup(progress, unaccounted_paths);
     if let Err(interrupted) = progress.go_on() {
         return interrupted.into();
     }
-    let has_rivals = matches!(newest, Ok((None, _)));
-    let judged = Some(newest.unwrap_or_else(|phrase| (None, phrase)));
-    let nearby = Box::new(Nearby { judged, ..Nearby::clone(nearby) });
+    let nearby = Box::new(Nearby { judged: Some((backup, phrase)), ..Nearby::clone(nearby) });
     let error = Error::from(datadir::Error::NoDatabase { path: path.clone(), nearby });
     if has_rivals { error.hint(Hint::RecoverFolder) } else { error }
 }
 
 impl BackupFolder {
-    /// A phrase about the backups, with the one to use unless it has rivals. The error is the phrase if none can be chosen.
-    fn newest(
+    /// Verifies backups from the newest on, and describes the first usable one together with the newer files.
+    fn recommend_backup(
         &self,
         progress: &dyn Progress,
-        doubted: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
-    ) -> Result<(Option<PathBuf>, String), String> {
-        let options = verify::Options { reading: self.options.clone(), against_log: false };
-        let check = |path: &Path| {
-            let shown = path.display();
-            let found = match verify(path, &options, progress) {
-                _ if Suspect::of(path) == Some(Suspect::Corrupt) => None,
-                Ok(verified) if verified.answer.has_sound_data() => {
-                    Some(format!("the newest intact one is {shown}"))
-                }
-                Err(error)
-                    if error.kind() == ErrorKind::Cannot
-                        && self
-                            .entries
-                            .iter()
-                            .any(|it| it.path == path && it.is_inaccessible_backup()) =>
-                {
-                    Some(format!(
-                        "the newest one is {shown}, which was not verified ({})",
-                        error.cause()
-                    ))
-                }
-                _ => None,
-            };
-            (found.is_some(), found.map(|words| (path.to_owned(), words)))
-        };
-        let (timeline, at, found) = self
-            .choose((&[], Preference::Present), progress, check)
-            .map_err(|error| error.cause().to_string())?;
-        let siblings = self.siblings(&timeline, at);
-        let (mut unusable, mut rivals) = (Vec::new(), Vec::from_iter(self.archives()));
-        // Only their records show whether backups without an order have one history.
-        let doubted = LazyCell::new(|| doubted(&self.path));
-        for sibling in siblings.iter().rev() {
-            let path = &sibling.entry.path;
-            match sibling.role {
-                SiblingRole::Unusable(_) => unusable.push(path.display()),
-                SiblingRole::Fall { .. } | SiblingRole::Later
-                    if !rivals.iter().any(|it| path.starts_with(it)) =>
-                {
-                    rivals.push(path.clone())
-                }
-                SiblingRole::Unordered(_)
-                    if doubted.as_ref().is_none_or(|all| all.contains(path)) =>
-                {
-                    rivals.push(path.clone())
-                }
-                _ => {}
+        unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
+    ) -> Recommendation {
+        let describe = |path: &Path| self.describe_if_usable(path, progress);
+        let chosen =
+            self.choose_backup(&[], Preference::Present, progress, describe, Option::is_some);
+        let Chosen { timeline, position, attempt: description } = match chosen {
+            Ok(chosen) => chosen,
+            Err(error) => {
+                let phrase = error.cause().to_string();
+                return Recommendation { backup: None, phrase, has_rivals: false };
             }
+        };
+        let siblings = self.siblings_of(&timeline, position);
+        let count = counted(self.backup_count() as u64, "backup", "backups");
+        let mut phrase = format!("it contains {count}");
+        if let Some(description) = &description {
+            phrase += &format!("; {description}");
+            let unusable = siblings.iter().filter(|it| matches!(it.role, SiblingRole::Unusable(_)));
+            let paths = Vec::from_iter(unusable.rev().map(|it| it.entry.path.display()));
+            if !paths.is_empty() {
+                phrase += &format!("; newer, but unusable: {}", listed(paths, NAMED));
+            }
+        } else {
+            let paths = timeline.backups.iter().rev().map(|backup| backup.path.display());
+            phrase += &format!(", and none is intact: {}", listed(paths, NAMED));
         }
-        let contains = format!("it contains {}", counted(self.count() as u64, "backup", "backups"));
-        let (path, mut phrase) = match found {
-            Some((path, words)) if unusable.is_empty() => {
-                (Some(path), format!("{contains}; {words}"))
-            }
-            Some((path, words)) => (
-                Some(path),
-                format!("{contains}; {words}; newer, but unusable: {}", listed(unusable, NAMED)),
-            ),
-            None => (
-                None,
-                format!(
-                    "{contains}, and none is intact: {}",
-                    listed(timeline.backups.iter().rev().map(|it| it.path.display()), NAMED)
-                ),
-            ),
-        };
+        let rivals = self.paths_with_other_writes(&siblings, unaccounted_paths);
         if !rivals.is_empty() {
-            phrase += &format!(
-                "; but {} may have other writes",
-                listed(rivals.iter().map(|it| it.display()), NAMED)
-            );
-            return Ok((None, phrase));
+            let paths = listed(rivals.iter().map(|path| path.display()), NAMED);
+            phrase += &format!("; but {paths} may have other writes");
+            return Recommendation { backup: None, phrase, has_rivals: true };
         }
-        if path.is_some() { Ok((path, phrase)) } else { Err(phrase) }
+        let backup = description.map(|_| timeline.backups[position].path.clone());
+        Recommendation { backup, phrase, has_rivals: false }
+    }
+
+    /// Verifies the backup at `path`, and returns a phrase that recommends it. Returns `None` if it is damaged. A backup that only
+    /// lacks its key or a permission is not damaged.
+    fn describe_if_usable(&self, path: &Path, progress: &dyn Progress) -> Option<String> {
+        if Suspect::of(path) == Some(Suspect::Corrupt) {
+            return None;
+        }
+        let options = verify::Options { reading: self.options.clone(), against_log: false };
+        let is_inaccessible =
+            self.entries.iter().any(|entry| entry.path == path && entry.is_inaccessible_backup());
+        let shown = path.display();
+        match verify(path, &options, progress) {
+            Ok(verified) if verified.answer.has_sound_data() => {
+                Some(format!("the newest intact one is {shown}"))
+            }
+            Err(error) if error.kind() == ErrorKind::Cannot && is_inaccessible => Some(format!(
+                "the newest one is {shown}, which was not verified ({})",
+                error.cause()
+            )),
+            _ => None,
+        }
+    }
+
+    /// The archives in this folder, and those of the `siblings` that may have writes which the chosen backup lacks.
+    fn paths_with_other_writes(
+        &self,
+        siblings: &[Sibling],
+        unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
+    ) -> Vec<PathBuf> {
+        // Only their records show whether backups without an order have one history, and comparing them takes long.
+        let unaccounted = LazyCell::new(|| unaccounted_paths(&self.path));
+        let mut paths = Vec::from_iter(self.archives());
+        for Sibling { entry, role } in siblings.iter().rev() {
+            let may_have_other_writes = match role {
+                SiblingRole::Fall { .. } | SiblingRole::Later => {
+                    !paths.iter().any(|known| entry.path.starts_with(known))
+                }
+                SiblingRole::Unordered(_) => {
+                    unaccounted.as_ref().is_none_or(|all| all.contains(&entry.path))
+                }
+                _ => false,
+            };
+            if may_have_other_writes {
+                paths.push(entry.path.clone());
+            }
+        }
+        paths
     }
 }

@@ -1,122 +1,137 @@
-//! Chooses among the backups of one cluster by what they say about themselves. It reads no file.
+//! Chooses among the backups of one cluster by their facts. It reads no file.
 
 use std::collections::BTreeSet;
 
-use crate::input::member::{FallCause, SiblingRole, Stated};
-use crate::input::shelf::{Suspect, named_day};
+use crate::{
+    input::member::BackupFacts,
+    input::shelf::{Suspect, named_day},
+    recovery::ledger::{FallCause, SiblingRole, SkipCause},
+};
 
-/// Backups in the order in which they were taken.
+/// Backups in the order in which they were taken. The methods name a backup by its position.
 pub(super) struct Timeline<'t> {
-    pub backups: Vec<&'t Stated>,
+    pub backups: Vec<&'t BackupFacts>,
     /// The positions of those that were tried in vain.
     pub unusable: BTreeSet<usize>,
 }
 
 impl Timeline<'_> {
-    /// Whether the revision fell to the backup at `at` because of a restore.
-    fn is_restored(&self, at: usize) -> bool {
-        let counts = |it: &&&Stated| it.revision.is_some() && Suspect::of(&it.path).is_none();
-        let (earlier, later) = self.backups.split_at(at);
-        later.first().filter(counts).zip(earlier.iter().rfind(counts)).is_some_and(|(one, last)| {
-            one.revision < last.revision
-                && one.is_surely_after(last)
-                && one.follows_restore(earlier)
-        })
+    /// Whether the backup at `position` has a lower revision than the one before it because the cluster was restored.
+    fn has_fallen_by_restore(&self, position: usize) -> bool {
+        let is_reliable =
+            |backup: &BackupFacts| backup.revision.is_some() && Suspect::of(&backup.path).is_none();
+        let (backup, earlier) = (self.backups[position], &self.backups[..position]);
+        let Some(previous) = earlier.iter().rfind(|other| is_reliable(other)) else { return false };
+        is_reliable(backup)
+            && backup.revision < previous.revision
+            && backup.order_to(previous).is_later()
+            && backup.follows_restore(earlier)
     }
 
-    /// The position of the first backup after the last such restore, or 0.
-    pub fn present(&self) -> usize {
-        (0..self.backups.len()).rfind(|at| self.is_restored(*at)).unwrap_or_default()
+    /// The position of the first backup after the last restore that lowered the revision, or 0 if there was none.
+    pub fn start_of_present_history(&self) -> usize {
+        let mut positions = 0..self.backups.len();
+        positions.rfind(|position| self.has_fallen_by_restore(*position)).unwrap_or_default()
     }
 
-    /// The position of the highest revision, if possible not before `from`. A backup that states none counts as just after the one
-    /// before it.
-    pub fn highest(&self, from: usize) -> Option<usize> {
-        let ranks = self.backups.iter().scan(None, |last, one| {
-            *last = one.revision.or(*last);
-            Some(*last)
-        });
-        let usable = ranks.zip(0..).filter(|(_, at)| !self.unusable.contains(at));
-        let index = |at: usize| self.backups.get(at).and_then(|one| one.index).unwrap_or(u64::MAX);
-        usable
-            .max_by_key(|(rank, at)| (!self.is_corrupt(*at), *at >= from, *rank, index(*at), *at))
-            .map(|(_, at)| at)
-    }
-
-    /// The position of the latest backup that `is_wanted`.
-    pub fn latest(&self, is_wanted: impl Fn(&Stated) -> bool) -> Option<usize> {
-        let all = self.backups.iter().enumerate();
-        let wanted = all.filter(|(at, one)| !self.unusable.contains(at) && is_wanted(one));
-        wanted.map(|(at, _)| at).max_by_key(|at| !self.is_corrupt(*at))
-    }
-
-    /// The backup of a corrupt member is the last resort.
-    fn is_corrupt(&self, at: usize) -> bool {
-        self.backups.get(at).is_some_and(|one| Suspect::of(&one.path) == Some(Suspect::Corrupt))
-    }
-
-    /// What becomes of the backup at `at` if that at `taken` is the input. Revisions only rise within one history, so the last
-    /// backup before each fall stands for all before it.
-    pub fn role(&self, at: usize, taken: usize) -> Option<SiblingRole> {
-        let (one, chosen) =
-            (self.backups.get(at).filter(|_| at != taken)?, self.backups.get(taken)?);
-        let later = self.backups.iter().enumerate().skip(at + 1);
-        // The low revision of a member that was cut off is no fall, and a corrupt one stands for no other.
-        let later = later.filter(|(at, it)| *at == taken || Suspect::of(&it.path).is_none());
-        let next = later
-            .filter(|(at, _)| !self.unusable.contains(at))
-            .find_map(|(at, it)| Some((at, it, it.revision?)));
-        let unless_copied =
-            |is_sure: bool| if is_sure { FallCause::Unknown } else { FallCause::Order };
-        let is_in_order = |next: &Stated| {
-            one.is_dated
-                || (one.path < next.path && named_day(&one.path).is_some())
-                || next.is_surely_after(one)
-                || chosen.is_surely_after(one)
-        };
-        Some(match (one.revision, next, chosen.revision) {
-            _ if self.unusable.contains(&at) => SiblingRole::Unusable(Stated::clone(one)),
-            (Some(from), Some((after, next, to)), _) if to < from => {
-                let is_restore = after <= taken && self.is_restored(after);
-                let cause = if is_restore {
-                    FallCause::Restore
-                } else {
-                    unless_copied(next.is_surely_after(one))
-                };
-                SiblingRole::Fall { from, to, cause }
+    /// The position of the usable backup with the highest revision. One from `start` on is preferred to any earlier one. A backup
+    /// with an unknown revision counts as just after the one before it.
+    pub fn with_highest_revision(&self, start: usize) -> Option<usize> {
+        let (mut revision, mut best) = (None, None);
+        for (position, backup) in self.backups.iter().enumerate() {
+            revision = backup.revision.or(revision);
+            if !self.unusable.contains(&position) {
+                let is_trusted = !self.is_from_corrupt_member(position);
+                let index = backup.index.unwrap_or(u64::MAX);
+                best = best.max(Some((is_trusted, position >= start, revision, index, position)));
             }
-            (Some(from), Some((_, next, to)), _) if from < to && !is_in_order(next) => {
-                SiblingRole::Unordered(Stated::clone(one))
-            }
-            (Some(_), Some((after, next, _)), _)
-                if !next.follows_restore(self.backups.get(..after)?) =>
-            {
-                SiblingRole::Earlier {
-                    own: Stated::clone(one),
-                    next: Box::new(Stated::clone(next)),
-                }
-            }
-            (Some(_), Some(_), _) => SiblingRole::Skipped(
-                "it was not read, because the next backup follows a restore and has at least its revision",
-            ),
-            _ if chosen.is_surely_after(one) => {
-                SiblingRole::Skipped("it was not compared, because it is older by its time")
-            }
-            (Some(to), None, Some(from)) if to < from => {
-                // Another member may lag.
-                let is_back =
-                    one.member.is_some() && one.member == chosen.member && one.time > chosen.time;
-                let cause = if is_back {
+        }
+        best.map(|(.., position)| position)
+    }
+
+    /// The position of the latest usable backup that `is_wanted`.
+    pub fn latest_wanted(&self, is_wanted: impl Fn(&BackupFacts) -> bool) -> Option<usize> {
+        let usable = (0..self.backups.len()).filter(|position| !self.unusable.contains(position));
+        let wanted = usable.filter(|position| is_wanted(self.backups[*position]));
+        wanted.max_by_key(|position| !self.is_from_corrupt_member(*position))
+    }
+
+    /// Whether the name of the backup at `position` says that its member had the alarm CORRUPT. Such a backup is the last resort.
+    fn is_from_corrupt_member(&self, position: usize) -> bool {
+        Suspect::of(&self.backups[position].path) == Some(Suspect::Corrupt)
+    }
+
+    /// What becomes of the backup at `position` if the other one at `taken` is the input. Revisions only rise within one history,
+    /// so the last backup before each fall stands for all before it.
+    pub fn role_of(&self, position: usize, taken: usize) -> SiblingRole {
+        let (backup, chosen) = (self.backups[position], self.backups[taken]);
+        if self.unusable.contains(&position) {
+            return SiblingRole::Unusable(backup.clone());
+        }
+        if backup.revision.is_some()
+            && let Some(next) = self.next_reliable(position, taken)
+        {
+            return self.role_before(position, next, taken);
+        }
+        if chosen.order_to(backup).is_later() {
+            return SiblingRole::Skipped(SkipCause::OlderByTime);
+        }
+        match (chosen.revision, backup.revision) {
+            (Some(from), Some(to)) if to < from => {
+                // Another member may lag, so only the same member shows a step back.
+                let has_same_sender = backup.sender.is_some() && backup.sender == chosen.sender;
+                let cause = if has_same_sender && backup.time > chosen.time {
                     FallCause::StepBack
                 } else {
-                    unless_copied(one.is_surely_after(chosen))
+                    unexplained_fall(chosen, backup)
                 };
                 SiblingRole::Fall { from, to, cause }
             }
-            (None, ..) if one.is_read => SiblingRole::Unusable(Stated::clone(one)),
+            (_, None) if backup.is_db_read => SiblingRole::Unusable(backup.clone()),
             _ => SiblingRole::Later,
+        }
+    }
+
+    /// The position of the first usable backup after `position` whose revision is known. A suspect one only counts if it is `taken`:
+    /// the low revision of a member that was cut off is no fall, and a corrupt member stands for no other.
+    fn next_reliable(&self, position: usize, taken: usize) -> Option<usize> {
+        (position + 1..self.backups.len()).find(|next| {
+            let backup = self.backups[*next];
+            (*next == taken || Suspect::of(&backup.path).is_none())
+                && !self.unusable.contains(next)
+                && backup.revision.is_some()
         })
     }
+
+    /// The role of the backup at `position`, by comparison with the one at `next_position`. Both have a revision.
+    fn role_before(&self, position: usize, next_position: usize, taken: usize) -> SiblingRole {
+        let (backup, next) = (self.backups[position], self.backups[next_position]);
+        let (from, to) = (backup.revision.unwrap_or_default(), next.revision.unwrap_or_default());
+        let is_known_to_be_earlier = backup.has_exact_time
+            || (backup.path < next.path && named_day(&backup.path).is_some())
+            || next.order_to(backup).is_later()
+            || self.backups[taken].order_to(backup).is_later();
+        if to < from {
+            let cause = if next_position <= taken && self.has_fallen_by_restore(next_position) {
+                FallCause::Restore
+            } else {
+                unexplained_fall(backup, next)
+            };
+            SiblingRole::Fall { from, to, cause }
+        } else if from < to && !is_known_to_be_earlier {
+            SiblingRole::Unordered(backup.clone())
+        } else if next.follows_restore(&self.backups[..next_position]) {
+            SiblingRole::Skipped(SkipCause::BeforeRestore)
+        } else {
+            SiblingRole::Earlier { own: backup.clone(), next: Box::new(next.clone()) }
+        }
+    }
+}
+
+/// The cause of a fall from the `higher` backup to the `lower` one that no restore explains. Unless the lower one is clearly later,
+/// a copy may only have mixed their times.
+fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> FallCause {
+    if lower.order_to(higher).is_later() { FallCause::Unknown } else { FallCause::Order }
 }
 
 #[cfg(test)]
@@ -147,16 +162,22 @@ mod tests {
         ] {
             for (seconds, present) in [(86_400, present), (1, 0)] {
                 let backups =
-                    Vec::from_iter((0..).zip(backups).map(|(day, (id, revision, index))| Stated {
-                        time: Some(Time::from_seconds(day * seconds)),
-                        cluster: Some(ClusterId(id)),
-                        revision: Some(revision),
-                        index: Some(index),
-                        ..Stated::default()
+                    Vec::from_iter((0..).zip(backups).map(|(day, (id, revision, index))| {
+                        BackupFacts {
+                            time: Some(Time::from_seconds(day * seconds)),
+                            cluster: Some(ClusterId(id)),
+                            revision: Some(revision),
+                            index: Some(index),
+                            ..BackupFacts::default()
+                        }
                     }));
                 let timeline =
                     Timeline { backups: backups.iter().collect(), unusable: BTreeSet::new() };
-                assert_eq!(timeline.present(), present, "{what}, {seconds} s apart");
+                assert_eq!(
+                    timeline.start_of_present_history(),
+                    present,
+                    "{what}, {seconds} s apart"
+                );
             }
         }
     }
@@ -175,23 +196,21 @@ mod tests {
             (&[0, 30, 0], "ssT"),
             (&[90, 5, 0], "Tfl"),
         ] {
-            let stated = |(revision, day): (&i64, i64)| Stated {
+            let facts = |(revision, day): (&i64, i64)| BackupFacts {
                 time: Some(Time::from_seconds(day * 86_400)),
                 revision: Some(revision.abs()).filter(|it| *it > 0),
-                ..Stated::default()
+                ..BackupFacts::default()
             };
-            let backups = Vec::from_iter(revisions.iter().zip(0..).map(stated));
+            let backups = Vec::from_iter(revisions.iter().zip(0..).map(facts));
             let unusable = (0..revisions.len()).filter(|at| revisions[*at] < 0).collect();
             let timeline = Timeline { backups: backups.iter().collect(), unusable };
-            let taken = timeline.highest(0).unwrap();
-            let roles = (0..revisions.len()).map(|at| match timeline.role(at, taken) {
-                None => 'T',
-                Some(
-                    SiblingRole::Skipped(_) | SiblingRole::Foreign(_) | SiblingRole::Earlier { .. },
-                ) => 's',
-                Some(SiblingRole::Unusable(_)) => 'u',
-                Some(SiblingRole::Fall { .. }) => 'f',
-                Some(SiblingRole::Later | SiblingRole::Unordered(_)) => 'l',
+            let taken = timeline.with_highest_revision(0).unwrap();
+            let roles = (0..revisions.len()).map(|at| match timeline.role_of(at, taken) {
+                _ if at == taken => 'T',
+                SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } => 's',
+                SiblingRole::Unusable(_) => 'u',
+                SiblingRole::Fall { .. } => 'f',
+                SiblingRole::Later | SiblingRole::Unordered(_) => 'l',
             });
             assert_eq!(String::from_iter(roles), expected, "{revisions:?}");
         }

@@ -80,13 +80,13 @@ impl Examiner<'_> {
         if !has_log {
             let mut has_read = false;
             for folder in self.slots.iter_mut().filter_map(|slot| slot.folder.as_mut()) {
-                has_read |= folder.read_all(self.progress);
+                has_read |= folder.read_unknown_revisions(self.progress);
             }
             if has_read {
                 first = self.recovered_with(Preference::Present, known)?;
             }
         }
-        if is_whole(&first) || !self.folders().any(BackupFolder::is_mixed) {
+        if is_whole(&first) || !self.folders().any(BackupFolder::has_several_histories) {
             return Ok(first);
         }
         // The members may have another history, and an old backup may have been put into the folder lately.
@@ -115,7 +115,7 @@ impl Examiner<'_> {
         {
             return Ok(None);
         }
-        let count = self.folders().map(BackupFolder::count).max().unwrap_or_default();
+        let count = self.folders().map(BackupFolder::backup_count).max().unwrap_or_default();
         for places in 1..count.min(SOURCES) {
             let next = self.recovered_with(
                 Preference::Earlier(places),
@@ -159,7 +159,7 @@ impl Examiner<'_> {
             let logs = lines().filter(|line| matches!(line.kind, Part::Log | Part::DbAndLog));
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
-            for member in folder.copies().filter(is_needed).chain(packed) {
+            for member in folder.member_dirs().filter(is_needed).chain(packed) {
                 let path = PathBuf::from(
                     member
                         .parent()

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Examiner, Known, Preference, Slot,
+    Examiner, Known, Preference, Slot, WithSiblings,
     attempts::{Attempt, is_whole, recovery},
 };
 use crate::{
@@ -18,9 +18,10 @@ use crate::{
     error::Error,
     input::archive::real_path,
     input::inventory::EntryKind,
-    input::member::{Opened, Options, Sibling, SiblingRole},
+    input::member::{Opened, Options},
     jobs::{reading::input::refused, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
+    recovery::ledger::{Sibling, SiblingRole},
 };
 
 /// Maximum number of states to build. Each old dir may need the ones before it.
@@ -53,10 +54,10 @@ impl Rebuilt {
         path: &Path,
         reading: (&Options, bool),
         progress: &dyn Progress,
-    ) -> Result<Examined, Error> {
-        let mut backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
-        backup.siblings.clone_from(&self.later);
-        Ok(Examined::of(path, backup, reading, progress)?)
+    ) -> Result<WithSiblings, Error> {
+        let backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
+        let examined = Examined::of(path, backup, reading, progress)?;
+        Ok(WithSiblings { examined, siblings: self.later.clone() })
     }
 }
 
@@ -218,7 +219,7 @@ impl Examiner<'_> {
             one.facts.cluster != member.facts.cluster && !is_copy
         });
         let mut slots = Vec::from_iter(others.map(|(slot, _)| Slot {
-            folder: slot.folder.clone().map(|it| it.without(&present)),
+            folder: slot.folder.clone().map(|it| it.without_dirs(&present)),
             ..slot.again()
         }));
         let (aside, place) = (older.first().filter(|dir| !self.is_input(dir)), present.len());
@@ -241,12 +242,10 @@ impl Examiner<'_> {
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
-        let siblings = examined.iter().flat_map(|one| &one.opened).flat_map(|it| &it.siblings);
-        let mut later = Vec::from_iter(
-            siblings
-                .filter(|it| matches!(it.role, SiblingRole::Unusable(_) | SiblingRole::Later))
-                .cloned(),
-        );
+        let mut later = std::mem::take(&mut recovered.siblings);
+        later.retain(|sibling| {
+            matches!(sibling.role, SiblingRole::Unusable(_) | SiblingRole::Later)
+        });
         let state =
             recovered.built.take().or_else(|| examined.get_mut(recovered.base)?.opened.take());
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use self::earlier::{Rebuilt, Search};
-use super::backup_folder::{BackupFolder, Preference, with_newest};
+use super::backup_folder::{BackupFolder, Preference, WithSiblings, with_newest_backup};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
@@ -28,6 +28,7 @@ use crate::{
     recovery::diagnose::cluster::{
         Answer, Examined, Given, GivenPath, Launch, Recovered, recovered,
     },
+    recovery::ledger::Sibling,
 };
 
 /// What no file shows.
@@ -50,11 +51,21 @@ struct Slot {
     found_in: Option<PathBuf>,
     /// A state that takes the place of the files.
     rebuilt: Option<Rc<Rebuilt>>,
+    /// The other files of the folder from which the last examination took a backup.
+    siblings: Vec<Sibling>,
 }
 
 impl Slot {
     fn new((path, reading): (PathBuf, Options)) -> Self {
-        Self { path, reading, refused: None, folder: None, found_in: None, rebuilt: None }
+        Self {
+            path,
+            reading,
+            refused: None,
+            folder: None,
+            found_in: None,
+            rebuilt: None,
+            siblings: Vec::new(),
+        }
     }
 
     /// An input that lies in this one.
@@ -172,23 +183,14 @@ impl<'e> Examiner<'e> {
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
         let mut examined = BTreeMap::new();
         while let Some((place, slot)) = self.next(&examined) {
-            let examine = |path: &Path| self.examine_still(path, &slot.reading);
-            let result = match (&slot.refused, slot.folder.as_ref().zip(self.preference)) {
-                (Some(error), _) => Ok(self.unreadable(&slot.path, error)),
-                (None, Some((folder, preference))) => {
-                    let others = Vec::from_iter(examined.values().filter(|it| it.opened.is_some()));
-                    folder.take((&others, preference), self.progress, examine)
-                }
-                (None, None) => match &slot.rebuilt {
-                    Some(rebuilt) => {
-                        rebuilt.examined(&slot.path, (&slot.reading, self.diagnoses), self.progress)
+            match self.examine_slot(slot, &examined) {
+                Ok(found) if self.becomes_folder(place, &found.examined) => {}
+                Ok(found) => {
+                    self.slots[place].siblings = found.siblings;
+                    if let Some(input) = self.with_backups(place, found.examined) {
+                        examined.insert(place, input);
                     }
-                    None => examine(&slot.path),
-                },
-            };
-            match result {
-                Ok(one) if self.becomes_folder(place, &one) => {}
-                Ok(one) => examined.extend(self.with_backups(place, one).map(|one| (place, one))),
+                }
                 Err(error) if self.progress.interrupted() => return Err(error),
                 Err(error) => self.list_or_refuse(place, error),
             }
@@ -201,13 +203,33 @@ impl<'e> Examiner<'e> {
         Err(last.unwrap_or_else(no_path))
     }
 
+    /// Examines the path of `slot`, or the best backup if it is a folder. The inputs that were `examined` before show which that is.
+    fn examine_slot(
+        &self,
+        slot: &Slot,
+        examined: &BTreeMap<usize, Examined>,
+    ) -> Result<WithSiblings, Error> {
+        let examine = |path: &Path| self.examine_still(path, &slot.reading);
+        let alone = |examined| WithSiblings { examined, siblings: Vec::new() };
+        if let Some(error) = &slot.refused {
+            Ok(alone(self.unreadable(&slot.path, error)))
+        } else if let (Some(folder), Some(preference)) = (&slot.folder, self.preference) {
+            let others = Vec::from_iter(examined.values().filter(|other| other.opened.is_some()));
+            folder.take_backup(&others, preference, self.progress, examine)
+        } else if let Some(rebuilt) = &slot.rebuilt {
+            rebuilt.examined(&slot.path, (&slot.reading, self.diagnoses), self.progress)
+        } else {
+            examine(&slot.path).map(alone)
+        }
+    }
+
     /// The next input to examine. Making an outline takes twice its memory for a moment, which is best over before the logs take
     /// theirs. But a mixed folder needs the other inputs.
     fn next(&self, examined: &BTreeMap<usize, Examined>) -> Option<(usize, &Slot)> {
         let open = self.slots.iter().enumerate().filter(|(place, _)| !examined.contains_key(place));
         open.min_by_key(|(_, Slot { path, folder, .. })| {
             (
-                folder.as_ref().is_some_and(BackupFolder::is_mixed),
+                folder.as_ref().is_some_and(BackupFolder::has_several_histories),
                 path.join("member").is_dir(),
                 path.is_dir(),
             )
@@ -219,7 +241,8 @@ impl<'e> Examiner<'e> {
         let slot =
             self.slots.get_mut(place).filter(|it| it.folder.is_none() && self.preference.is_some());
         let Some((slot, opened)) = slot.zip(one.opened.as_ref()) else { return false };
-        slot.folder = BackupFolder::around(&slot.path, opened, &slot.reading, self.progress);
+        slot.folder =
+            BackupFolder::of_archive_with_ruin(&slot.path, opened, &slot.reading, self.progress);
         slot.folder.is_some()
     }
 
@@ -234,11 +257,11 @@ impl<'e> Examiner<'e> {
                 .iter()
                 .any(|it| it.path != slot.path && !it.path.is_file() && path.starts_with(&it.path))
         };
-        BackupFolder::within(member.opened.as_ref()?, is_given, &slot.reading, self.progress)
+        BackupFolder::in_data_dir(member.opened.as_ref()?, is_given, &slot.reading, self.progress)
     }
 
     /// Tells the ledger about the backups in a data dir. Returns `None` if they have taken the place of its empty member.
-    fn with_backups(&mut self, place: usize, mut member: Examined) -> Option<Examined> {
+    fn with_backups(&mut self, place: usize, member: Examined) -> Option<Examined> {
         let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
         if self.preference.is_some()
             && member.opened.as_ref().is_some_and(sibling_backups::can_replace)
@@ -247,10 +270,7 @@ impl<'e> Examiner<'e> {
             (slot.folder, slot.reading) = (Some(folder), slot.reading.for_file());
             return None;
         }
-        let siblings = folder.passed_over(&member, self.progress);
-        if let Some(opened) = &mut member.opened {
-            opened.siblings = siblings;
-        }
+        self.slots[place].siblings = folder.files_passed_over(&member, self.progress);
         Some(member)
     }
 
@@ -271,7 +291,7 @@ impl<'e> Examiner<'e> {
             slot.refused = Some(name_newest(error, &slot.reading, self.progress));
             return;
         }
-        let list = || BackupFolder::list(&slot.path, &error, &slot.reading, self.progress);
+        let list = || BackupFolder::after_error(&slot.path, &error, &slot.reading, self.progress);
         let Some(mut folder) = slot.folder.is_none().then(list).flatten() else {
             slot.refused = Some(error);
             return;
@@ -279,7 +299,7 @@ impl<'e> Examiner<'e> {
         let mut archives =
             Vec::from_iter(folder.archives().into_iter().map(|path| slot.inner(path)));
         if is_only && archives.is_empty() {
-            folder.read_all(self.progress);
+            folder.read_unknown_revisions(self.progress);
         }
         slot.folder = Some(folder);
         archives.retain(|new| self.slots.iter().all(|it| it.path != new.path));
@@ -377,6 +397,7 @@ impl<'e> Examiner<'e> {
             is_recovery: !self.diagnoses,
             unread: self.unread(),
             launch: self.launch.clone(),
+            siblings: self.slots.iter().map(|slot| slot.siblings.clone()).collect(),
         };
         Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)
     }
@@ -432,7 +453,7 @@ impl<'e> Examiner<'e> {
 
 /// Adds to the error for a folder which of its backups to use.
 pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progress) -> Error {
-    with_newest(error, reading, progress, |folder| {
+    with_newest_backup(error, reading, progress, |folder| {
         let examiner =
             Examiner::new(&[folder.to_owned()], &[reading.for_file()], progress, &PlainWords);
         let (_, recovered) = examiner.only_for_state().recovered(Known::default()).ok()?;

@@ -5,13 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    Backup, Onset, Shelf, Trace, Traced, Version,
-    lineage::{Lineages, may_share},
-};
+use super::{Backup, Onset, Shelf, Trace, Traced, Version, lineage::Lineages};
 use crate::{
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
+    input::member::may_share_members,
     input::member::{self, Unpack},
     jobs::{
         Answered, Input, KeyName, ask,
@@ -161,7 +159,8 @@ impl<V: Content, T> Follower<'_, V, T> {
                     Ok(mut state) => {
                         (backup.revision, backup.cluster) = (Some(state.revision), Some(number));
                         backup.goes_back = state.revision < cluster.revision;
-                        backup.has_new_members = !may_share(&cluster.members, &state.members);
+                        backup.has_new_members =
+                            !may_share_members(&cluster.members, &state.members);
                         backup.unopened = std::mem::take(&mut state.unopened);
                         backup.lacks_namespace = state.lacks_namespace;
                         self.members.insert(at, state.members.clone());

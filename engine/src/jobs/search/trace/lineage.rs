@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
+    input::member::{BackupFacts, Grouping, group_into_series},
     input::shelf::{Name, shape},
     jobs::keys::Which,
 };
@@ -21,7 +22,6 @@ const SAMPLE: usize = 128;
 
 /// Backups with common members, by their indexes.
 struct Group {
-    members: BTreeSet<MemberId>,
     first: usize,
     last: usize,
     all: Vec<usize>,
@@ -89,24 +89,18 @@ impl<'l> Lineages<'l> {
     }
 }
 
-/// Whether both may be the members of one cluster.
-pub(super) fn may_share(one: &BTreeSet<MemberId>, other: &BTreeSet<MemberId>) -> bool {
-    one.is_empty() || other.is_empty() || !one.is_disjoint(other)
-}
-
+/// Groups the backups by their `members`, which are listed by the index of each backup.
 fn groups(members: &BTreeMap<usize, BTreeSet<MemberId>>) -> Vec<Group> {
-    let mut groups = Vec::<Group>::new();
-    for (&at, own) in members {
-        match groups.iter_mut().find(|group| may_share(&group.members, own)) {
-            Some(group) => {
-                group.members.extend(own);
-                group.all.push(at);
-                group.last = at;
-            }
-            None => groups.push(Group { members: own.clone(), first: at, last: at, all: vec![at] }),
-        }
-    }
-    groups
+    let indexes = Vec::from_iter(members.keys().copied());
+    let facts_of =
+        |own: &BTreeSet<MemberId>| BackupFacts { members: own.clone(), ..BackupFacts::default() };
+    let facts = Vec::from_iter(members.values().map(facts_of));
+    let group_of = |positions: Vec<usize>| {
+        let all = Vec::from_iter(positions.into_iter().map(|position| indexes[position]));
+        Some(Group { first: *all.first()?, last: *all.last()?, all })
+    };
+    let series = group_into_series(&Vec::from_iter(&facts), Grouping::Members);
+    series.into_iter().filter_map(group_of).collect()
 }
 
 /// The hashes of some records of a backup. A restore keeps their revisions.

@@ -11,7 +11,7 @@ use crate::{
     error::{Cause, Error},
     input::member::{self, InputKind},
     jobs::{
-        backup::catalog::{self, Depth, Item, series},
+        backup::catalog::{self, Depth, Item, describe_items, oldest_first},
         list::Companion,
     },
 };
@@ -55,18 +55,22 @@ impl Shelf {
                 "a revision or a part of a WAL belongs to one backup: give its path, or choose backups by time",
             );
         }
-        let series = series(found.items.iter().enumerate(), reading, progress);
+        let facts = describe_items(found.items.iter(), reading, progress);
         progress.go_on()?;
-        let mut known = Vec::from_iter(series.into_iter().flatten());
-        // A copy can give all files the same time.
-        known.sort_by_key(|it| (it.time.whole(), it.origin.revision.unwrap_or(i64::MAX), it.place));
-        known.retain(|it| options.since.is_none_or(|since| since.whole() <= it.time));
-        known.retain(|it| options.until.is_none_or(|until| it.time.whole() <= until));
-        if known.is_empty() {
+        let (mut items, mut members) = (Vec::new(), Vec::new());
+        for position in oldest_first(&facts) {
+            let (item, facts) = (&found.items[position], &facts[position]);
+            let time = facts.time.unwrap_or_else(|| item.time());
+            if options.since.is_none_or(|since| since.whole() <= time)
+                && options.until.is_none_or(|until| time.whole() <= until)
+            {
+                items.push((time, item.clone()));
+                members.push(facts.members.clone());
+            }
+        }
+        if items.is_empty() {
             return refuse("none of its backups is from that period: choose a longer one");
         }
-        let (items, members) =
-            known.into_iter().map(|it| ((it.time, it.item.clone()), it.origin.members)).unzip();
         let (unread, companions): (Vec<_>, _) = found
             .companions
             .into_iter()

@@ -11,6 +11,7 @@ use crate::{
     input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
+    recovery::ledger::Sibling,
     recovery::voters::Stored,
 };
 
@@ -28,6 +29,8 @@ pub(crate) struct Recovered {
     /// The name in a new cluster of the member whose log is the newest.
     pub name: Option<String>,
     pub distribution: Option<Distribution>,
+    /// The files that were not taken from the folders among the inputs.
+    pub siblings: Vec<Sibling>,
 }
 
 /// Creates the answer for several paths. `_reopen` is never called: the engine opens members again itself.
@@ -97,6 +100,7 @@ pub(crate) fn recovered(
     let chosen = gathered.chosen();
     Ok(Recovered {
         answer,
+        siblings: given.siblings.concat(),
         cluster: chosen
             .and_then(|one| one.cluster)
             .or(inputs.facts.iter().find_map(|one| one.cluster)),

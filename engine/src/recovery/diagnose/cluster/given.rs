@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::{facts::Facts, launch::Launch, task::Task};
 use crate::{
-    input::member::Options, keyspace::schema::servers::Server, recovery::ledger::LedgerLine,
+    input::member::Options,
+    keyspace::schema::servers::Server,
+    recovery::ledger::{LedgerLine, Sibling},
 };
 
 /// What no file shows.
@@ -32,6 +34,8 @@ pub(crate) struct Given {
     pub source: Option<RestoreSource>,
     /// The settings of one node.
     pub launch: Option<Launch>,
+    /// For each input that was taken from a folder: the other files there.
+    pub siblings: Vec<Vec<Sibling>>,
 }
 
 /// A path as the caller gave it.

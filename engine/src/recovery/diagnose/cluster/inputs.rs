@@ -67,19 +67,22 @@ impl<'i> Inputs<'i> {
 
     /// Each input as it was examined alone, and whether a replay has shown its db to be damaged.
     pub fn for_ledger(&self) -> Vec<ledger::Input<'i>> {
-        let input =
-            |(Examined { opened, facts, verification, .. }, checked): (&'i Examined, &Facts)| {
-                ledger::Input {
-                    path: &facts.path,
-                    opened: opened
-                        .as_ref()
-                        .ok_or_else(|| facts.judged.as_ref().err().map_or("", String::as_str)),
-                    is_sound: (facts.state.is_some() && !checked.differs_from_log())
-                        || (facts.is_emptied()
-                            && verification.as_ref().is_some_and(|it| it.is_usable())),
-                }
-            };
-        self.examined.iter().zip(&self.facts).map(input).collect()
+        let mut inputs = Vec::new();
+        for (place, Examined { opened, facts, verification, .. }) in
+            self.examined.iter().enumerate()
+        {
+            let has_intact_state = facts.state.is_some() && !self.facts[place].differs_from_log();
+            let is_intact_and_empty =
+                facts.is_emptied() && verification.as_ref().is_some_and(|it| it.is_usable());
+            let error = facts.judged.as_ref().err().map_or("", String::as_str);
+            inputs.push(ledger::Input {
+                path: &facts.path,
+                opened: opened.as_ref().ok_or(error),
+                is_sound: has_intact_state || is_intact_and_empty,
+                siblings: self.given.siblings.get(place).map_or(&[], Vec::as_slice),
+            });
+        }
+        inputs
     }
 
     /// Each input that could be opened.

@@ -1,0 +1,168 @@
+//! What a backup says about itself, without a pass over its records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use crate::{
+    base::ids::{ClusterId, MemberId},
+    base::progress::{Progress, Silent},
+    base::source::Access,
+    base::time::Time,
+    formats::bolt::Db,
+    input::archive::{Archive, HEAD, is_database, is_local},
+    input::container::{self, Container},
+    input::in_place::Wanted,
+    input::inventory::Entry,
+    input::member::{Error, Options, open},
+    input::shelf::{Name, named_day, shape},
+    keyspace::mvcc::{self, KeySpace, Record},
+    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, members::members},
+};
+
+/// A recovery does not unpack or copy a larger file only to learn its revision.
+const SMALL_BYTES: u64 = 1 << 20;
+
+/// A backup, as its name, its manifest or the small buckets of its db describe it. The default knows nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BackupFacts {
+    pub path: PathBuf,
+    /// What its path has in common with the other files that the same job wrote.
+    pub job: String,
+    pub bytes: u64,
+    /// When it was taken.
+    pub time: Option<Time>,
+    /// Whether the time comes from its manifest or from our own name for it, which a copy keeps.
+    pub has_exact_time: bool,
+    /// Whether its db has been opened, also in vain.
+    pub is_db_read: bool,
+    /// Whether that db belongs to another program.
+    pub is_foreign: bool,
+    pub revision: Option<i64>,
+    /// The consistent index of its db.
+    pub index: Option<u64>,
+    pub cluster: Option<ClusterId>,
+    /// The member that sent the snapshot.
+    pub sender: Option<MemberId>,
+    /// If the backup is a copy of a data dir: the member that its WAL names.
+    pub wal_owner: Option<MemberId>,
+    /// The members of its cluster, or none if they are unknown.
+    pub members: BTreeSet<MemberId>,
+}
+
+impl BackupFacts {
+    /// Describes the backup at `path` by its name alone.
+    pub fn of_name(path: &Path) -> Self {
+        let name = Name::of(path);
+        Self {
+            path: path.to_owned(),
+            job: shape(path),
+            time: name.map(|name| name.time),
+            has_exact_time: name.is_some(),
+            revision: name.map(|name| name.revision),
+            cluster: name.map(|name| name.cluster),
+            ..Self::default()
+        }
+    }
+
+    /// Describes the file `entry` as far as that costs little: by its manifest, by its name, or else by its db if that is small or mapped.
+    pub fn of_file(entry: &Entry, options: &Options) -> Self {
+        let mut facts = Self::of_name(&entry.path);
+        facts.bytes = entry.bytes.unwrap_or_default();
+        if let Some(modified) = entry.modified {
+            facts.time = Some(Self::likely_time(&entry.path, modified));
+        }
+        let container = facts.open_container(options);
+        if let Some(manifest) = container.as_ref().and_then(Container::manifest) {
+            facts.add_manifest(&manifest.facts);
+        } else if facts.revision.is_none()
+            && (facts.bytes <= SMALL_BYTES || Self::can_be_mapped(&entry.path, options))
+        {
+            facts.read_db(options, &Silent);
+        }
+        facts
+    }
+
+    /// Whether the file at `path` is a plain local db, which opens at once however large it is.
+    pub fn can_be_mapped(path: &Path, options: &Options) -> bool {
+        is_local(path)
+            && !matches!(options.access, Access::Read)
+            && options.unpacking.head(path, HEAD, &Silent).is_some_and(|head| is_database(&head))
+    }
+
+    /// When the backup at `path` was taken, if its file was `modified` then. A copy loses the true time, so a date in the name
+    /// limits the result to that day, in any time zone.
+    pub fn likely_time(path: &Path, modified: Time) -> Time {
+        const HOUR: Duration = Duration::from_secs(3600);
+        match (Name::of(path), named_day(path)) {
+            (Some(name), _) => name.time,
+            (None, Some(day)) => modified.clamp(day.minus(14 * HOUR), day.plus(36 * HOUR)),
+            (None, None) => modified,
+        }
+    }
+
+    /// Takes over what the manifest of a compressed snapshot says.
+    pub fn add_manifest(&mut self, manifest: &container::Facts) {
+        self.time = Some(manifest.created);
+        self.has_exact_time = true;
+        self.revision = Some(manifest.revision);
+        self.index = manifest.consistent_index;
+        self.cluster = manifest.cluster_id.or(self.cluster);
+        self.sender = manifest.member_id;
+        self.members = manifest.members.iter().copied().collect();
+    }
+
+    /// Takes over the revision, the consistent index and the members from the backup's `db`. An error changes nothing.
+    pub fn add_db(&mut self, db: Db<'_>) -> Result<(), mvcc::Error> {
+        let store = Store::new(db);
+        let revision = KeySpace::open(&store)?.current_revision();
+        let index = MetaRecords::read(&store)?.0.consistent_index;
+        self.members = members(&store)?.records.iter().map(|member| member.id).collect();
+        self.revision = Some(revision);
+        self.index = index;
+        Ok(())
+    }
+
+    /// Opens the backup, which may mean unpacking it, and adds what its db says. If that fails, the facts only record the attempt.
+    pub fn read_db(&mut self, options: &Options, progress: &dyn Progress) {
+        let opened = open(&self.path, &options.outlined(Wanted::default()), progress);
+        self.is_db_read = true;
+        self.is_foreign = matches!(opened, Err(Error::NotEtcd { .. }));
+        let Ok(opened) = opened else { return };
+        let mut with_db = self.clone();
+        if opened.database().is_ok_and(|db| with_db.add_db(db).is_ok()) && opened.check().is_ok() {
+            *self = with_db;
+        }
+    }
+
+    /// Opens the backup as a compressed snapshot. Returns `None` if it is none, or cannot be read.
+    fn open_container(&self, options: &Options) -> Option<Container> {
+        Archive::open(&self.path, &options.unpacking, &Silent).ok()??.container().ok()?
+    }
+
+    /// Whether the backup has each key of `writes` at the given revision. Returns `None` if it cannot be read, or if that would
+    /// mean unpacking it for the first time.
+    pub fn has_writes(
+        &self,
+        writes: &BTreeMap<&[u8], Revision>,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Option<bool> {
+        if !self.is_db_read {
+            return self.open_container(options)?.has_live(writes);
+        }
+        let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
+        let space = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
+        let mut has_all = true;
+        for (&key, &revision) in writes {
+            let record_key = RecordKey { revision, tombstone: false }.encode();
+            let item = space.bucket()?.item(&record_key).ok()?;
+            let record = item.as_ref().and_then(|item| Record::decode(item).ok());
+            has_all &= record.is_some_and(|record| record.kv.key == key);
+        }
+        opened.check().ok()?;
+        Some(has_all)
+    }
+}

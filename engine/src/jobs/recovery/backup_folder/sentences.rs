@@ -1,0 +1,53 @@
+//! Says which backup of a folder was taken, or why none was.
+
+use std::path::Path;
+
+use super::{BackupFolder, clusters, timeline::Timeline};
+use crate::{
+    base::finding::{Code, Finding, Place, counted, listed},
+    error::{Cause, Error},
+};
+
+/// Maximum number of paths in a message.
+pub(super) const NAMED: usize = 5;
+
+impl BackupFolder {
+    /// The note that the backup at `taken` was chosen. It is a warning if better ones in `timeline` were unusable.
+    pub(super) fn finding_about_choice(&self, taken: &Path, timeline: &Timeline<'_>) -> Finding {
+        let count = self.backup_count();
+        let mut message = format!(
+            "took {} of the {} in {}",
+            taken.display(),
+            counted(count as u64, "backup", "backups"),
+            self.path.display()
+        );
+        let of_other_clusters = (count - timeline.backups.len()) as u64;
+        if of_other_clusters > 0 {
+            let belong = counted(of_other_clusters, "belongs", "belong");
+            message += &format!("; {belong} to other clusters");
+        }
+        if timeline.unusable.is_empty() {
+            return Finding::note(Code::BackupChosen, Place::File, message);
+        }
+        let unusable = timeline.unusable.iter().rev();
+        let paths = unusable.map(|position| timeline.backups[*position].path.display());
+        message += &format!("; damaged or unreadable: {}", listed(paths, NAMED));
+        Finding::warning(Code::BackupChosen, Place::File, message)
+    }
+
+    /// The error that asks the user to choose among the clusters in this folder. It names the newest backup of each.
+    pub(super) fn several_clusters_error(&self) -> Error {
+        let newest = self.series.iter().rev().filter_map(|series| {
+            let backup = series.iter().rfind(|backup| backup.bytes > 0).or(series.last())?;
+            Some(backup.path.display())
+        });
+        let have_ids = self.series.iter().all(clusters::has_ids);
+        let plural = if have_ids { "clusters" } else { "clusters or series" };
+        let message = format!(
+            "it contains backups of {}, and no data dir shows which one you want, so choose one; the newest of each: {}",
+            counted(self.series.len() as u64, "cluster", plural),
+            listed(newest, NAMED)
+        );
+        Error::new(Cause::Option(message.into())).at(&self.path)
+    }
+}

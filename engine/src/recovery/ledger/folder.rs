@@ -1,0 +1,52 @@
+//! The other files of a folder from which one backup was taken, as the caller describes them to the ledger.
+
+use crate::input::{inventory::Entry, member::BackupFacts};
+
+/// A file of the folder that was not taken.
+#[derive(Clone, Debug)]
+pub struct Sibling {
+    pub entry: Entry,
+    pub role: SiblingRole,
+}
+
+/// Why a file was not taken. Unless it is skipped, the ledger compares it with the state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SiblingRole {
+    /// It need not be read.
+    Skipped(SkipCause),
+    /// It might have been taken, but it is damaged or cannot be read.
+    Unusable(BackupFacts),
+    /// It is the last backup on one side of a fall of the revision.
+    Fall { from: i64, to: i64, cause: FallCause },
+    /// Its revision is lower than that of the next one, but a copy may have mixed their times.
+    Unordered(BackupFacts),
+    /// The `next` backup has at least its revision, and shows no restore. But the revision may have fallen and caught up.
+    Earlier { own: BackupFacts, next: Box<BackupFacts> },
+    /// It may be later.
+    Later,
+}
+
+/// Why a file of the folder need not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkipCause {
+    OtherCluster,
+    OtherProgram,
+    Unfinished,
+    /// It is a broken link to a file that the folder has under another path.
+    LinkToListedFile,
+    /// The next backup follows a restore, and has at least its revision.
+    BeforeRestore,
+    OlderByTime,
+}
+
+/// Why the revision may have fallen between two backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FallCause {
+    /// The later one shows a restore.
+    Restore,
+    /// A copy may have mixed their times.
+    Order,
+    /// One member went back, and stood there at the latest backup.
+    StepBack,
+    Unknown,
+}
