@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use etcdsnap_engine::{
+    diagnose::Verdict,
     finding::{Code, Finding, counted},
     jobs::{
         at::At,
@@ -298,7 +299,7 @@ impl Recovering<'_> {
             true if has(Code::Unaccounted) => {
                 ("RECOVERED", "it has all that the inputs hold, apart from what the notes name")
             }
-            true if self.found.answer.verdict == "recoverable-with-loss"
+            true if self.found.answer.typed_verdict == Verdict::RecoverableWithLoss
                 || has(Code::NoMajority) =>
             {
                 ("RECOVERED", "it has all that the inputs hold, but later writes may be missing")

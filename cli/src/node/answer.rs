@@ -91,8 +91,7 @@ impl Run<'_> {
         {
             text += &self.afterwards(journal);
         }
-        let accepted =
-            self.plan.notes.iter().filter(|(lead, _)| *lead == "loss: ").map(|(_, loss)| loss);
+        let accepted = self.plan.losses.iter();
         let json = Json {
             dry_run: self.console.is_dry_run,
             resumed: self.plan.is_resumed,

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use etcdsnap_engine::{
+    diagnose::Verdict,
     diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer, Step},
     finding::{Code, Finding, Severity, counted},
 };
@@ -68,7 +69,7 @@ fn is_calm(answer: &Answer) -> bool {
 /// Whether every voter is here and can start, or all members run.
 fn needs_no_repair(answer: &Answer) -> bool {
     let all_start = answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
-    answer.verdict == "healthy"
+    answer.typed_verdict == Verdict::Healthy
         && answer.sound
         && (all_start || answer.members.iter().all(|member| member.running))
 }

@@ -49,6 +49,8 @@ pub struct Plan {
     pub ended: Option<Journal>,
     /// What the user must read first: lines with their leads, and warnings.
     pub notes: Vec<(&'static str, String)>,
+    /// The writes that the plan gives up. Each is among the notes too.
+    pub losses: Vec<String>,
     pub warnings: Vec<String>,
     /// The members of [`Action::RemoveMember`], with their names.
     pub removals: Vec<(MemberId, String)>,
@@ -85,6 +87,14 @@ pub enum Guard {
     /// The cluster would not add this node.
     Obstacle,
     Release,
+}
+
+impl Plan {
+    /// Records that this plan gives up the writes which `text` describes, and tells the user so.
+    fn add_loss(&mut self, text: String) {
+        self.notes.push(("loss: ", text.clone()));
+        self.losses.push(text);
+    }
 }
 
 impl Refusal {

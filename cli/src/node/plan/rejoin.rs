@@ -353,6 +353,8 @@ fn require_accepted(
             ..Refusal::new(Guard::Loss, message)
         });
     }
-    plan.notes.extend(losses.into_iter().map(|loss| ("loss: ", loss)));
+    for loss in losses {
+        plan.add_loss(loss);
+    }
     Ok(())
 }

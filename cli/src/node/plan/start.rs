@@ -99,7 +99,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     plan.warnings.extend(seen.fault(FaultKind::DiskFull).map(|it| it.cause.clone()));
     for (dir, text) in seen.dirs_beside_present() {
         if request.accepts_loss && matches!(dir.relation, Relation::Ahead | Relation::Forked) {
-            plan.notes.push(("loss: ", text));
+            plan.add_loss(text);
             plan.dropped_dirs.push(DroppedDir::of(dir));
         } else {
             plan.warnings.push(text);

@@ -7,15 +7,16 @@ use std::path::Path;
 use super::{
     account::Ledger,
     align::Fit,
-    dbs::KIN,
+    db_pair::RECORDS_OF_ONE_CLUSTER,
     folder::FallCause,
-    line::Part,
+    line::{LedgerLine, Part},
     logs::highest_named,
     parts::{DbAndLog, Error, Input},
     proof::Proof,
+    reason::Reason,
     records::Compared,
     stored::Stored,
-    strays::Strays,
+    strays::NearbyFiles,
 };
 use crate::{
     base::time::Time,
@@ -23,142 +24,155 @@ use crate::{
     keyspace::mvcc::Record,
 };
 
-pub const ABANDONED: &str = "it is from before a restore, and the cluster has been backed up since";
-
 impl Ledger {
-    /// Whether a line from `from` on is open, and none suggests that the state is damaged.
-    pub(super) fn may_be_abandoned(&self, from: usize) -> bool {
-        let mut open = self.lines.iter().skip(from).filter(|line| line.is_open()).peekable();
-        open.peek().is_some() && open.all(|line| !line.is_lost_since && !line.is_tied)
+    /// Whether the part with the lines from `first_line` on may be from before a restore: some line is open, and none of those shows
+    /// the state's own raft log or a loss in the state.
+    pub(super) fn may_be_abandoned(&self, first_line: usize) -> bool {
+        let allows_restore = |line: &LedgerLine| {
+            !line.cause.is_contradicted_by_entries() && !line.shares_log_entries()
+        };
+        self.open_lines_from(first_line).next().is_some()
+            && self.open_lines_from(first_line).all(allows_restore)
     }
 
-    /// Whether a line from `from` on shows writes that the state lacks, and not only a lack of evidence.
-    pub(super) fn has_other_writes(&self, from: usize) -> bool {
-        let mut open = self.lines.iter().skip(from).filter(|line| line.is_open());
-        open.any(|line| match line.is_forked {
-            // The logs before and after any restore differ.
-            true => line.kind != Part::Log,
-            false => line.contradicts(),
+    /// Whether a line from `first_line` on shows writes that the state lacks, and not only a lack of evidence.
+    pub(super) fn shows_other_writes(&self, first_line: usize) -> bool {
+        self.open_lines_from(first_line).any(|line| {
+            // The logs before and after any restore differ, so only the fork of a db shows other writes.
+            if line.is_forked() { line.kind != Part::Log } else { line.contradicts_state() }
         })
     }
 }
 
 impl Proof<'_, '_> {
-    /// Whether a restore began the state's log, and `old` has nothing of it. That shows a restore which kept the ids and the revision.
+    /// Whether a restore began the state's log, and the member `old` has nothing of that log. This shows a restore that has kept the
+    /// ids and the revision.
     fn is_before_restored_log(&self, old: &DbAndLog<'_>) -> Result<bool, Error> {
-        if self.restored().is_none()
-            || old.log.as_ref().is_none_or(|log| self.shared(log).is_some())
-        {
+        let Some(log) = &old.log else { return Ok(false) };
+        if self.restore_index().is_none() || self.shared_entries(log).is_some() {
             return Ok(false);
         }
-        let has_start = old.log.as_ref().is_some_and(|log| log.has(1) || log.restored.is_some());
-        let Some(db) = old.db.as_ref().filter(|_| !has_start) else { return Ok(has_start) };
-        let newest = Compared::of((db, db.revision), self.state, self.progress)?.newest;
-        Ok(db.record(newest)?.is_none_or(|it| !self.has_logged(&it.kv)))
+        if log.has(1) || log.restored.is_some() {
+            return Ok(true);
+        }
+        // Its log may only have been purged of the common entries, so the newest common record decides.
+        let Some(db) = &old.db else { return Ok(false) };
+        let newest_common = Compared::of((db, db.revision), self.state, self.progress)?.newest;
+        Ok(db.record(newest_common)?.is_none_or(|record| !self.has_logged_put(&record.kv)))
     }
 
-    /// Whether the records allow that the state left the history of `old` by a restore: they have a common past, and `old` has nothing
-    /// that was written since.
-    pub fn has_parted_from(&self, old: &Stored<'_>) -> Result<bool, Error> {
-        let (mut has_begun, mut shares_later, mut shares_last) = (false, false, false);
+    /// Whether the records allow that the state left the history of the db `old` by a restore: both have a common past, and `old`
+    /// has nothing that the state's cluster wrote since its last restore.
+    pub fn may_have_left_by_restore(&self, old: &Stored<'_>) -> Result<bool, Error> {
+        let (mut is_after_last_bump, mut shares_record_since, mut shares_last_record) =
+            (false, false, false);
         for item in self.state.items() {
             let item = item?;
+            // A bump leaves an empty record. It is not that of the last restore if the state's log began at a later revision.
             if item.value.is_empty() {
-                // A restore without a bump may have followed.
-                (has_begun, shares_later) =
-                    (Record::key_of(&item)?.revision.main >= self.state.least_start(), false);
-                shares_last = false;
+                is_after_last_bump =
+                    Record::key_of(&item)?.revision.main >= self.state.least_start();
+                (shares_record_since, shares_last_record) = (false, false);
                 continue;
             }
-            let form = self.state.space.form();
-            shares_last = old
-                .item(item.key)?
-                .is_some_and(|twin| form.is_same(item.value, (old.space.form(), twin.value)));
-            shares_later |= has_begun && shares_last;
+            shares_last_record = old.item(item.key)?.is_some_and(|twin| {
+                self.state.space.form().is_same(item.value, (old.space.form(), twin.value))
+            });
+            shares_record_since |= is_after_last_bump && shares_last_record;
         }
-        let found = Compared::of((old, old.revision), self.state, self.progress)?;
+        let compared = Compared::of((old, old.revision), self.state, self.progress)?;
         // A cluster that has started empty creates its first keys at the same revisions again.
-        let has_common_past = found.records >= KIN
-            || (found.records > 0 && found.first.is_none_or(|it| it > found.newest));
-        Ok(has_common_past && !shares_later && !shares_last)
+        let differs_only_later = compared.first.is_none_or(|first| first > compared.newest);
+        let has_common_past = compared.records >= RECORDS_OF_ONE_CLUSTER
+            || (compared.records > 0 && differs_only_later);
+        Ok(has_common_past && !shares_record_since && !shares_last_record)
     }
 }
 
-impl Strays<'_> {
-    /// An admin who gives the old dirs of a data dir too must not lose the answer by that. The lines of `input` begin at `from`.
-    /// They stay if they show other writes, which the admin may want back.
-    pub fn given_aside(
+/// A backup or a copy of a member that may be from before a restore.
+struct OldPart {
+    facts: BackupFacts,
+    has_db: bool,
+    /// Whether it is a renamed member dir beside the present one.
+    is_set_aside: bool,
+    /// Whether the time in its facts is that of its own last write.
+    has_own_time: bool,
+    /// Whether it is shown to have writes that the state lacks.
+    has_other_writes: bool,
+}
+
+impl NearbyFiles<'_> {
+    /// If `input` is an old member dir that the caller gave together with its data dir, and a restore has left its history, replaces
+    /// its lines from `first_line` on by a note. Giving one more path must not make the answer worse. The lines stay if they show
+    /// other writes, which the admin may want back.
+    pub fn excuse_given_old_dir(
         &self,
         ledger: &mut Ledger,
         input: &Input<'_>,
-        from: usize,
+        first_line: usize,
     ) -> Result<(), Error> {
-        if self.given.iter().any(|it| input.path.parent() == Some(it.path))
+        if self.given.iter().any(|other| input.path.parent() == Some(other.path))
             && self.owner.files().is_some()
-            && ledger.may_be_abandoned(from)
-            && !ledger.has_other_writes(from)
+            && ledger.may_be_abandoned(first_line)
+            && !ledger.shows_other_writes(first_line)
             && self.is_abandoned(input, false)?
         {
-            ledger.note(from, (input.path, Part::File), ABANDONED);
+            ledger.replace_lines(first_line, input.path, Part::File, Reason::AbandonedByRestore);
         }
         Ok(())
     }
 
-    /// Whether a restore has left the history of this backup or copy.
+    /// Whether a restore has left the history of `input`, a backup or a copy of a member, and the cluster has been backed up since.
+    /// `has_other_writes` says whether it is shown to have writes that the state lacks.
     pub fn is_abandoned(&self, input: &Input<'_>, has_other_writes: bool) -> Result<bool, Error> {
-        let part = DbAndLog::of(0, input, None)?;
-        let is_replaced = match self.fall {
+        let parts = DbAndLog::of(0, input, None)?;
+        let has_later_backup = match self.fall {
             Some(FallCause::Restore) => true,
             Some(FallCause::StepBack | FallCause::Unknown) => false,
             Some(FallCause::Order) | None => {
-                self.has_later_backup(input, &part, has_other_writes)?
+                self.has_backup_after_restore(input, &parts, has_other_writes)?
             }
         };
-        Ok(is_replaced && part.db.map_or(Ok(true), |db| self.proof.has_parted_from(&db))?)
+        match &parts.db {
+            Some(db) if has_later_backup => self.proof.may_have_left_by_restore(db),
+            _ => Ok(has_later_backup),
+        }
     }
 
-    /// Whether the state contains a backup from after a restore that followed `part`.
-    fn has_later_backup(
+    /// Whether the state contains a backup that was taken after a restore which followed `input`, whose db and log are `parts`.
+    fn has_backup_after_restore(
         &self,
         input: &Input<'_>,
-        part: &DbAndLog<'_>,
+        parts: &DbAndLog<'_>,
         has_other_writes: bool,
     ) -> Result<bool, Error> {
-        let time = input.opened.ok().and_then(|it| last_written(it, self.options));
-        let Some(old) = part.stated(time) else { return Ok(false) };
-        // A member that lies aside is the earlier one, unless its time says otherwise.
-        let is_aside = part.log.is_some() && self.lies_beside_member(input.path);
-        let has_own_time = !is_aside || input.path.exists();
-        let is_before_log = is_aside && self.proof.is_before_restored_log(part)?;
-        let may_be_source = part.db.is_some() && !has_other_writes;
-        // A later restore may have had a lower bump, so the revisions alone do not order two histories.
-        let is_present = !has_other_writes || self.proof.own_log().next().is_some();
-        let backups = self.proof.witnesses.iter().filter(|one| one.voice().is_none());
-        for (db, opened) in backups
-            .filter_map(|one| Some((one.db.as_ref()?, self.given.get(one.place)?.opened.ok()?)))
-        {
-            let new = db.stated(last_written(opened, self.options));
+        let time = input.opened.ok().and_then(|opened| last_written(opened, self.options));
+        let Some(facts) = parts.backup_facts(time) else { return Ok(false) };
+        let is_set_aside = parts.log.is_some() && self.lies_beside_member(input.path);
+        let has_own_time = !is_set_aside || input.path.exists();
+        let old = OldPart {
+            facts,
+            has_db: parts.db.is_some(),
+            is_set_aside,
+            has_own_time,
+            has_other_writes,
+        };
+        let is_before_restored_log = is_set_aside && self.proof.is_before_restored_log(parts)?;
+        for backup in self.proof.contained_dbs.iter().filter(|input| input.member().is_none()) {
+            let opened = self.given.get(backup.place).and_then(|input| input.opened.ok());
+            let (Some(db), Some(opened)) = (&backup.db, opened) else { continue };
+            let facts = db.backup_facts(last_written(opened, self.options));
             // One copy may have given both their times, whatever the name of the backup says.
-            let copied = self.options.unpacking.stored(&opened.located().db).ok().flatten();
-            let copy = copied.map(|it| it.modified).max(new.time);
-            if (has_own_time && is_clearly_later(old.time, copy))
-                || !old.members.is_disjoint(&db.removed)
-            {
+            let file = self.options.unpacking.stored(&opened.located().db).ok().flatten();
+            let latest_time = file.map(|file| file.modified).max(facts.time);
+            let is_old_part_later =
+                old.has_own_time && is_clearly_later(old.facts.time, latest_time);
+            // A restore forgets the removed members.
+            if is_old_part_later || !old.facts.members.is_disjoint(&db.removed) {
                 continue;
             }
-            let is_above = match old.revision.filter(|it| *it > 0) {
-                Some(revision) => {
-                    revision < if may_be_source { db.revision } else { db.least_start() }
-                }
-                None => {
-                    is_aside
-                        && old.members.is_disjoint(&db.members)
-                        && self.proof.state.members == db.members
-                }
-            };
-            if new.order_to(&old) == BackupOrder::AfterRestore
-                || (new.follows_restore(&[&old]) && is_above && is_present)
-                || (is_before_log && self.proof.fit(db, (db.index, db.revision))? == Fit::Yes)
+            if self.is_after_restore_of(&old, db, &facts)
+                || (is_before_restored_log && self.proof.own_log_made(db, db.end())? == Fit::Yes)
             {
                 return Ok(true);
             }
@@ -166,16 +180,37 @@ impl Strays<'_> {
         Ok(false)
     }
 
+    /// Whether the backup with this `db` and these `facts` follows a restore, and is later than `old`: by its time, or else by its revision.
+    fn is_after_restore_of(&self, old: &OldPart, db: &Stored<'_>, facts: &BackupFacts) -> bool {
+        if facts.order_to(&old.facts) == BackupOrder::AfterRestore {
+            return true;
+        }
+        let has_higher_revision = match old.facts.revision {
+            // The old db may be the very backup that was restored.
+            Some(revision @ 1..) if old.has_db && !old.has_other_writes => revision < db.revision,
+            Some(revision @ 1..) => revision < db.least_start(),
+            // Without a revision, a member that was set aside is older than a backup with the present members.
+            _ => {
+                old.is_set_aside
+                    && old.facts.members.is_disjoint(&db.members)
+                    && self.proof.state.members == db.members
+            }
+        };
+        // A later restore may have had a lower bump, so revisions alone do not order two histories. A WAL shows the present one.
+        let is_present_history = !old.has_other_writes || self.proof.has_own_log();
+        facts.follows_restore(&[&old.facts]) && has_higher_revision && is_present_history
+    }
+
+    /// Whether `path` has another name than `member`, and lies in the same folder as a member dir with that name.
     fn lies_beside_member(&self, path: &Path) -> bool {
-        !path.ends_with("member")
-            && path
-                .parent()
-                .is_some_and(|dir| self.options.unpacking.is_member(&dir.join("member")))
+        let has_member = |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));
+        !path.ends_with("member") && path.parent().is_some_and(has_member)
     }
 }
 
 impl Stored<'_> {
-    fn stated(&self, time: Option<Time>) -> BackupFacts {
+    /// Describes this db as a backup that was taken at `time`.
+    fn backup_facts(&self, time: Option<Time>) -> BackupFacts {
         BackupFacts {
             time,
             revision: Some(self.revision),
@@ -187,32 +222,34 @@ impl Stored<'_> {
 }
 
 impl DbAndLog<'_> {
-    /// Without a db, the revisions that clients named in the log stand for its own.
-    fn stated(&self, time: Option<Time>) -> Option<BackupFacts> {
-        self.db.as_ref().map(|db| db.stated(time)).or_else(|| {
-            let log = self.log.as_ref()?;
-            let revision = highest_named(log);
-            Some(BackupFacts {
-                time,
-                revision: Some(revision),
-                index: (revision > 0).then_some(log.promised),
-                members: log.owner.into_iter().collect(),
-                ..BackupFacts::default()
-            })
+    /// Describes this member as a backup that was taken at `time`. Without a db, the highest revision that clients named in the log
+    /// stands for its own. Returns `None` if it has neither.
+    fn backup_facts(&self, time: Option<Time>) -> Option<BackupFacts> {
+        if let Some(db) = &self.db {
+            return Some(db.backup_facts(time));
+        }
+        let log = self.log.as_ref()?;
+        let revision = highest_named(log);
+        Some(BackupFacts {
+            time,
+            revision: Some(revision),
+            index: (revision > 0).then_some(log.promised),
+            members: log.owner.into_iter().collect(),
+            ..BackupFacts::default()
         })
     }
 }
 
-/// When the log was last written, or else the backup.
+/// When the WAL of `opened` was last written, or, for a backup, when that was taken.
 pub fn last_written(opened: &Opened, options: &Options) -> Option<Time> {
-    let log = opened.files().and_then(|files| files.segments.last());
-    let file = log.map_or(&opened.located().db, |(_, path)| path);
+    let last_segment = opened.files().and_then(|files| files.segments.last());
+    let path = last_segment.map_or(&opened.located().db, |(_, path)| path);
     if opened.files().is_none()
-        && let Ok(Some(stored)) = options.unpacking.stored(file)
+        && let Ok(Some(file)) = options.unpacking.stored(path)
     {
-        return Some(BackupFacts::likely_time(file, stored.modified));
+        return Some(BackupFacts::likely_time(path, file.modified));
     }
     // A log in a tar has only the time of that.
-    let above = file.ancestors().find_map(|path| path.metadata().ok());
-    above.filter(|it| it.is_file())?.modified().ok().map(Time::from)
+    let on_disk = path.ancestors().find_map(|path| path.metadata().ok())?;
+    if on_disk.is_file() { on_disk.modified().ok().map(Time::from) } else { None }
 }

@@ -3,22 +3,20 @@
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
-    align::{Fit, fit, locate},
-    line::{LedgerLine, LedgerStatus, Part},
-    log_entries::{LogEntries, request},
-    logs::{HIGHEST, highest_named},
+    line::{LedgerLine, Origin, Part},
+    log_entries::LogEntries,
+    logs::HIGHEST,
+    member_lines::FirstResults,
     parts::{DbAndLog, Error, Input},
-    proof::{Proof, Reach, Splice},
-    remains::Remains,
+    proof::{ContainedLog, Proof},
+    reason::Reason,
+    splices::Splice,
     stored::Stored,
-    strays::Strays,
+    strays::NearbyFiles,
 };
 use crate::{
-    base::progress::Progress,
-    formats::pb::{
-        requestpb::{InternalRaftRequest, KeyWrite},
-        wire::EntryRef,
-    },
+    base::{progress::Progress, source::Source},
+    formats::pb::wire::EntryRef,
     input::datadir::is_empty_dir,
     input::member::{Base, Opened, Options, RunLog},
 };
@@ -49,109 +47,80 @@ pub struct Ledger {
     pub is_misjoined: bool,
 }
 
+/// What must be read of an input besides its opened state.
+struct ExtraFiles {
+    /// The entries of the run, if the input is a continuous archive.
+    archived_log: Option<RunLog>,
+    /// The db file as it is on disk, if entries were applied to it although it has lost writes.
+    damaged_db: Option<Source>,
+}
+
+impl ExtraFiles {
+    /// Reads them for `input`. Only beside other inputs are the entries needed that an archive has already applied.
+    fn read(input: &Input<'_>, has_other_inputs: bool, options: &Options) -> Result<Self, Error> {
+        let mut files = Self { archived_log: None, damaged_db: None };
+        let Ok(opened) = input.opened else { return Ok(files) };
+        files.archived_log = opened.run_log(has_other_inputs, options)?;
+        let is_patched =
+            opened.report().is_some_and(|report| report.base == Base::Db && report.applied > 0);
+        // The entries that were applied to such a db got wrong revisions, so only its file counts.
+        if is_patched && !input.is_sound {
+            files.damaged_db = Some(opened.db_file(options.access)?);
+        }
+        Ok(files)
+    }
+}
+
 impl Ledger {
-    /// Accounts for `inputs` in `state`. `options` open the files inside them.
+    /// Compares every part of the `given` inputs with `state`, and returns a line for each. `options` open the files inside the inputs.
     pub fn of(
         state: &State<'_>,
-        inputs: &[Input<'_>],
+        given: &[Input<'_>],
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let run = |input: &Input<'_>| {
-            input.opened.map_or(Ok(None), |it| it.run_log(inputs.len() > 1, options))
-        };
-        let runs: Vec<Option<RunLog>> = inputs.iter().map(run).collect::<Result<_, _>>()?;
-        // The entries that were applied to a db with lost writes got wrong revisions. Only its file counts.
-        let file = |input: &Input<'_>| {
-            let is_patched =
-                |it: &&Opened| it.report().is_some_and(|it| it.base == Base::Db && it.applied > 0);
-            input
-                .opened
-                .ok()
-                .filter(|it| !input.is_sound && is_patched(it))
-                .map(|it| it.db_file(options.access))
-                .transpose()
-        };
-        let files: Vec<_> = inputs.iter().map(file).collect::<Result<_, _>>()?;
-        let holders = inputs.iter().zip(&runs).enumerate();
-        let holders = holders.map(|(place, (input, run))| DbAndLog::of(place, input, run.as_ref()));
-        let mut holders: Vec<DbAndLog<'_>> = holders.collect::<Result<_, _>>()?;
-        for (holder, file) in holders.iter_mut().zip(&files) {
-            holder.remains = file.as_ref().map(|it| it.bytes()).or(holder.remains);
-        }
-        holders.extend(state.joined.map(|entries| {
-            let log = Some(LogEntries { entries: entries.to_vec(), ..LogEntries::default() });
-            DbAndLog { place: inputs.len(), log, ..DbAndLog::default() }
-        }));
+        let read_extra = |input| ExtraFiles::read(input, given.len() > 1, options);
+        let extra_files: Vec<ExtraFiles> =
+            given.iter().map(read_extra).collect::<Result<_, _>>()?;
+        let inputs = dbs_and_logs(state, given, &extra_files)?;
         let stored = Stored::of(state.opened)?;
         let is_from_log = state.opened.report().is_some_and(|report| report.base == Base::Empty)
-            || holders
-                .get(state.base)
-                .is_some_and(|base| base.is_from_log && state.joined.is_none());
-        let reaches = vec![None; holders.len()];
-        let mut proof = Proof {
-            state: &stored,
-            is_from_log,
-            holders: &holders,
-            reaches,
-            witnesses: Vec::new(),
-            progress,
-        };
+            || (state.joined.is_none()
+                && inputs.get(state.base).is_some_and(|base| base.is_from_log));
+        let mut proof = Proof::new(&stored, is_from_log, &inputs, progress);
         let mut ledger = Self { highest: stored.revision, ..Self::default() };
 
-        let mut doubts = ledger.splices(&mut proof, state, inputs)?;
-        let mut dbs = dbs(&mut proof, state)?;
-        for (holder, input) in holders.iter().zip(inputs) {
-            let from = ledger.lines.len();
-            let reach = proof.reaches.get(holder.place).copied().flatten();
-            let known =
-                Known { db: dbs.remove(&holder.place), log: doubts.remove(&holder.place), reach };
-            let is_whole = ledger.holder(&proof, holder, known)?;
-            // If the state lacks some of the deltas, the line of their db says which revisions.
-            if !ledger.lines.iter().skip(from).any(LedgerLine::is_open) {
-                for delta in input.opened.iter().flat_map(|opened| &opened.deltas) {
-                    ledger.add(
-                        delta,
-                        Part::Delta,
-                        LedgerLine::contained("the state contains the db that it was applied to"),
-                    );
-                }
-            }
+        let mut splice_doubts = ledger.check_applied_logs(&mut proof, state, given)?;
+        let mut db_lines = lines_of_intact_dbs(&mut proof, state)?;
+        for (parts, input) in inputs.iter().zip(given) {
+            let first_line = ledger.lines.len();
+            let results = FirstResults {
+                db_line: db_lines.remove(&parts.place),
+                splice_doubt: splice_doubts.remove(&parts.place),
+                contained_log: proof.contained_log_of(parts.place),
+            };
+            let has_all_writes = ledger.add_db_and_log(&proof, parts, results)?;
             match input.opened {
-                Ok(opened) => {
-                    ledger.lost_commit(&proof, holder, opened, options)?;
-                    // A joined state can repeat the replay of any input.
-                    let has_replay = match state.joined {
-                        Some(_) => opened
-                            .known_revisions()
-                            .is_some_and(|(revision, _)| revision == stored.revision),
-                        None => holder.place == state.base,
-                    };
-                    if has_replay {
-                        ledger.applied_twice(&proof, holder, opened, options)?;
+                Ok(owner) => {
+                    ledger.add_applied_deltas(owner, first_line);
+                    ledger.check_lost_commit(&proof, parts, owner, options)?;
+                    if may_repeat_replay(state, &stored, parts.place, owner) {
+                        ledger.check_double_replay(&proof, parts, owner, options)?;
                     }
-                    let (proof, owner, given) = (&proof, opened, inputs);
-                    let around = Strays {
-                        proof,
-                        owner,
-                        siblings: input.siblings,
-                        is_whole,
-                        given,
-                        options,
-                        depth: 0,
-                        fall: None,
-                    };
-                    around.given_aside(&mut ledger, input, from)?;
-                    ledger.inside(&around)?;
+                    let nearby =
+                        NearbyFiles::of(&proof, input, owner, has_all_writes, given, options);
+                    nearby.excuse_given_old_dir(&mut ledger, input, first_line)?;
+                    ledger.add_other_parts(&nearby)?;
                 }
-                Err(why) => ledger.unread(input.path, why),
+                Err(error) => ledger.add_unreadable(input.path, error),
             }
-            for line in ledger.lines.iter_mut().skip(from) {
-                (line.place, line.input) = (holder.place, input.path.display().to_string());
+            for line in &mut ledger.lines[first_line..] {
+                line.place = parts.place;
+                line.input = input.path.display().to_string();
             }
         }
-        for (input, file) in inputs.iter().zip(&files) {
-            if let (Ok(opened), Some(file)) = (input.opened, file) {
+        for (input, extra) in given.iter().zip(&extra_files) {
+            if let (Ok(opened), Some(file)) = (input.opened, &extra.damaged_db) {
                 file.check().map_err(|source| opened.moved(source))?;
             }
         }
@@ -160,261 +129,143 @@ impl Ledger {
 
     /// The lines that forbid calling the state complete.
     pub fn open(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.lines.iter().filter(|line| line.is_open())
+        self.open_lines_from(0)
     }
 
-    /// Learns the entries that were applied, and returns the lines of the logs that are not shown to fit.
-    fn splices(
+    /// The open lines among those from the index `first_line` on.
+    pub(super) fn open_lines_from(&self, first_line: usize) -> impl Iterator<Item = &LedgerLine> {
+        self.lines.iter().skip(first_line).filter(|line| line.is_open())
+    }
+
+    /// Adds a line for each delta that was applied to `opened`, unless one of its lines from `first_line` on is open. The line of
+    /// its db then says which revisions the state lacks.
+    fn add_applied_deltas(&mut self, opened: &Opened, first_line: usize) {
+        if self.open_lines_from(first_line).next().is_some() {
+            return;
+        }
+        for delta in &opened.deltas {
+            let line = LedgerLine::new(Reason::DeltaOfContainedDb);
+            self.add_line(delta, Part::Delta, LedgerLine { origin: Origin::Delta, ..line });
+        }
+    }
+
+    /// Appends `line`, as that of a part of this `kind` at `path`.
+    pub(super) fn add_line(&mut self, path: &Path, kind: Part, line: LedgerLine) {
+        let path = path.display().to_string();
+        self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..line });
+    }
+
+    /// Appends a line with only a `reason`, for a part of this `kind` at `path`.
+    pub(super) fn add_reason(&mut self, path: &Path, kind: Part, reason: Reason) {
+        self.add_line(path, kind, LedgerLine::new(reason));
+    }
+
+    /// Replaces the lines from the index `first_line` on, which are all about `path`, by one line with this `reason`.
+    pub(super) fn replace_lines(
         &mut self,
-        proof: &mut Proof<'_, '_>,
-        state: &State<'_>,
-        inputs: &[Input<'_>],
-    ) -> Result<BTreeMap<usize, LedgerLine>, Error> {
-        const APPLIED: &str = "the state has applied its entries";
-        if let Some(entries) = state.joined {
-            let own = proof.state;
-            let ends_there = entries.last().is_some_and(|last| last.index == own.index);
-            if !ends_there && !own.removed.is_empty() {
-                // The lost end of the log may have a forced start, which overrides the entries that were not committed.
-                let log = proof.holders.get(state.base).and_then(|base| base.log.as_ref());
-                let shown =
-                    locate(own, entries)?.map(|(index, _)| index).max(log.map(|log| log.committed));
-                proof.learn(
-                    inputs.len(),
-                    Reach::tied(shown.unwrap_or_default().min(own.index), APPLIED),
-                );
-            } else if may_have_made(own, entries)? {
-                proof.learn(inputs.len(), Reach::tied(own.index, APPLIED));
-            }
-            return Ok(BTreeMap::new());
-        }
-        let holders = proof.holders;
-        let base = inputs.get(state.base).and_then(|input| input.opened.ok());
-        let own = base.and_then(|base| Splice::of(state.base, base));
-        // The caller may have given a file together with a log.
-        let lent = own.filter(|_| base.is_some_and(|base| base.located().member.is_none()));
-        if lent.is_none() && holders.get(state.base).is_some_and(|base| base.is_replayed) {
-            let to = state.splices.first().map_or(proof.state.index, |first| first.after);
-            let is_restore = |splice: &Splice| {
-                holders.get(splice.place).and_then(|it| it.log.as_ref()?.restored)
-                    == Some(splice.after)
-            };
-            if !state.splices.first().is_some_and(is_restore) {
-                proof.learn(state.base, Reach::tied(to, APPLIED));
-            }
-        }
-        let backup =
-            holders.get(state.base).and_then(|base| base.db.as_ref()).filter(|_| lent.is_none());
-        let mut doubts = BTreeMap::new();
-        for splice in lent.iter().chain(state.splices) {
-            let Some(log) = holders.get(splice.place).and_then(|it| it.log.as_ref()) else {
-                continue;
-            };
-            let mut fit = proof.joins(log, *splice, backup, state.is_vouched)?;
-            // Any backup gives the same revisions with a bump that was fitted to it.
-            let is_unraised = backup.is_some_and(|db| db.revision == splice.revision);
-            let damaged = holders
-                .get(splice.place)
-                .and_then(|it| it.remains)
-                .filter(|_| fit == Fit::Open && is_unraised);
-            if damaged
-                .map(|bytes| Remains::read(proof, bytes))
-                .transpose()?
-                .is_some_and(|it| it.confirms(splice.revision))
-            {
-                fit = Fit::Yes;
-            }
-            let reason = match fit {
-                Fit::Yes => None,
-                Fit::No => Some("they were applied to a db of another history"),
-                Fit::Open if log.restored == Some(splice.after) => Some(
-                    "a restore began this log, and no entry shows that it used this backup. If it did, say so by giving the bump of that restore",
-                ),
-                Fit::Open => {
-                    Some("they were applied, but nothing shows that they continue this db")
-                }
-            };
-            let entries = (splice.after < splice.to).then(|| (splice.after + 1, splice.to));
-            doubts.extend(reason.map(|reason| {
-                (splice.place, LedgerLine { entries, is_tied: true, ..LedgerLine::unknown(reason) })
-            }));
-            self.is_misjoined |= fit == Fit::No;
-            self.is_unbounded |= fit != Fit::Yes;
-            if fit != Fit::Yes || log.restored.is_some() {
-                self.saw(highest_named(log));
-            }
-            proof.learn(splice.place, Reach::tied(splice.to, APPLIED));
-        }
-        Ok(doubts)
+        first_line: usize,
+        path: &Path,
+        kind: Part,
+        reason: Reason,
+    ) {
+        self.lines.truncate(first_line);
+        self.add_reason(path, kind, reason);
     }
 
-    /// Adds the lines of a db and its log. Returns whether the state has all that their member ever applied.
-    pub(super) fn holder(
-        &mut self,
-        proof: &Proof<'_, '_>,
-        holder: &DbAndLog<'_>,
-        known: Known,
-    ) -> Result<bool, Error> {
-        let Known { mut db, log: doubt, mut reach } = known;
-        let mut lines = Vec::from_iter(doubt);
-        let mut is_whole = false;
-        if let Some(log) = &holder.log {
-            let is_replaced = db.as_ref().is_some_and(|line| line.is_forked && !line.is_open());
-            let is_in_db = holder.db.as_ref().filter(|_| holder.is_replayed);
-            let mut line = proof.log(log, reach, is_replaced)?;
-            if line.is_open() && is_in_db.is_none() {
-                reach = reach
-                    .max(proof.search(log)?)
-                    .max(proof.retired(log))
-                    .max(proof.recovered(log)?);
-                line = proof.log(log, reach, is_replaced)?;
-            }
-            is_whole = !line.is_open() && reach.is_some();
-            if line.is_open() {
-                // An entry makes at most one revision.
-                let (from, to) = line.entries.unwrap_or_default();
-                let (index, revision) = is_in_db
-                    .map_or((from.saturating_sub(1), proof.state.revision), |db| {
-                        (db.index, db.revision)
-                    });
-                self.saw(
-                    revision
-                        .saturating_add_unsigned(to.saturating_sub(index))
-                        .max(highest_named(log)),
-                );
-            }
-            self.is_unbounded |=
-                is_in_db.is_none() && reach.is_none() && (line.is_open() || log.restored.is_some());
-            match db.as_mut().filter(|db| db.is_open() && line.is_open()).zip(is_in_db) {
-                // Both lines would tell the same loss.
-                Some((db, stored)) if log.promised <= stored.index => {
-                    db.is_forked |= line.is_forked;
-                    if line.status == LedgerStatus::LeftOut
-                        && (line.is_tied || db.status == LedgerStatus::Unknown && reach.is_some())
-                    {
-                        *db =
-                            LedgerLine { revisions: db.revisions, is_forked: db.is_forked, ..line };
-                    }
-                    db.kind = Part::DbAndLog;
-                }
-                _ if !line.is_open() && !lines.is_empty() => {}
-                _ => lines.push(line),
-            }
-            for dropped in &log.dropped {
-                lines.extend(proof.dropped(log, dropped)?);
-            }
-        }
-        self.saw(holder.db.as_ref().map_or(0, |db| db.revision));
-        if let Some(bytes) = holder.remains {
-            let remains = Remains::read(proof, bytes)?;
-            let is_behind = remains.index().zip(reach).is_none_or(|(index, reach)| {
-                index <= reach.index || (reach.is_tied && index <= proof.state.index)
-            });
-            let line = remains.line(proof, is_whole && is_behind)?;
-            self.saw(remains.highest.unwrap_or_default());
-            self.is_unbounded |= line.is_open();
-            match db.as_ref().is_some_and(LedgerLine::is_open) {
-                true if line.is_open() => self.add(&holder.path, Part::Db, line),
-                true => {}
-                false => db = Some(line),
-            }
-        } else if holder.is_from_log {
-            db = db.filter(LedgerLine::is_open);
-        }
-        if let Some(line) = db {
-            let part = if holder.is_archived { Part::History } else { line.kind };
-            self.add(&holder.path, part, line);
-        }
-        lines.into_iter().for_each(|line| self.add(&holder.path, Part::Log, line));
-        Ok(is_whole)
-    }
-
-    pub(super) fn add(&mut self, path: &Path, kind: Part, line: LedgerLine) {
-        self.lines.push(LedgerLine {
-            path: path.display().to_string(),
-            kind,
-            part: kind.as_str(),
-            ..line
-        });
-    }
-
-    /// Replaces the lines from `from` on, which are about `path`, with one note.
-    pub(super) fn note(&mut self, from: usize, (path, kind): (&Path, Part), reason: &str) {
-        self.lines.truncate(from);
-        self.add(path, kind, LedgerLine::noted(reason));
-    }
-
-    pub(super) fn saw(&mut self, revision: i64) {
+    /// Notes that some input shows `revision`, so that a new cluster begins above it.
+    pub(super) fn note_revision(&mut self, revision: i64) {
         self.highest = self.highest.max(revision.min(HIGHEST));
     }
 
-    /// Adds the line of a path that cannot be opened.
-    pub(super) fn unread(&mut self, path: &Path, why: &str) {
-        let is_empty = is_empty_dir(path);
-        self.is_unbounded |= !is_empty;
-        self.add(
-            path,
-            Part::File,
-            match is_empty {
-                true => LedgerLine::contained("it is an empty directory"),
-                false => LedgerLine::unread(format!("it cannot be read: {why}")),
-            },
-        );
-    }
-}
-
-/// Whether the joined `state` can have applied `entries`.
-fn may_have_made(state: &Stored<'_>, entries: &[EntryRef<'_>]) -> Result<bool, Error> {
-    if entries.last().is_some_and(|last| last.index == state.index) {
-        return Ok(fit(state, state.revision, entries)? != Fit::No);
-    }
-    // A db may have been copied over that of a young cluster, whose log then ends before the db's index.
-    let is_young = entries.first().is_some_and(|first| first.index == 1);
-    let puts =
-        |request: InternalRaftRequest| request.writes().any(|it| matches!(it, KeyWrite::Put(_)));
-    let has_put = entries.iter().filter_map(request).any(puts);
-    Ok(!is_young || !has_put || locate(state, entries)?.is_some())
-}
-
-/// What is known about a holder before its lines are written.
-pub(super) struct Known {
-    pub db: Option<LedgerLine>,
-    /// The doubt whether its log fits the db that it was applied to.
-    pub log: Option<LedgerLine>,
-    pub reach: Option<Reach>,
-}
-
-/// Judges the sound dbs, the newest first, because each can vouch for older ones.
-fn dbs(proof: &mut Proof<'_, '_>, state: &State<'_>) -> Result<BTreeMap<usize, LedgerLine>, Error> {
-    let holders = proof.holders;
-    let reach = |proof: &Proof<'_, '_>, place: usize| proof.reaches.get(place).copied().flatten();
-    for (place, log) in holders.iter().filter_map(|one| Some((one.place, one.log.as_ref()?))) {
-        if reach(proof, place).is_none_or(|reach| reach.index < proof.state.index)
-            && let Some(reach) = proof.ends_in(log)?
-        {
-            proof.learn(place, reach);
+    /// Adds the line of a `path` that cannot be opened because of `error`. Unless it is an empty directory, it may have any revision.
+    pub(super) fn add_unreadable(&mut self, path: &Path, error: &str) {
+        if is_empty_dir(path) {
+            self.add_reason(path, Part::File, Reason::EmptyDirectory);
+        } else {
+            self.is_unbounded = true;
+            self.add_reason(path, Part::File, Reason::Unreadable { error: error.to_owned() });
         }
     }
-    let mut sound = Vec::from_iter(holders.iter().filter_map(|one| Some((one, one.db.as_ref()?))));
-    sound.sort_by_key(|(one, db)| {
-        (one.place != state.base, Reverse((db.revision, db.index)), &one.path)
+}
+
+/// The db and the log of each of the `given` inputs. The entries of a joined `state` follow as the log of one more input.
+fn dbs_and_logs<'a>(
+    state: &State<'a>,
+    given: &[Input<'a>],
+    extra_files: &'a [ExtraFiles],
+) -> Result<Vec<DbAndLog<'a>>, Error> {
+    let mut inputs = Vec::new();
+    for (input, extra) in given.iter().zip(extra_files) {
+        let mut parts = DbAndLog::of(inputs.len(), input, extra.archived_log.as_ref())?;
+        if let Some(file) = &extra.damaged_db {
+            parts.damaged_db = Some(file.bytes());
+        }
+        inputs.push(parts);
+    }
+    if let Some(entries) = state.joined {
+        let log = LogEntries { entries: entries.to_vec(), ..LogEntries::default() };
+        inputs.push(DbAndLog { place: given.len(), log: Some(log), ..DbAndLog::default() });
+    }
+    Ok(inputs)
+}
+
+/// Whether `state`, whose db is `stored`, may have the result of replaying the log of the input at `place`, which is `opened`.
+/// A joined state can have that of any input with its revision.
+fn may_repeat_replay(
+    state: &State<'_>,
+    stored: &Stored<'_>,
+    place: usize,
+    opened: &Opened,
+) -> bool {
+    match state.joined {
+        Some(_) => {
+            opened.known_revisions().is_some_and(|(revision, _)| revision == stored.revision)
+        }
+        None => place == state.base,
+    }
+}
+
+/// Compares each intact db with the state, and returns its line by the index of its input. The newest db comes first, because each
+/// contained one is evidence for older ones. `proof` learns what the comparisons show.
+fn lines_of_intact_dbs(
+    proof: &mut Proof<'_, '_>,
+    state: &State<'_>,
+) -> Result<BTreeMap<usize, LedgerLine>, Error> {
+    let inputs = proof.inputs;
+    for input in inputs {
+        let known = proof.contained_log_of(input.place);
+        if let Some(log) = &input.log
+            && known.is_none_or(|known| known.index < proof.state.index)
+            && let Some(contained) = proof.state_ends_in(log)?
+        {
+            proof.learn_contained_log(input.place, contained);
+        }
+    }
+    let mut intact = Vec::from_iter(inputs.iter().filter_map(|it| Some((it, it.db.as_ref()?))));
+    intact.sort_by_key(|(input, db)| {
+        (input.place != state.base, Reverse((db.revision, db.index)), &input.path)
     });
     let mut lines = BTreeMap::new();
-    for (holder, db) in sound {
-        let known = reach(proof, holder.place);
-        // Another log may have replaced the last entries of its own.
-        let is_base = holder.place == state.base
+    for (input, db) in intact {
+        let mut contained_log = proof.contained_log_of(input.place);
+        let has_entries_of_db =
+            |log: Option<ContainedLog>| log.is_some_and(|log| log.index >= db.index);
+        // Another log may have replaced the last entries of the base's own log.
+        let is_whole_base = input.place == state.base
             && state.joined.is_none()
-            && (!holder.is_replayed || known.is_some_and(|reach| reach.index >= db.index));
-        let (line, reach) = match is_base {
-            true => (LedgerLine::contained("the state begins with it"), known),
-            false => proof.db(holder, db, known)?,
+            && (!input.is_replayed || has_entries_of_db(contained_log));
+        let line = if is_whole_base {
+            LedgerLine::new(Reason::BaseOfState)
+        } else {
+            proof.line_of_db(input, db, &mut contained_log)?
         };
-        reach.into_iter().for_each(|reach| proof.learn(holder.place, reach));
-        let is_whole =
-            holder.committed.is_none() || reach.is_some_and(|reach| reach.index >= db.index);
-        proof.witnesses.extend((!line.is_open() && is_whole).then_some(holder));
-        lines.insert(holder.place, line);
+        if let Some(contained) = contained_log {
+            proof.learn_contained_log(input.place, contained);
+        }
+        if !line.is_open() && (input.committed.is_none() || has_entries_of_db(contained_log)) {
+            proof.contained_dbs.push(input);
+        }
+        lines.insert(input.place, line);
     }
     Ok(lines)
 }

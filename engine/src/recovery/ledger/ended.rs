@@ -6,7 +6,8 @@ use super::{
     align::{Fit, fit},
     log_entries::{LogEntries, request},
     logs::{HIGHEST, highest_named},
-    proof::{Proof, Reach, compared},
+    proof::{ContainedLog, Proof, compared},
+    reason::LogEvidence,
     records::source,
     subjects,
 };
@@ -18,22 +19,24 @@ use crate::{
 
 impl Proof<'_, '_> {
     /// Whether the state's cluster has removed the member of `log` and gone on, so that raft has kept its acknowledged entries.
-    pub fn retired(&self, log: &LogEntries<'_>) -> Option<Reach> {
+    pub fn removed_member_log(&self, log: &LogEntries<'_>) -> Option<ContainedLog> {
         let (state, last) = (self.state, log.entries.last()?);
         // A restore forgets the removed members, but one with the old token gives their ids again.
         let is_same_log = state.least_start() <= highest_named(log).max(1)
             && highest_named(log) <= state.revision
             && state.term.is_none_or(|term| last.term <= term);
-        let is_passed = log.promised < state.index && self.rival(log, 0).is_none();
+        let is_passed = log.promised < state.index && self.first_conflict(log, 0).is_none();
         let had_quorum = log.voters.intersection(&state.voters).count() > 1
-            || (!log.voters.is_empty() && self.has_replaced(&log.voters));
-        let evidence = "its cluster has removed this member, and has gone on since";
+            || (!log.voters.is_empty() && self.has_replaced_voters(&log.voters));
         (state.removed.contains(&log.owner?) && is_same_log && is_passed && had_quorum)
-            .then(|| Reach::tied(log.promised, evidence))
+            .then(|| ContainedLog::own(log.promised, LogEvidence::MemberRemoved))
     }
 
     /// Whether the state was restored from the end of `log`. A round bump keeps the last digits of that revision.
-    pub fn recovered(&self, log: &LogEntries<'_>) -> Result<Option<Reach>, Error> {
+    pub fn restored_from_end_of(
+        &self,
+        log: &LogEntries<'_>,
+    ) -> Result<Option<ContainedLog>, Error> {
         let (mut last, mut bump) = (1, None);
         for item in self.state.items() {
             let item = item?;
@@ -61,14 +64,14 @@ impl Proof<'_, '_> {
         let is_shown = match (fit(self.state, revision, &log.entries)?, counted) {
             (Fit::No, _) => false,
             // Beside a mere backup, this may be the present log, which has reached that revision by chance.
-            (Fit::Open, _) if self.own_log().next().is_none() => false,
+            (Fit::Open, _) if !self.has_own_log() => false,
             (_, Some((_, most))) => revision <= most,
             (fit, None) => fit == Fit::Yes,
         };
-        let evidence = "the state was restored from the revision at which it ends";
-        Ok((is_shown && bumped < self.state.revision).then_some(Reach {
+        let evidence = LogEvidence::RestoredFromItsEnd;
+        Ok((is_shown && bumped < self.state.revision).then_some(ContainedLog {
             index: end.index,
-            is_tied: false,
+            is_own_log: false,
             evidence,
         }))
     }

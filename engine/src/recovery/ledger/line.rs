@@ -4,35 +4,14 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::{
-    base::finding::{counted, first_of},
-    keyspace::mvcc::KeyName,
+use super::{
+    reason::{LedgerStatus, Reason},
+    sentences::explanation_of,
 };
+use crate::keyspace::mvcc::KeyName;
 
 /// Maximum number of keys to list.
 pub(super) const NAMED: usize = 20;
-
-/// Whether a state has the writes of one part of an input.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum LedgerStatus {
-    /// Evidence shows that it has them all.
-    Contained,
-    /// The part is a file without records or entries.
-    Companion,
-    /// The caller asked for a moment or an entry without them.
-    AsAsked,
-    /// It lacks only entries that the leader of a later term overruled.
-    Overruled,
-    /// Nothing shows whether it has them.
-    #[default]
-    Unknown,
-    /// It lacks some of them.
-    LeftOut,
-    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup in a folder.
-    Skipped,
-}
 
 /// The kinds of parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +26,7 @@ pub(crate) enum Part {
 }
 
 impl Part {
+    /// The name of this kind in the JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
@@ -62,9 +42,11 @@ impl Part {
 /// Where a part was found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// It makes up the state of its input.
+    /// It is the input itself: its db, its log, or the history that was read from an archive.
     #[default]
     Input,
+    /// It is a delta that was applied to the input.
+    Delta,
     /// In an archive or a chain, outside its state.
     Unapplied,
     /// In a data dir, where no server reads it.
@@ -73,6 +55,32 @@ pub(crate) enum Origin {
     Unread,
     /// In the folder from which the input was taken.
     Sibling,
+}
+
+/// How a part relates to the history of the state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum History {
+    /// Nothing shows it. A restore may lie between them.
+    #[default]
+    Unknown,
+    /// The part has some entries of the state's own raft log, so no restore lies between them.
+    SameLog,
+    /// It has some of these entries, and later ones that differ from the state's.
+    SameLogThenForked,
+    /// It has other writes than the state at the same revisions or raft indexes.
+    Forked,
+}
+
+impl History {
+    /// The relation of a part that has or lacks entries of the state's own log, and has or lacks other writes at the same places.
+    pub(super) fn new(shares_log_entries: bool, is_forked: bool) -> Self {
+        match (shares_log_entries, is_forked) {
+            (false, false) => Self::Unknown,
+            (true, false) => Self::SameLog,
+            (true, true) => Self::SameLogThenForked,
+            (false, true) => Self::Forked,
+        }
+    }
 }
 
 /// What became of one part of an input.
@@ -110,62 +118,32 @@ pub struct LedgerLine {
     /// Index of the input.
     #[serde(skip)]
     pub(crate) place: usize,
-    /// Whether the part has some entries of the state's own log, so that no restore lies between them.
     #[serde(skip)]
-    pub(crate) is_tied: bool,
-    /// Whether the part has other writes than the state at the same revisions or entries.
+    pub(crate) history: History,
+    /// What `status` and `reason` are derived from.
     #[serde(skip)]
-    pub(crate) is_forked: bool,
-    /// Whether the readable pages of a damaged db suggest such a fork.
-    #[serde(skip)]
-    pub(crate) has_other_keys: bool,
-    /// Whether it is contained although some of its records differ.
-    #[serde(skip)]
-    pub(crate) is_outvoted: bool,
-    /// Whether it is open because one of two copies of a record is damaged.
-    #[serde(skip)]
-    pub(crate) is_disputed: bool,
-    /// Whether the entries since contradict the state. A later db cannot vouch for it then: it may have the same loss.
-    #[serde(skip)]
-    pub(crate) is_lost_since: bool,
-    /// Whether it is unknown only because too little of the part can be read.
-    #[serde(skip)]
-    pub(crate) is_unread: bool,
-    /// Whether it raises no doubt, but the user should hear of it.
-    #[serde(skip)]
-    pub(crate) is_noted: bool,
+    pub(crate) cause: Reason,
 }
 
 impl LedgerLine {
-    pub(super) fn new(status: LedgerStatus, reason: impl Into<String>) -> Self {
-        let none = matches!(status, LedgerStatus::Contained | LedgerStatus::Companion).then_some(0);
-        Self { status, reason: reason.into(), writes: none, keys_written: none, ..Self::default() }
+    /// A line with the status and the explanation that follow from `cause`. If the state has all writes, none is counted as lacking.
+    pub(super) fn new(cause: Reason) -> Self {
+        let mut line = Self::default();
+        line.set_cause(cause);
+        if matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion) {
+            (line.writes, line.keys_written) = (Some(0), Some(0));
+        }
+        line
     }
 
-    pub(super) fn contained(evidence: impl Into<String>) -> Self {
-        Self::new(LedgerStatus::Contained, evidence)
+    /// Replaces the cause of this line, and with it its status and its explanation.
+    pub(super) fn set_cause(&mut self, cause: Reason) {
+        self.status = cause.status();
+        self.reason = explanation_of(&cause);
+        self.cause = cause;
     }
 
-    pub(super) fn unknown(reason: impl Into<String>) -> Self {
-        Self::new(LedgerStatus::Unknown, reason)
-    }
-
-    pub(super) fn skipped(reason: impl Into<String>) -> Self {
-        Self::new(LedgerStatus::Skipped, reason)
-    }
-
-    pub(super) fn unread(reason: impl Into<String>) -> Self {
-        Self { is_unread: true, ..Self::unknown(reason) }
-    }
-
-    pub(super) fn noted(reason: impl Into<String>) -> Self {
-        Self { is_noted: true, ..Self::skipped(reason) }
-    }
-
-    pub(super) fn left_out(reason: impl Into<String>) -> Self {
-        Self::new(LedgerStatus::LeftOut, reason)
-    }
-
+    /// The same line with the number of the affected `keys`, and with the first of them.
     pub(super) fn with_keys(self, keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
         let first = keys.iter().take(NAMED).map(|key| key.as_ref().into()).collect();
         Self { keys_written: Some(keys.len() as u64), keys: first, ..self }
@@ -176,36 +154,40 @@ impl LedgerLine {
         matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
     }
 
-    /// Whether it shows writes that the state lacks, and not only a lack of evidence.
-    pub(super) fn contradicts(&self) -> bool {
-        self.is_disputed || self.status == LedgerStatus::LeftOut
+    /// Whether this line shows writes that the state lacks, and not only a lack of evidence.
+    pub(super) fn contradicts_state(&self) -> bool {
+        self.cause.suggests_damaged_state() || self.status == LedgerStatus::LeftOut
     }
 
-    /// Names the part, its writes and the reason.
-    pub fn in_words(&self) -> String {
-        let span = |one: &str, many: &str, (from, to): (u64, u64)| match from == to {
-            true => format!("{one} {from} of "),
-            false => format!("{many} {from} to {to} of "),
-        };
-        let revisions = self.revisions.map(|(from, to)| (from.unsigned_abs(), to.unsigned_abs()));
-        let mut text = match (self.entries, revisions, self.part) {
-            (Some(entries), ..) => span("entry", "entries", entries),
-            (_, Some(revisions), _) => span("revision", "revisions", revisions),
-            (.., "file") => String::new(),
-            (.., part) => format!("the {part} of "),
-        } + &self.path;
-        if let Some(writes) = self.writes.filter(|writes| *writes > 0) {
-            text = format!("{} in {text}", counted(writes, "write", "writes"));
-        }
-        let keys = self.keys_written.filter(|count| *count > 0).map(|count| {
-            let keys = Vec::from_iter(self.keys.iter().map(|key| key.0.escape_ascii().to_string()));
-            format!("{} ({})", counted(count, "key", "keys"), first_of(count, &keys))
-        });
-        let changed = Vec::from_iter(keys.into_iter().chain(self.others.iter().cloned()));
-        if !changed.is_empty() {
-            let word = if self.writes.is_some() { "to" } else { "with" };
-            text += &format!(", {word} {}", changed.join(", "));
-        }
-        format!("{text}: {}", self.reason)
+    /// Whether the part has some entries of the state's own raft log, so that no restore lies between them.
+    pub(crate) fn shares_log_entries(&self) -> bool {
+        matches!(self.history, History::SameLog | History::SameLogThenForked)
+    }
+
+    /// Whether the part has other writes than the state at the same revisions or raft indexes.
+    pub(crate) fn is_forked(&self) -> bool {
+        matches!(self.history, History::Forked | History::SameLogThenForked)
+    }
+
+    /// Notes that the part has other writes than the state at the same revisions or raft indexes.
+    pub(super) fn mark_as_forked(&mut self) {
+        self.history = History::new(self.shares_log_entries(), true);
+    }
+
+    /// Names the divergence of the members as the reason for this line. Its status stays.
+    pub(crate) fn blame_divergence(&mut self) {
+        self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
+    }
+
+    /// Moves this line into the ledger of a cluster that was recovered from its state, where it belongs to the input at `place`.
+    /// That cluster has a new raft log.
+    pub(crate) fn move_to_recovered_cluster(&mut self, place: usize) {
+        self.place = place;
+        self.history = History::new(false, self.is_forked());
+    }
+
+    /// Closes this open line, because an earlier recovery has already gone on without the part.
+    pub(crate) fn excuse_by_earlier_recovery(&mut self) {
+        self.set_cause(Reason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
     }
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     align::{Fit, deletes, fit, locate},
-    line::{LedgerLine, LedgerStatus},
+    line::{History, LedgerLine},
     log_entries::{self, LogEntries, is_forced, request},
     parts::DbAndLog,
-    proof::{Proof, Reach, compared},
-    subjects::{self, is_write},
+    proof::{ContainedLog, Proof, compared},
+    reason::{LogEvidence, Reason},
+    subjects::{self, has_write, is_write},
 };
 use crate::{
     formats::pb::{requestpb::KeyWrite, wire::EntryRef},
@@ -18,245 +19,342 @@ use crate::{
 /// A higher number is no revision that a client has seen. A million writes a second take 280 years to reach it.
 pub const HIGHEST: i64 = 1 << 53;
 
-const ALIGNED: &str = "its last writes are revisions of the state, in their order";
-
-/// The highest revision that a client has named in a compare or a compaction.
+/// The highest revision that a client has named in `log`, in a compare or a compaction. It is 0 if there is none.
 pub fn highest_named(log: &LogEntries<'_>) -> i64 {
-    let named = log.entries.iter().filter_map(request).filter_map(|request| {
-        let compacted = request.compaction.as_ref().map(|it| it.revision);
-        compared(&request).map(|(named, _)| named).chain(compacted).filter(|it| *it < HIGHEST).max()
-    });
-    named.max().unwrap_or_default()
+    let mut highest = None;
+    for request in log.entries.iter().filter_map(request) {
+        let compacted = request.compaction.as_ref().map(|compaction| compaction.revision);
+        let named = compared(&request).map(|(revision, _)| revision).chain(compacted);
+        highest = highest.max(named.filter(|revision| *revision < HIGHEST).max());
+    }
+    highest.unwrap_or_default()
+}
+
+/// The end of a log, which the state is not shown to have.
+struct LogTail<'t> {
+    log: &'t LogEntries<'t>,
+    /// The index of the last entry before it.
+    after: u64,
+    entries: &'t [EntryRef<'t>],
+    /// Whether the entries before it are those of the state's own log.
+    shares_log_entries: bool,
+    /// The first entry that the state's own log has in place of one of these.
+    conflict: Option<EntryRef<'t>>,
+    /// Whether the state's own log has a forced start after the common entries.
+    follows_forced_start: bool,
+    /// Whether all of its entries can be read.
+    is_readable: bool,
+}
+
+impl LogTail<'_> {
+    /// The index of the first entry that differs from the state's own log, or that the state lacks.
+    fn first_differing_index(&self) -> u64 {
+        self.conflict.map_or(self.after.saturating_add(1), |entry| entry.index)
+    }
 }
 
 impl Proof<'_, '_> {
-    /// Whether `entries` would change nothing. etcd 3.4 stores a lease without the index of its entry, so the state may have it.
-    fn are_idle(&self, entries: &[EntryRef<'_>]) -> bool {
-        let mut leases = BTreeMap::new();
+    /// Whether applying `entries` to the state would change nothing. etcd 3.4 stores a lease without the index of its entry, so
+    /// the state may already have the leases that they grant, and lack those that they revoke.
+    fn are_entries_idle(&self, entries: &[EntryRef<'_>]) -> bool {
+        let mut should_exist = BTreeMap::new();
         for request in entries.iter().filter_map(request).filter(is_write) {
             match (request.lease_grant, request.lease_revoke) {
-                (Some(grant), _) => leases.insert(grant.id, true),
-                (_, Some(revoke)) => leases.insert(revoke.id, false),
+                (Some(grant), _) => should_exist.insert(grant.id, true),
+                (_, Some(revoke)) => should_exist.insert(revoke.id, false),
                 _ => return false,
             };
         }
-        leases.into_iter().all(|(id, lives)| {
-            self.state.subjects.records.contains_key(&subjects::lease(id)) == lives
+        should_exist.into_iter().all(|(lease, should_exist)| {
+            self.state.subjects.records.contains_key(&subjects::lease(lease)) == should_exist
         })
     }
 
-    /// Whether the log of `holder` has every entry from `reach` to `index`, and none of them would change the state.
-    pub fn lacks_only_idle(&self, holder: &DbAndLog<'_>, reach: Reach, index: u64) -> bool {
-        holder.log.as_ref().is_some_and(|log| {
-            let rest = log_entries::split(log.after(reach.index), index).0;
-            rest.len() as u64 == index.saturating_sub(reach.index) && self.are_idle(rest)
-        })
+    /// Whether the log of `input` has every entry after the `contained` ones up to `index`, and none of them would change the state.
+    pub fn lacks_only_idle_entries(
+        &self,
+        input: &DbAndLog<'_>,
+        contained: ContainedLog,
+        index: u64,
+    ) -> bool {
+        let Some(log) = &input.log else { return false };
+        let (lacking, _) = log_entries::split(log.after(contained.index), index);
+        lacking.len() as u64 == index.saturating_sub(contained.index)
+            && self.are_entries_idle(lacking)
     }
 
-    /// Whether the member of `log` can have led the state's cluster through the entry `index`.
-    fn may_have(&self, log: &LogEntries<'_>, index: u64) -> bool {
+    /// Whether `log` can be the state's own raft log up to the entry `index`: no entry conflicts, the state lists its member, and
+    /// its term is not later than the state's.
+    fn may_be_own_log(&self, log: &LogEntries<'_>, index: u64) -> bool {
         let term = log.to(index).last().map(|last| last.term);
-        self.rival(log, 0).is_none_or(|rival| rival.index > index)
+        self.first_conflict(log, 0).is_none_or(|conflict| conflict.index > index)
             && log.owner.is_none_or(|owner| self.state.members.contains(&owner))
-            && term.zip(self.state.term).is_none_or(|(own, later)| own <= later)
+            && term.zip(self.state.term).is_none_or(|(of_log, of_state)| of_log <= of_state)
     }
 
-    /// Whether the state ends within `log`. Only the entries up to its last revision are shown.
-    pub fn ends_in(&self, log: &LogEntries<'_>) -> Result<Option<Reach>, Error> {
+    /// Checks whether the state's last entry is in `log`, because the writes up to there are the state's last revisions. If so,
+    /// returns that the state has the log up to that entry.
+    pub fn state_ends_in(&self, log: &LogEntries<'_>) -> Result<Option<ContainedLog>, Error> {
         let index = self.state.index;
-        let term = log_entries::at(&log.entries, index).map(|entry| entry.term);
-        let is_same = term.is_some() && self.state.term.is_none_or(|own| Some(own) == term);
-        let fits = is_same
-            && self.may_have(log, index)
+        let Some(entry) = log_entries::at(&log.entries, index) else { return Ok(None) };
+        let ends_there = self.state.term.is_none_or(|term| term == entry.term)
+            && self.may_be_own_log(log, index)
             && fit(self.state, self.state.revision, log.to(index))? == Fit::Yes;
-        Ok(fits.then(|| Reach::tied(index, ALIGNED)))
+        Ok(ends_there.then(|| ContainedLog::own(index, LogEvidence::WritesAreRevisions)))
     }
 
-    /// Searches the writes of a log that has no sound db among the state's revisions.
-    pub fn search(&self, log: &LogEntries<'_>) -> Result<Option<Reach>, Error> {
+    /// Searches the last writes of `log`, which has no intact db, among the state's revisions. Returns how far they show that the
+    /// state has that log.
+    fn search_writes(&self, log: &LogEntries<'_>) -> Result<Option<ContainedLog>, Error> {
         let entries = log.to(self.state.index);
-        // A job can repeat the values of the backup, so the state must be from after a restore too.
-        let is_after = log.restored.is_none() || self.state.least_start() > 1;
-        let Some(last) = entries.last().filter(|_| is_after) else { return Ok(None) };
-        let Some((index, revision)) = locate(self.state, entries)? else { return Ok(None) };
-        // The later entries made no revision, or a compaction has removed it.
-        let later = log_entries::split(entries, index).1;
-        let is_unseen = self.may_have_applied(later, revision)?;
-        // Clients may compare with any number, so that outweighs only a row which a compaction has thinned.
-        let is_thinned = revision <= self.state.compacted;
-        if is_thinned
+        // A client can repeat the values of the backup, so the log of a restored cluster needs a state from after a restore.
+        if log.restored.is_some() && self.state.least_start() == 1 {
+            return Ok(None);
+        }
+        let Some(last) = entries.last() else { return Ok(None) };
+        let Some((found_index, revision)) = locate(self.state, entries)? else { return Ok(None) };
+        // Clients may compare with any number, so that outweighs only revisions of which a compaction has removed some.
+        if revision <= self.state.compacted
             && log.promised <= self.state.index
             && highest_named(log) > self.state.revision
         {
             return Ok(None);
         }
-        let may_be_forced = !self.state.removed.is_empty() && last.index > log.committed;
-        let goes_on = is_unseen && !may_be_forced && self.may_have(log, last.index);
-        let index = if goes_on { last.index } else { index };
-        Ok(Some(Reach { index, is_tied: self.may_have(log, index), evidence: ALIGNED }))
+        // The later entries may have made no revision, or a compaction may have removed it.
+        let (_, later) = log_entries::split(entries, found_index);
+        let may_be_overridden = !self.state.removed.is_empty() && last.index > log.committed;
+        let has_later_entries = self.may_have_applied(later, revision)?
+            && !may_be_overridden
+            && self.may_be_own_log(log, last.index);
+        let index = if has_later_entries { last.index } else { found_index };
+        let is_own_log = self.may_be_own_log(log, index);
+        Ok(Some(ContainedLog { index, is_own_log, evidence: LogEvidence::WritesAreRevisions }))
     }
 
-    /// The line of a log. `is_replaced` is whether the state has other revisions than its last entries would give.
-    pub fn log(
+    /// The line of the `log` of `input`, whose db has `db_line`. If the line would be open and no intact db has applied that log,
+    /// this looks for more evidence, and extends `contained`.
+    pub fn best_line_of_log(
         &self,
+        input: &DbAndLog<'_>,
         log: &LogEntries<'_>,
-        reach: Option<Reach>,
-        is_replaced: bool,
+        db_line: Option<&LedgerLine>,
+        contained: &mut Option<ContainedLog>,
     ) -> Result<LedgerLine, Error> {
-        let first = log.entries.first().map_or(0, |first| first.index.saturating_sub(1));
-        let after = reach.map_or(first.max(log.restored.unwrap_or_default()), |reach| reach.index);
-        let (rest, rival) = (log.after(after), self.rival(log, after));
-        let is_tied = reach.is_some_and(|reach| reach.is_tied);
-        let is_forced = self.forced().is_some_and(|forced| forced > after)
-            || rival.as_ref().is_some_and(is_forced);
-        let is_readable = rest.len() as u64 >= log.promised.saturating_sub(after);
-        let is_passed =
-            is_tied && !is_forced && rival.is_none() && log.promised <= self.state.index;
-        let is_idle = match reach {
-            Some(_) => self.are_idle(rest),
-            None => !rest.iter().filter_map(request).any(|it| is_write(&it)),
-        };
-        if is_idle && reach.is_none() && log.restored.is_none() && first > self.state.index {
-            let why = "it begins after the state ends, and no input has the entries between";
-            let entries = Some((self.state.index + 1, first));
-            return Ok(LedgerLine { entries, ..LedgerLine::unknown(why) });
+        let has_other_revisions = db_line.is_some_and(|line| line.is_forked() && !line.is_open());
+        let line = self.line_of_log(log, *contained, has_other_revisions)?;
+        if !line.is_open() || input.replayed_db().is_some() {
+            return Ok(line);
         }
-        if is_idle && (is_readable || is_passed) {
-            let evidence = reach.map_or("it holds no write", |reach| reach.evidence);
-            return Ok(LedgerLine { is_tied, ..LedgerLine::contained(evidence) });
-        }
-        let own_term =
-            self.own_log().filter_map(|own| Some(own.last()?.term)).chain(self.state.term).max();
-        let is_outranked = own_term.zip(rest.last()).is_some_and(|(own, last)| own > last.term);
-        let parted = rival.map_or(after.saturating_add(1), |rival| rival.index);
-        let has_lost_election = is_tied
-            && (is_outranked || (is_replaced && rival.is_none() && self.state.term.is_none()))
-            && parted > log.committed
-            && !is_forced
-            && self.state.voters.len() > 1;
-        let is_forked = rival.is_some() && !has_lost_election;
-        let line = if has_lost_election && self.is_final(parted) {
-            LedgerLine::new(LedgerStatus::Overruled, "the leader of a later term overruled them")
-        } else if has_lost_election {
-            LedgerLine::left_out(
-                "the leader of a later term did not have them, and too few voters are here to tell whether they were acknowledged",
-            )
-        } else if is_forked
-            && !is_tied
-            && (1..self.state.least_start()).contains(&highest_named(log))
-        {
-            LedgerLine::unknown(
-                "a restore has followed them, and nothing shows whether it kept them",
-            )
-        } else if is_forked {
-            LedgerLine::left_out("the state has another history")
-        } else if rest.is_empty() && reach.is_none() {
-            return Ok(LedgerLine::unknown("it is damaged, and none of its entries can be read"));
-        } else if log.promised > self.state.index && (is_tied || self.state.least_start() == 1) {
-            LedgerLine::left_out(match is_readable {
-                true => "they cannot be applied to the state",
-                false => {
-                    "some of these entries are damaged or missing, and there may have been more"
-                }
-            })
-        } else if highest_named(log) > self.state.revision {
-            LedgerLine::left_out("its clients saw higher revisions than the state has")
-        } else {
-            LedgerLine::unknown("no entry and no row of revisions shows that the state has them")
-        };
-        let line = self.with_writes(line, rest)?;
-        let entries = Some((after.saturating_add(1), log.promised));
-        Ok(LedgerLine {
-            entries,
-            writes: line.writes.filter(|_| is_readable),
-            is_tied,
-            is_forked,
-            ..line
-        })
+        let evidence = [
+            self.search_writes(log)?,
+            self.removed_member_log(log),
+            self.restored_from_end_of(log)?,
+        ];
+        *contained = evidence.into_iter().fold(*contained, Option::max);
+        self.line_of_log(log, *contained, has_other_revisions)
     }
 
-    /// The line of entries that a forced start overrode in `log`, if they write. The db may have applied them before.
-    pub fn dropped(
+    /// The line of `log`, of which the state has the `contained` entries. `has_other_revisions` says whether the state has other
+    /// revisions than the remaining entries would give.
+    fn line_of_log(
         &self,
         log: &LogEntries<'_>,
-        dropped: &[EntryRef<'_>],
+        contained: Option<ContainedLog>,
+        has_other_revisions: bool,
+    ) -> Result<LedgerLine, Error> {
+        let before_first = log.entries.first().map_or(0, |first| first.index.saturating_sub(1));
+        let after = match contained {
+            Some(contained) => contained.index,
+            None => before_first.max(log.restored.unwrap_or_default()),
+        };
+        let tail = self.tail_of(log, after, contained.is_some_and(|it| it.is_own_log));
+        let changes_nothing = match contained {
+            Some(_) => self.are_entries_idle(tail.entries),
+            None => !has_write(tail.entries),
+        };
+        if changes_nothing
+            && contained.is_none()
+            && log.restored.is_none()
+            && before_first > self.state.index
+        {
+            let entries = Some((self.state.index + 1, before_first));
+            return Ok(LedgerLine { entries, ..LedgerLine::new(Reason::BeginsAfterState) });
+        }
+        // The state has applied the unreadable entries too, if it has gone past them in the same raft log.
+        let has_state_passed = tail.shares_log_entries
+            && !tail.follows_forced_start
+            && tail.conflict.is_none()
+            && log.promised <= self.state.index;
+        if changes_nothing && (tail.is_readable || has_state_passed) {
+            let reason =
+                contained.map_or(Reason::HasNoWrites, |it| Reason::EntriesContained(it.evidence));
+            let history = History::new(tail.shares_log_entries, false);
+            return Ok(LedgerLine { history, ..LedgerLine::new(reason) });
+        }
+        if tail.entries.is_empty() && contained.is_none() && tail.conflict.is_none() {
+            return Ok(LedgerLine::new(Reason::NoEntryReadable));
+        }
+        let has_lost_election = self.has_lost_election(&tail, has_other_revisions);
+        let reason = if !has_lost_election {
+            self.reason_for_lacking(&tail)
+        } else if self.is_entry_final(tail.first_differing_index()) {
+            Reason::OverruledByLaterLeader
+        } else {
+            Reason::MissedByLaterLeader
+        };
+        let mut line = self.line_with_writes(reason, tail.entries)?;
+        line.entries = Some((after.saturating_add(1), log.promised));
+        line.history =
+            History::new(tail.shares_log_entries, tail.conflict.is_some() && !has_lost_election);
+        if !tail.is_readable {
+            line.writes = None;
+        }
+        Ok(line)
+    }
+
+    /// Describes the entries of `log` that follow the index `after`. `shares_log_entries` says whether the earlier ones are the state's own.
+    fn tail_of<'t>(
+        &'t self,
+        log: &'t LogEntries<'t>,
+        after: u64,
+        shares_log_entries: bool,
+    ) -> LogTail<'t> {
+        let (entries, conflict) = (log.after(after), self.first_conflict(log, after));
+        let follows_forced_start = self.forced_start_index().is_some_and(|index| index > after)
+            || conflict.as_ref().is_some_and(is_forced);
+        let is_readable = entries.len() as u64 >= log.promised.saturating_sub(after);
+        LogTail {
+            log,
+            after,
+            entries,
+            shares_log_entries,
+            conflict,
+            follows_forced_start,
+            is_readable,
+        }
+    }
+
+    /// Whether the entries of `tail` were never known to be committed, and the state comes from a leader of a later term that lacked
+    /// them. A db of etcd 3.4 has no term, so there it is enough that the state `has_other_revisions` than these entries would give.
+    fn has_lost_election(&self, tail: &LogTail<'_>, has_other_revisions: bool) -> bool {
+        let logged_terms = self.own_log().filter_map(|part| Some(part.last()?.term));
+        let own_term = logged_terms.chain(self.state.term).max();
+        let has_later_term = tail.entries.last().is_some_and(|last| own_term > Some(last.term))
+            || (has_other_revisions && tail.conflict.is_none() && self.state.term.is_none());
+        tail.shares_log_entries
+            && has_later_term
+            && tail.first_differing_index() > tail.log.committed
+            && !tail.follows_forced_start
+            && self.state.voters.len() > 1
+    }
+
+    /// Why the state lacks, or may lack, the entries of `tail`, if no election explains that.
+    fn reason_for_lacking(&self, tail: &LogTail<'_>) -> Reason {
+        let state = self.state;
+        if tail.conflict.is_some() {
+            let is_before_restore = !tail.shares_log_entries
+                && (1..state.least_start()).contains(&highest_named(tail.log));
+            return if is_before_restore {
+                Reason::FollowedByRestore
+            } else {
+                Reason::OtherHistory
+            };
+        }
+        // Raft indexes can only be compared if no restore has begun to count them anew.
+        let has_same_indexes = tail.shares_log_entries || state.least_start() == 1;
+        if has_same_indexes && tail.log.promised > state.index {
+            if tail.is_readable { Reason::EntriesNotApplicable } else { Reason::EntriesDamaged }
+        } else if highest_named(tail.log) > state.revision {
+            Reason::ClientsSawHigherRevisions
+        } else {
+            Reason::EntriesNotFound
+        }
+    }
+
+    /// The line of the entries that a forced start has `overridden` in `log`, or `None` if they change nothing. The db may have
+    /// applied some of them before that start.
+    pub fn line_of_overridden_entries(
+        &self,
+        log: &LogEntries<'_>,
+        overridden: &[EntryRef<'_>],
     ) -> Result<Option<LedgerLine>, Error> {
-        let Some((first, last)) = dropped.first().zip(dropped.last()) else { return Ok(None) };
-        if self.are_idle(dropped) {
+        let (Some(first), Some(last)) = (overridden.first(), overridden.last()) else {
+            return Ok(None);
+        };
+        if self.are_entries_idle(overridden) {
             return Ok(None);
         }
         let before = first.index.saturating_sub(1);
-        let then =
-            LogEntries { entries: [log.to(before), dropped].concat(), ..LogEntries::default() };
-        let shared = self.shared(&then).map(|reach| reach.index);
-        let located = locate(self.state, &then.entries)?;
-        let after = located.map(|(index, _)| index).max(shared).unwrap_or_default().max(before);
-        let is_visible = self.is_from_log
+        let old_log =
+            LogEntries { entries: [log.to(before), overridden].concat(), ..LogEntries::default() };
+        let shared_to = self.shared_entries(&old_log).map(|shared| shared.index);
+        let located = locate(self.state, &old_log.entries)?;
+        let applied_to =
+            located.map(|(index, _)| index).max(shared_to).unwrap_or_default().max(before);
+        let mut lacking = old_log.after(applied_to).to_vec();
+        // The state's leases and users show directly whether it has a change of them.
+        lacking.retain(|entry| {
+            request(entry)
+                .is_none_or(|request| !self.state.subjects.shows(&request, log.after(before)))
+        });
+        if self.are_entries_idle(&lacking) {
+            return Ok(Some(LedgerLine::new(Reason::OverriddenButContained)));
+        }
+        let would_show_them = self.is_from_log
             || located.is_some_and(|(_, revision)| revision >= self.state.compacted)
             || self.state.compacted < 0;
-        let mut rest = then.after(after).to_vec();
-        rest.retain(|it| {
-            request(it).is_none_or(|it| !self.state.subjects.shows(&it, log.after(before)))
-        });
-        let line = match (self.are_idle(&rest), is_visible) {
-            (true, _) => {
-                return Ok(Some(LedgerLine::contained(
-                    "a forced start overrode entries, but the state has their writes",
-                )));
-            }
-            (false, true) => LedgerLine::left_out(
-                "a forced start overrode them, and they may have been acknowledged",
-            ),
-            (false, false) => LedgerLine::unknown(
-                "a forced start overrode them, and the state has compacted the revisions that would show whether its db had them",
-            ),
+        let reason = if would_show_them {
+            Reason::OverriddenByForcedStart
+        } else {
+            Reason::OverriddenAndCompacted
         };
-        let entries = Some((after.saturating_add(1), last.index));
-        Ok(Some(LedgerLine { entries, ..self.with_writes(line, &rest)? }))
+        let entries = Some((applied_to.saturating_add(1), last.index));
+        Ok(Some(LedgerLine { entries, ..self.line_with_writes(reason, &lacking)? }))
     }
 
-    /// Counts the writes in `entries`, and names what they would change in the state.
-    fn with_writes(&self, line: LedgerLine, entries: &[EntryRef<'_>]) -> Result<LedgerLine, Error> {
+    /// A line with this `reason` that counts the writes in `entries`, and names the keys, leases and users that they would change in the state.
+    fn line_with_writes(
+        &self,
+        reason: Reason,
+        entries: &[EntryRef<'_>],
+    ) -> Result<LedgerLine, Error> {
         let view = View::at(&self.state.space, None, self.progress)?;
-        let (live, form) = (view.keys(b""), self.state.space.form());
-        let (mut keys, mut others, mut deleted, mut writes) =
-            (BTreeSet::new(), BTreeSet::new(), Vec::new(), 0);
+        let (live_keys, form) = (view.keys(b""), self.state.space.form());
+        let (mut changed_keys, mut others, mut writes) = (BTreeSet::new(), BTreeSet::new(), 0);
+        // Each deletion as a range of positions in `live_keys`.
+        let mut deletions = Vec::new();
         for request in entries.iter().filter_map(request).filter(is_write) {
             self.progress.go_on()?;
             writes += 1;
             others.extend(subjects::of(&request));
             for write in request.writes() {
                 match write {
-                    KeyWrite::Put(put)
-                        if view
-                            .get(&put.key)?
-                            .is_some_and(|it| form.value(it.kv.value).is(&put.value)) =>
-                    {
-                        keys.remove(&put.key);
-                    }
                     KeyWrite::Put(put) => {
-                        keys.insert(put.key.clone());
+                        let present = view.get(&put.key)?;
+                        if present.is_some_and(|record| form.value(record.kv.value).is(&put.value))
+                        {
+                            changed_keys.remove(&put.key);
+                        } else {
+                            changed_keys.insert(put.key.clone());
+                        }
                     }
                     KeyWrite::Delete(delete) => {
-                        let from = live.partition_point(|key| *key < delete.key.as_slice());
-                        let rest = live.get(from..).unwrap_or_default();
-                        deleted
-                            .push((from, from + rest.partition_point(|key| deletes(delete, key))));
+                        let start = live_keys.partition_point(|key| *key < delete.key.as_slice());
+                        let count = live_keys[start..].partition_point(|key| deletes(delete, key));
+                        deletions.push(start..start + count);
                     }
                 }
             }
         }
-        // Many deletions can cover the same keys.
-        deleted.sort_unstable();
-        let mut done = 0;
-        for (from, to) in deleted {
-            keys.extend(live.get(from.max(done)..to).into_iter().flatten().map(|key| key.to_vec()));
-            done = done.max(to);
+        // Many deletions can cover the same keys, so each key is visited only once.
+        deletions.sort_unstable_by_key(|range| range.start);
+        let mut visited_to = 0;
+        for range in deletions {
+            let deleted = live_keys.get(range.start.max(visited_to)..range.end).unwrap_or_default();
+            changed_keys.extend(deleted.iter().map(|key| key.to_vec()));
+            visited_to = visited_to.max(range.end);
         }
-        Ok(LedgerLine {
-            writes: Some(writes),
-            others: subjects::names(&others),
-            ..line.with_keys(&keys)
-        })
+        let line = LedgerLine::new(reason).with_keys(&changed_keys);
+        Ok(LedgerLine { writes: Some(writes), others: subjects::names(&others), ..line })
     }
 }

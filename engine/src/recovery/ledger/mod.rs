@@ -11,12 +11,14 @@
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
 //! | the state lists its member as removed, or a bump follows its last revision | that an old log has nothing more | `ended` |
 //!
-//! Start at [`Ledger::of`]. `parts` reads the inputs, `proof` collects what the state is known to have, and `dbs`, `remains`, `logs`,
-//! `inside`, `strays` and `siblings` give the lines. `abandoned` finds the histories that a restore has left on purpose.
+//! Start at [`Ledger::of`]. `parts` reads the inputs, `splices` checks the logs that were applied, and `proof` collects what the state is
+//! known to have. `dbs`, `remains`, `logs`, `inside`, `strays` and `siblings` give each part a `Reason`, from which its status follows.
+//! `abandoned` finds the histories that a restore has left on purpose. Only `sentences` has text for users.
 
 mod abandoned;
 mod account;
 mod align;
+mod db_pair;
 mod dbs;
 mod ended;
 mod folder;
@@ -26,11 +28,15 @@ mod leaves;
 mod line;
 pub(crate) mod log_entries;
 mod logs;
+mod member_lines;
 mod parts;
 mod proof;
+mod reason;
 mod records;
 mod remains;
+mod sentences;
 mod siblings;
+mod splices;
 mod stored;
 mod strays;
 mod subjects;
@@ -41,7 +47,9 @@ mod vanished;
 
 pub use account::{Ledger, State};
 pub use folder::{FallCause, Sibling, SiblingRole, SkipCause};
-pub use line::{LedgerLine, LedgerStatus};
+pub use line::LedgerLine;
 pub(crate) use line::{Origin, Part};
 pub use parts::{Error, Input};
-pub use proof::Splice;
+pub use reason::LedgerStatus;
+pub(crate) use reason::Reason;
+pub use splices::Splice;

@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{folder::Sibling, log_entries::LogEntries, stored::Stored};
+use super::{
+    folder::Sibling,
+    log_entries::LogEntries,
+    stored::{Point, Stored},
+};
 use crate::{
     base::ids::MemberId,
     formats::bolt,
@@ -42,15 +46,15 @@ pub struct DbAndLog<'a> {
     /// Index of the input.
     pub place: usize,
     pub path: PathBuf,
-    /// The sound db, with the entries of the log up to its index if `is_replayed`.
+    /// The intact db, with the entries of the log up to its index if `is_replayed`.
     pub db: Option<Stored<'a>>,
     pub is_replayed: bool,
     /// The file of `db`, if it has no checksum and its records have pages of their own.
     pub pages: Option<&'a [u8]>,
-    /// If `db` has entries that may not be committed, the index and the revision before them.
-    pub committed: Option<(u64, i64)>,
+    /// If `db` has entries that may not be committed, the point before them.
+    pub committed: Option<Point>,
     /// A db file that may have more than `db`, or takes its place.
-    pub remains: Option<&'a [u8]>,
+    pub damaged_db: Option<&'a [u8]>,
     /// Whether `db` comes from the log alone, whose checksums cover every value.
     pub is_from_log: bool,
     pub is_archived: bool,
@@ -58,81 +62,112 @@ pub struct DbAndLog<'a> {
 }
 
 impl<'a> DbAndLog<'a> {
-    pub fn of(place: usize, input: &Input<'a>, run: Option<&'a RunLog>) -> Result<Self, Error> {
-        let mut holder = Self { place, path: input.path.to_owned(), ..Self::default() };
-        holder.is_archived = run.is_some();
-        holder.log = run.map(|run| {
-            let promised = run.promised;
-            LogEntries {
-                entries: run.entries(),
+    /// Takes apart `input`, which has the index `place`. If it is a continuous archive, `archived_log` has the entries of its run.
+    pub fn of(
+        place: usize,
+        input: &Input<'a>,
+        archived_log: Option<&'a RunLog>,
+    ) -> Result<Self, Error> {
+        let mut parts = Self { place, path: input.path.to_owned(), ..Self::default() };
+        if let Some(run) = archived_log {
+            let (entries, promised) = (run.entries(), run.promised);
+            parts.log = Some(LogEntries {
+                entries,
                 promised,
                 committed: promised,
                 ..LogEntries::default()
-            }
-        });
-        let Ok(opened) = input.opened else { return Ok(holder) };
-        let report = opened.report();
-        let db = opened.database().ok().filter(|_| input.is_sound);
-        holder.db = db.map(|_| Stored::of(opened)).transpose()?;
-        let keys = holder.db.as_ref().and_then(|db| db.space.bucket());
-        let has_pages = keys.is_some_and(|keys| matches!(keys.root(), bolt::bucket::Root::Page(_)))
-            && opened.outline().is_none();
-        holder.pages = (has_pages && !opened.is_snapshot()).then(|| opened.bytes());
-        holder.is_replayed = opened.entries_applied().is_some();
-        holder.is_from_log = report.is_some_and(|report| report.base == Base::Empty);
-        let open = report.filter(|report| report.entries_uncommitted() > 0);
-        holder.committed = open.map(|report| (report.target.known, report.revision_committed));
-
-        // The lost meta page may have been that of the last transaction. A log would have that too.
-        let lacks_meta = db.is_some_and(|db| db.metas().slots.iter().any(Result::is_err));
-        let is_doubtful =
-            db.is_none() || (lacks_meta && !holder.is_replayed && !opened.is_snapshot());
-        let file = opened.replaced_db().or(is_doubtful.then(|| opened.bytes()));
-        holder.remains =
-            file.filter(|_| !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank)));
-
-        if let Some(raft) = opened.raft_files() {
-            let log = raft.log();
-            let is_alone = report.is_some_and(|report| report.target.alone);
-            let mut log_entries = LogEntries::of(&log, is_alone);
-            // The db has lost its other voters by entries that the log no longer has.
-            let has_shrunk = |db: &Stored<'_>| {
-                db.voters.len() == 1 && !db.removed.is_empty() && Some(db.index) > log.last_index()
-            };
-            if !is_alone && holder.db.as_ref().is_some_and(has_shrunk) {
-                log_entries.force_in_gap(&log);
-            }
-            let conf = raft
-                .snapfiles()
-                .into_iter()
-                .find_map(|file| file.content.ok()?.metadata?.conf_state);
-            log_entries.voters = conf.into_iter().flat_map(|it| it.voters).map(MemberId).collect();
-            let later = raft.snapfiles().into_iter().filter(|file| file.shows_lost_end(&log));
-            let promised = later.map(|file| file.name.index).chain(run.map(|run| run.promised));
-            log_entries.promised = promised.fold(log_entries.promised, u64::max);
-            log_entries.committed =
-                report.map_or(0, |report| report.target.known).max(log_entries.committed);
-            if let Some(db) = &holder.db
-                && !opened.has_damaged_wal()
-            {
-                let began_beside_db = opened.wal().is_some_and(|wal| wal.began_beside_db);
-                // The snapfiles beside a log that was begun anew belong to the lost one, whose entries the db has.
-                if began_beside_db
-                    || (!holder.is_replayed && log_entries.is_unused_beside(db.index))
-                {
-                    let entries = log_entries.after(db.index).to_vec();
-                    let promised = entries.last().map_or(0, |last| last.index);
-                    let owner = log_entries.owner;
-                    log_entries = LogEntries { entries, promised, owner, ..LogEntries::default() };
-                }
-            }
-            holder.log = (!log.segments.is_empty()).then_some(log_entries).or(holder.log);
+            });
+            parts.is_archived = true;
         }
-        Ok(holder)
+        if let Ok(opened) = input.opened {
+            parts.read_db(opened, input.is_sound)?;
+            if let Some(mut log) = parts.read_wal(opened) {
+                log.promised = log.promised.max(archived_log.map_or(0, |run| run.promised));
+                parts.log = Some(log);
+            }
+        }
+        Ok(parts)
     }
 
-    /// The member that it belongs to. A backup or a copy can inherit a member's flipped bit, so it has no vote of its own.
-    pub fn voice(&self) -> Option<MemberId> {
+    /// Fills in all about the db of `opened`. It counts as a db only if it `is_intact`, and otherwise as a damaged file.
+    fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), Error> {
+        self.is_replayed = opened.entries_applied().is_some();
+        if let Some(report) = opened.report() {
+            self.is_from_log = report.base == Base::Empty;
+            if report.entries_uncommitted() > 0 {
+                let (index, revision) = (report.target.known, report.revision_committed);
+                self.committed = Some(Point { index, revision });
+            }
+        }
+        let mut may_hide_writes = true;
+        if is_intact && let Ok(db) = opened.database() {
+            let stored = Stored::of(opened)?;
+            let root = stored.space.bucket().map(|keys| keys.root());
+            let has_own_pages =
+                matches!(root, Some(bolt::bucket::Root::Page(_))) && opened.outline().is_none();
+            if has_own_pages && !opened.is_snapshot() {
+                self.pages = Some(opened.bytes());
+            }
+            self.db = Some(stored);
+            // A lost meta page may have been that of the last transaction. A log would have that too.
+            let lacks_meta_page = db.metas().slots.iter().any(Result::is_err);
+            may_hide_writes = lacks_meta_page && !self.is_replayed && !opened.is_snapshot();
+        }
+        if !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank)) {
+            self.damaged_db = opened.replaced_db().or(may_hide_writes.then(|| opened.bytes()));
+        }
+        Ok(())
+    }
+
+    /// The entries in the WAL of `opened`, with all that its snapfiles and its db add about them. Returns `None` if it has no WAL.
+    fn read_wal(&self, opened: &'a Opened) -> Option<LogEntries<'a>> {
+        let (raft, report) = (opened.raft_files()?, opened.report());
+        let (wal, snapfiles) = (raft.as_log(), raft.snapfiles());
+        if wal.segments.is_empty() {
+            return None;
+        }
+        let is_only_voter = report.is_some_and(|report| report.target.alone);
+        let mut log = LogEntries::of(wal, is_only_voter);
+        // The db has lost its other voters by entries that the log no longer has, as by a forced start.
+        let has_lost_voters = self.db.as_ref().is_some_and(|db| {
+            db.voters.len() == 1 && !db.removed.is_empty() && Some(db.index) > wal.last_index()
+        });
+        if has_lost_voters && !is_only_voter {
+            log.force_in_gap(wal);
+        }
+        let conf = snapfiles
+            .iter()
+            .find_map(|file| file.content.as_ref().ok()?.metadata.as_ref()?.conf_state.as_ref());
+        log.voters = conf.iter().flat_map(|conf| &conf.voters).copied().map(MemberId).collect();
+        for snapfile in snapfiles.iter().filter(|snapfile| snapfile.shows_lost_end(wal)) {
+            log.promised = log.promised.max(snapfile.name.index);
+        }
+        log.committed = log.committed.max(report.map_or(0, |report| report.target.known));
+        // If etcd began this WAL beside the db, the snapfiles belong to the lost WAL, and only the entries after the db count.
+        if let Some(db) = &self.db
+            && !opened.has_damaged_wal()
+            && (opened.wal().is_some_and(|wal| wal.began_beside_db)
+                || (!self.is_replayed && log.is_unused_beside(db.index)))
+        {
+            let entries = log.after(db.index).to_vec();
+            let promised = entries.last().map_or(0, |last| last.index);
+            return Some(LogEntries {
+                entries,
+                promised,
+                owner: log.owner,
+                ..LogEntries::default()
+            });
+        }
+        Some(log)
+    }
+
+    /// The intact db, if the log has been applied to it.
+    pub fn replayed_db(&self) -> Option<&Stored<'a>> {
+        if self.is_replayed { self.db.as_ref() } else { None }
+    }
+
+    /// The member that the WAL names. A backup has none, and so no vote of its own: it may have inherited a member's damage.
+    pub fn member(&self) -> Option<MemberId> {
         self.log.as_ref()?.owner
     }
 }

@@ -7,7 +7,8 @@ use super::{
     leaves::copies,
     log_entries::{self, LogEntries, is_forced, removal, request},
     parts::DbAndLog,
-    stored::Stored,
+    reason::LogEvidence,
+    stored::{Point, Stored},
     subjects::{self, Subject},
 };
 use crate::{
@@ -19,306 +20,286 @@ use crate::{
         txnpb::TxnRequest,
         wire::{EntryRef, KeyValueRef},
     },
-    input::member::Opened,
     keyspace::mvcc::Error,
     keyspace::schema::bucket,
 };
 
-/// A bump that is no multiple of this suggests that the backup is the wrong one.
-const USUAL_BUMP: i64 = 1000;
-
-/// The claim that the log of an input was applied to another db than its own. The ledger checks it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Splice {
-    /// Index of the input.
-    pub place: usize,
-    /// Index and revision of the db before the first applied entry.
-    pub after: u64,
-    pub revision: i64,
-    /// Index of the last applied entry.
-    pub to: u64,
-}
-
-impl Splice {
-    /// The last log that was applied to `opened`, which is that of the input at `place`.
-    pub fn of(place: usize, opened: &Opened) -> Option<Self> {
-        let report = opened.report()?;
-        let (after, revision) = (report.consistent_index, report.revision_before);
-        Some(Self { place, after, revision, to: report.applied_to() })
-    }
-}
-
 /// How far the state has the entries of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reach {
+pub struct ContainedLog {
+    /// The raft index of the last contained entry.
     pub index: u64,
     /// Whether the state numbers its entries as that log does: no restore or forced start lies between.
-    pub is_tied: bool,
-    pub evidence: &'static str,
+    pub is_own_log: bool,
+    pub evidence: LogEvidence,
 }
 
-impl Reach {
-    pub fn tied(index: u64, evidence: &'static str) -> Self {
-        Self { index, is_tied: true, evidence }
+impl ContainedLog {
+    /// The state has the entries up to `index`, and they are a part of its own raft log.
+    pub fn own(index: u64, evidence: LogEvidence) -> Self {
+        Self { index, is_own_log: true, evidence }
     }
 }
 
+/// The entries of the state's own log after some index, as far as the inputs have them.
+pub struct LaterEntries<'a> {
+    pub entries: Vec<EntryRef<'a>>,
+    /// Whether they are all that the state has applied since.
+    pub is_complete: bool,
+}
+
+/// The state, and all that the inputs have shown about it so far.
 pub struct Proof<'p, 'a> {
     pub state: &'p Stored<'a>,
     /// Whether the state comes from logs alone.
     pub is_from_log: bool,
-    /// The inputs, and for each how far the state has its log.
-    pub holders: &'p [DbAndLog<'a>],
-    pub reaches: Vec<Option<Reach>>,
+    pub inputs: &'p [DbAndLog<'a>],
+    /// For each input, how far the state has its log.
+    contained_logs: Vec<Option<ContainedLog>>,
     /// The inputs whose dbs the state contains, the newest first.
-    pub witnesses: Vec<&'p DbAndLog<'a>>,
+    pub contained_dbs: Vec<&'p DbAndLog<'a>>,
     pub progress: &'p dyn Progress,
 }
 
 impl<'p, 'a> Proof<'p, 'a> {
-    /// Notes how far the state has the log at `place`, and with it all logs that share these entries.
-    pub fn learn(&mut self, place: usize, reach: Reach) {
-        let mut news = vec![(place, reach)];
-        while let Some((place, reach)) = news.pop() {
-            let Some(known) = self.reaches.get_mut(place) else { continue };
-            if known.is_none_or(|known| known.index < reach.index) {
-                *known = Some(reach);
-                let logs =
-                    self.holders.iter().filter_map(|one| Some((one.place, one.log.as_ref()?)));
-                news.extend(logs.filter_map(|(place, log)| Some((place, self.shared(log)?))));
+    /// A proof about `state` that knows nothing of the `inputs` yet.
+    pub fn new(
+        state: &'p Stored<'a>,
+        is_from_log: bool,
+        inputs: &'p [DbAndLog<'a>],
+        progress: &'p dyn Progress,
+    ) -> Self {
+        let contained_logs = vec![None; inputs.len()];
+        Self { state, is_from_log, inputs, contained_logs, contained_dbs: Vec::new(), progress }
+    }
+
+    /// How far the state is known to have the log of the input at `place`.
+    pub fn contained_log_of(&self, place: usize) -> Option<ContainedLog> {
+        self.contained_logs.get(place).copied().flatten()
+    }
+
+    /// Notes how far the state has the log of the input at `place`. That may show more of each log that shares these entries, and
+    /// so on, until nothing new follows.
+    pub fn learn_contained_log(&mut self, place: usize, contained: ContainedLog) {
+        let mut pending = vec![(place, contained)];
+        while let Some((place, contained)) = pending.pop() {
+            let Some(known) = self.contained_logs.get_mut(place) else { continue };
+            if known.is_some_and(|known| known.index >= contained.index) {
+                continue;
+            }
+            *known = Some(contained);
+            for input in self.inputs {
+                if let Some(shared) = input.log.as_ref().and_then(|log| self.shared_entries(log)) {
+                    pending.push((input.place, shared));
+                }
             }
         }
     }
 
-    fn known(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, Reach)> {
-        self.holders
-            .iter()
-            .zip(&self.reaches)
-            .filter_map(|(one, reach)| one.log.as_ref().zip(*reach))
+    /// Each log of which the state has a part, and how far it has it.
+    fn logs_in_state(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, ContainedLog)> {
+        let pairs = self.inputs.iter().zip(&self.contained_logs);
+        pairs.filter_map(|(input, contained)| input.log.as_ref().zip(*contained))
     }
 
-    /// The stretches of the state's own log that the inputs have.
+    /// Those of these logs that are copies of the state's own raft log.
+    fn copies_of_own_log(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, ContainedLog)> {
+        self.logs_in_state().filter(|(_, contained)| contained.is_own_log)
+    }
+
+    /// The parts of the state's own raft log that the inputs have. They may overlap.
     pub fn own_log(&self) -> impl Iterator<Item = &'p [EntryRef<'a>]> {
-        self.known().filter(|(_, reach)| reach.is_tied).map(|(log, reach)| log.to(reach.index))
+        self.copies_of_own_log().map(|(log, contained)| log.to(contained.index))
     }
 
-    /// Whether a restore is known to have begun the state's own log.
-    pub fn is_restored(&self) -> bool {
-        self.restored().is_some()
+    /// Whether any input has a part of the state's own raft log.
+    pub fn has_own_log(&self) -> bool {
+        self.own_log().next().is_some()
     }
 
-    /// The last entry of that restore.
-    pub fn restored(&self) -> Option<u64> {
-        self.known().filter(|(_, reach)| reach.is_tied).find_map(|(log, _)| log.restored)
+    /// If a restore is known to have begun the state's own log: the last entry that it wrote.
+    pub fn restore_index(&self) -> Option<u64> {
+        self.copies_of_own_log().find_map(|(log, _)| log.restored)
     }
 
     /// Whether a restore began the state's own log, and no client wrote to it up to the entry `index`.
-    pub fn is_before_writes(&self, index: u64) -> bool {
-        self.restored().filter(|restored| *restored <= index).is_some_and(|restored| {
-            let (entries, is_whole) = self.since(restored);
-            let earlier = log_entries::split(&entries, index).0;
-            is_whole && !earlier.iter().filter_map(request).any(|it| subjects::is_write(&it))
-        })
+    pub fn is_before_first_write(&self, index: u64) -> bool {
+        let Some(restored) = self.restore_index().filter(|restored| *restored <= index) else {
+            return false;
+        };
+        let later = self.entries_after(restored);
+        later.is_complete && !subjects::has_write(log_entries::split(&later.entries, index).0)
     }
 
-    /// The state's entries after `index`, and whether they are all that it has applied since.
-    pub fn since(&self, index: u64) -> (Vec<EntryRef<'a>>, bool) {
+    /// Collects the state's entries after `index` from all inputs that have some.
+    pub fn entries_after(&self, index: u64) -> LaterEntries<'a> {
+        let is_next = |entry: &EntryRef<'_>, next: &EntryRef<'_>| entry.index == next.index - 1;
+        let mut runs = Vec::from_iter(self.own_log().flat_map(|part| part.chunk_by(is_next)));
+        runs.sort_by_key(|run| run.first().map(|first| first.index));
         let mut entries: Vec<EntryRef<'a>> = Vec::new();
-        let mut stretches = Vec::from_iter(
-            self.own_log().flat_map(|own| own.chunk_by(|one, next| one.index == next.index - 1)),
-        );
-        stretches.sort_by_key(|own| own.first().map(|it| it.index));
-        for own in stretches {
-            let own = log_entries::split(own, self.state.index).0;
-            entries.extend_from_slice(
-                log_entries::split(own, entries.last().map_or(index, |it| it.index)).1,
-            );
+        for run in runs {
+            let (applied, _) = log_entries::split(run, self.state.index);
+            let collected_to = entries.last().map_or(index, |last| last.index);
+            entries.extend_from_slice(log_entries::split(applied, collected_to).1);
         }
         // The db may have applied entries that a forced start then overrode.
-        let mut dropped = self.known().flat_map(|(log, _)| log.dropped.iter().flatten());
-        let is_forced = dropped.any(|it| it.index > index) || entries.iter().any(is_forced);
-        let is_whole =
-            self.state.index.checked_sub(index) == Some(entries.len() as u64) && !is_forced;
-        (entries, is_whole)
+        let mut overridden = self.logs_in_state().flat_map(|(log, _)| log.dropped.iter().flatten());
+        let has_forced_start =
+            overridden.any(|it| it.index > index) || entries.iter().any(is_forced);
+        let has_no_gap = self.state.index.checked_sub(index) == Some(entries.len() as u64);
+        LaterEntries { entries, is_complete: has_no_gap && !has_forced_start }
     }
 
-    /// How far `log` equals one that the state has.
-    pub fn shared(&self, log: &LogEntries<'_>) -> Option<Reach> {
-        let evidence = "a log that the state has applied has the same entries";
-        let shared = |(known, reach): (&LogEntries<'_>, Reach)| {
-            Some(Reach { index: log.shared(known.to(reach.index))?, evidence, ..reach })
+    /// How far `log` has the same entries as a log that the state has.
+    pub fn shared_entries(&self, log: &LogEntries<'_>) -> Option<ContainedLog> {
+        let shared_with = |(other, contained): (&LogEntries<'_>, ContainedLog)| {
+            let index = log.shared(other.to(contained.index))?;
+            Some(ContainedLog { index, evidence: LogEvidence::SameEntries, ..contained })
         };
-        self.known().filter_map(shared).max()
+        self.logs_in_state().filter_map(shared_with).max()
     }
 
-    /// The first entry after `index` that the state has in place of one of `log`.
-    pub fn rival(&self, log: &LogEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
-        self.own_log().filter_map(|own| log.rival(own, index)).min_by_key(|entry| entry.index)
+    /// The first entry of the state's own log after `index` in whose place `log` has another entry.
+    pub fn first_conflict(&self, log: &LogEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
+        self.own_log().filter_map(|part| log.rival(part, index)).min_by_key(|entry| entry.index)
     }
 
-    /// The last entry of a forced start in the state's own log.
-    pub fn forced(&self) -> Option<u64> {
-        self.own_log().filter_map(|own| Some(own.iter().rfind(|it| is_forced(it))?.index)).max()
+    /// The index of the last entry that a forced start wrote into the state's own log.
+    pub fn forced_start_index(&self) -> Option<u64> {
+        let last_forced =
+            |part: &[EntryRef<'_>]| Some(part.iter().rfind(|it| is_forced(it))?.index);
+        self.own_log().filter_map(last_forced).max()
     }
 
-    /// Whether no election can replace the state's entry at `index`: it is committed, or every majority has a log here.
-    pub fn is_final(&self, index: u64) -> bool {
-        let tied = || self.known().filter(|(_, reach)| reach.is_tied);
-        let whole =
-            tied().filter(|(log, _)| log.has(log.promised)).filter_map(|(log, _)| log.owner);
-        let here = BTreeSet::from_iter(whole).intersection(&self.state.voters).count();
-        let applied = |one: &&DbAndLog<'_>| {
-            one.committed.map(|(index, _)| index).or(one.db.as_ref().map(|db| db.index))
-        };
-        tied().any(|(log, reach)| log.committed.min(reach.index) >= index)
-            || self.witnesses.first().and_then(applied).is_some_and(|applied| applied >= index)
-            || 2 * here >= self.state.voters.len()
+    /// The number of the state's voters whose logs are among the inputs up to their very end.
+    fn voters_with_whole_log(&self) -> usize {
+        let whole = self.copies_of_own_log().filter(|(log, _)| log.has(log.promised));
+        let owners = BTreeSet::from_iter(whole.filter_map(|(log, _)| log.owner));
+        owners.intersection(&self.state.voters).count()
     }
 
-    /// Whether the state has a whole log of every majority, and so each acknowledged write.
+    /// Whether no election can replace the state's entry at `index`: a log or a db shows that it is committed, or every majority of
+    /// the voters has a whole log here.
+    pub fn is_entry_final(&self, index: u64) -> bool {
+        let is_committed_in_log = self
+            .copies_of_own_log()
+            .any(|(log, contained)| log.committed.min(contained.index) >= index);
+        let committed_in_newest_db = self.contained_dbs.first().and_then(|input| {
+            input.committed.map(|point| point.index).or(input.db.as_ref().map(|db| db.index))
+        });
+        is_committed_in_log
+            || committed_in_newest_db >= Some(index)
+            || 2 * self.voters_with_whole_log() >= self.state.voters.len()
+    }
+
+    /// Whether the state has a whole log from every possible majority of its voters, and so each acknowledged write.
     pub fn has_complete_logs(&self) -> bool {
-        let whole = self.known().filter(|(log, reach)| reach.is_tied && log.has(log.promised));
-        let here = BTreeSet::from_iter(whole.filter_map(|(log, _)| log.owner));
-        2 * here.intersection(&self.state.voters).count() >= self.state.voters.len().max(1)
+        2 * self.voters_with_whole_log() >= self.state.voters.len().max(1)
     }
 
-    /// Whether these `voters` have left one by one. A forced start removes all but one at once, and that one may have lagged.
-    pub fn has_replaced(&self, voters: &BTreeSet<MemberId>) -> bool {
-        let mut asked =
-            self.own_log().flatten().filter_map(removal).filter(|(_, is_forced)| !is_forced);
-        self.forced().is_none()
-            && (voters.is_subset(&self.state.removed) || asked.any(|(id, _)| voters.contains(&id)))
+    /// Whether these `voters` have left the state's cluster one by one. A forced start removes all but one at once, and that one may
+    /// have lagged.
+    pub fn has_replaced_voters(&self, voters: &BTreeSet<MemberId>) -> bool {
+        let mut removals = self.own_log().flatten().filter_map(removal);
+        self.forced_start_index().is_none()
+            && (voters.is_subset(&self.state.removed)
+                || removals.any(|(member, is_forced)| !is_forced && voters.contains(&member)))
     }
 
-    /// Whether `db` was at `revision` after the entry `index` of the state's own log.
-    pub fn fit(&self, db: &Stored<'_>, (index, revision): (u64, i64)) -> Result<Fit, Error> {
-        let covering = self.own_log().filter(|own| log_entries::at(own, index).is_some());
-        let longest =
-            covering.map(|own| log_entries::split(own, index).0).max_by_key(|own| own.len());
-        longest.map_or(Ok(Fit::Open), |entries| fit(db, revision, entries))
+    /// Whether the entries of the state's own log made the revisions that `db` has at `point`.
+    pub fn own_log_made(&self, db: &Stored<'_>, point: Point) -> Result<Fit, Error> {
+        let covering = self.own_log().filter(|part| log_entries::at(part, point.index).is_some());
+        let up_to_point = covering.map(|part| log_entries::split(part, point.index).0);
+        match up_to_point.max_by_key(|entries| entries.len()) {
+            Some(entries) => fit(db, point.revision, entries),
+            None => Ok(Fit::Open),
+        }
     }
 
-    /// Removes the subjects that the state's entries after `index` write. Returns whether the inputs have all these entries.
-    pub fn explain(&self, differing: &mut BTreeSet<Subject>, mut index: u64) -> bool {
-        let mut is_whole = true;
+    /// Removes from `differing` the leases, users and roles that the state's entries after `index` write. Returns whether the inputs
+    /// have all entries that this needed.
+    pub fn remove_later_changes(&self, differing: &mut BTreeSet<Subject>, mut index: u64) -> bool {
+        let mut has_no_gap = true;
         while index < self.state.index && !differing.is_empty() {
-            let next = self.own_log().filter_map(|own| log_entries::split(own, index).1.first());
-            let Some(next) = next.min_by_key(|entry| entry.index) else { return false };
-            is_whole &= next.index - 1 == index;
+            let later = self.own_log().filter_map(|part| log_entries::split(part, index).1.first());
+            let Some(next) = later.min_by_key(|entry| entry.index) else { return false };
+            has_no_gap &= next.index - 1 == index;
             index = next.index;
-            explain(differing, next);
+            remove_changed_by(differing, next);
         }
-        is_whole
+        has_no_gap
     }
 
-    /// Whether a log that the state has wrote this value, under its checksum.
-    pub fn has_logged(&self, kv: &KeyValueRef<'_>) -> bool {
-        let is_it = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if (&*put.key, &*put.value, put.lease) == (kv.key, kv.value, kv.lease));
+    /// Whether a log that the state has put exactly this key, value and lease. The checksums of that log then vouch for the value.
+    pub fn has_logged_put(&self, kv: &KeyValueRef<'_>) -> bool {
+        let is_that_put = |write: KeyWrite<'_>| match write {
+            KeyWrite::Put(put) => {
+                (&*put.key, &*put.value, put.lease) == (kv.key, kv.value, kv.lease)
+            }
+            KeyWrite::Delete(_) => false,
+        };
+        // Searching the bytes is much faster than decoding each entry.
         let finder = memchr::memmem::Finder::new(kv.key);
-        let entries = self.known().flat_map(|(log, reach)| log.to(reach.index));
-        let named = entries.filter(|entry| finder.find(entry.data).is_some());
-        named.filter_map(request).any(|request| request.writes().any(is_it))
+        let entries = self.logs_in_state().flat_map(|(log, contained)| log.to(contained.index));
+        let with_key = entries.filter(|entry| finder.find(entry.data).is_some());
+        with_key.filter_map(request).any(|request| request.writes().any(is_that_put))
     }
 
-    /// Whether at least two members have the state's copy of a record, and fewer have the `other` one.
-    pub fn outvotes(&self, subject: &Subject, other: Option<&[u8]>) -> Result<bool, Error> {
+    /// Whether at least two members have the state's copy of the record `subject`, and fewer have the `other` copy.
+    pub fn members_confirm_record(
+        &self,
+        subject: &Subject,
+        other: Option<&[u8]>,
+    ) -> Result<bool, Error> {
         let own = self.state.value(subject)?;
-        let (mut pro, mut contra) = (BTreeSet::new(), BTreeSet::new());
-        for (one, db) in self.holders.iter().filter_map(|one| Some((one, one.db.as_ref()?))) {
-            let value = db.value(subject)?;
-            // An earlier db may lack a record for a good reason.
-            if value.is_some() || db.index == self.state.index {
-                pro.extend(one.voice().filter(|_| value == own));
-                contra.extend(one.voice().filter(|_| value == other));
+        let (mut with_own, mut with_other) = (BTreeSet::new(), BTreeSet::new());
+        for input in self.inputs {
+            let Some(member) = input.member() else { continue };
+            let mut values = Vec::new();
+            if let Some(db) = &input.db {
+                let value = db.value(subject)?;
+                // An earlier db may lack a record for a good reason.
+                if value.is_some() || db.index == self.state.index {
+                    values.push(value);
+                }
+            }
+            if let (Some(file), (bucket::KEY, key)) = (input.damaged_db, subject) {
+                values.extend(copies(file, key, self.progress)?.into_iter().map(Some));
+            }
+            if values.contains(&own) {
+                with_own.insert(member);
+            }
+            if values.contains(&other) {
+                with_other.insert(member);
             }
         }
-        for (voice, file) in self
-            .holders
-            .iter()
-            .filter_map(|one| one.voice().zip(one.remains))
-            .filter(|_| subject.0 == bucket::KEY)
-        {
-            for value in copies(file, &subject.1, self.progress)? {
-                pro.extend((Some(value) == own).then_some(voice));
-                contra.extend((Some(value) == other).then_some(voice));
-            }
-        }
-        Ok(pro.len() > contra.len().max(1))
+        Ok(with_own.len() > with_other.len().max(1))
     }
 
-    /// Whether more files have the state's copy of a record than the `other` one. They may all have inherited it.
-    pub fn outnumbers(&self, subject: &Subject, other: Option<&[u8]>) -> Result<bool, Error> {
-        let (own, mut lead) = (self.state.value(subject)?, 0);
-        for db in self.holders.iter().filter_map(|one| one.db.as_ref()) {
+    /// Whether more intact dbs have the state's copy of the record `subject` than the `other` copy. That proves little, because they
+    /// may all have inherited it from one member.
+    pub fn most_files_have_record(
+        &self,
+        subject: &Subject,
+        other: Option<&[u8]>,
+    ) -> Result<bool, Error> {
+        let own = self.state.value(subject)?;
+        let mut lead = 0;
+        for db in self.inputs.iter().filter_map(|input| input.db.as_ref()) {
             let value = db.value(subject)?;
             lead += i64::from(value == own) - i64::from(value == other);
         }
         Ok(lead > 0 && own.is_some() && other.is_some())
     }
-
-    /// Whether `log` continues the db that it was applied to. `backup` is the first db of the state, and `is_vouched` whether the
-    /// caller says that a restore began with it.
-    pub fn joins(
-        &self,
-        log: &LogEntries<'_>,
-        splice: Splice,
-        backup: Option<&Stored<'_>>,
-        is_vouched: bool,
-    ) -> Result<Fit, Error> {
-        if self.rival(log, 0).is_some() {
-            return Ok(Fit::No);
-        }
-        let earlier = log.to(splice.after);
-        let is_first = splice.revision <= 1 && log.has(1) && log.restored.is_none();
-        let is_shared = self.shared(log).is_some_and(|reach| reach.is_tied);
-        if is_shared
-            || (is_first && !earlier.iter().filter_map(request).any(|it| subjects::is_write(&it)))
-        {
-            return Ok(Fit::Yes);
-        }
-        let is_shown = if log.restored == Some(splice.after) {
-            let is_usual = |from: i64| (splice.revision - from) % USUAL_BUMP == 0;
-            let fits =
-                backup.is_none_or(|db| is_usual(db.revision) || is_usual(db.space.last_record()));
-            is_vouched || (fits && self.is_pinned(log, splice)?)
-        } else {
-            match log
-                .has(splice.after)
-                .then(|| fit(self.state, splice.revision, earlier))
-                .transpose()?
-            {
-                Some(Fit::Open) | None => self.is_pinned(log, splice)?,
-                Some(fit) => return Ok(fit),
-            }
-        };
-        Ok(if is_shown { Fit::Yes } else { Fit::Open })
-    }
-
-    /// Whether clients saw the revisions that the state has after `splice`: most of those that they compare with exist.
-    fn is_pinned(&self, log: &LogEntries<'_>, splice: Splice) -> Result<bool, Error> {
-        let mut named = BTreeSet::new();
-        for request in log.after(splice.after).iter().filter_map(request) {
-            let later = compared(&request).filter(|(revision, _)| *revision > splice.revision);
-            named.extend(later.map(|(revision, key)| (revision, key.to_vec())));
-        }
-        let mut found = 0;
-        for item in self.state.items().take_while(|_| !named.is_empty()) {
-            let kv = KeyValueRef::decode(item?.value).unwrap_or_default();
-            found += usize::from(
-                kv.mod_revision > splice.revision
-                    && named.contains(&(kv.mod_revision, kv.key.to_vec())),
-            );
-        }
-        Ok(2 * found > named.len())
-    }
 }
 
-/// Removes the subjects that `entry` can change.
-pub fn explain(differing: &mut BTreeSet<Subject>, entry: &EntryRef<'_>) {
+/// Removes from `differing` the leases, users and roles that `entry` can change.
+pub fn remove_changed_by(differing: &mut BTreeSet<Subject>, entry: &EntryRef<'_>) {
     let Some(request) = request(entry) else { return };
     if let Some(subject) = subjects::of(&request) {
         differing.remove(&subject);
     }
+    // Deleting a role takes it from every user.
     if request.auth_role_delete.is_some() {
         differing.retain(|(name, _)| *name != bucket::AUTH_USERS);
     }

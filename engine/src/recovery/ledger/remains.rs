@@ -6,11 +6,13 @@ use super::{
     leaves::{index_in, is_overwritten},
     line::{LedgerLine, NAMED},
     proof::Proof,
+    reason::Reason,
     stored::Stored,
 };
 use crate::{
     base::limits::Limits,
     formats::bolt::{
+        Item,
         page_set::PageSet,
         salvage::{Pages, scan},
     },
@@ -27,149 +29,199 @@ const FEW: usize = 4;
 #[derive(Default)]
 pub struct Remains<'a> {
     /// The highest revision that can be read, or `None` without any record.
-    pub highest: Option<i64>,
-    /// The revisions after the state's, with their keys. A revision counts if its record or its neighbour confirms it.
-    later: Option<(i64, i64)>,
-    keys: BTreeSet<&'a [u8]>,
+    pub highest_revision: Option<i64>,
+    /// The first and the last revision after the state's. A revision counts if its record or its neighbour confirms it.
+    later_revisions: Option<(i64, i64)>,
+    /// The keys of those revisions.
+    later_keys: BTreeSet<&'a [u8]>,
     /// The newest revision at which the state has an equal record.
-    shared: i64,
+    newest_shared: i64,
     /// The revisions at which the state has another key.
-    foreign: BTreeSet<i64>,
-    /// The first records that the state has with other content: this file's bytes, and the state's record.
-    disputed: BTreeMap<&'a [u8], (&'a [u8], KeyValueRef<'a>)>,
+    with_other_key: BTreeSet<i64>,
+    /// The first records that the state has with other content, by their keys in the bucket.
+    disputed: BTreeMap<&'a [u8], DisputedRecord<'a>>,
     /// What the tree says, if its ends and its small buckets can be read.
     tree: Option<Stored<'a>>,
-    /// Raft index and term of its last entry, if they can be read.
-    position: Option<(u64, Option<u64>)>,
-    /// Whether no later commit can be hidden by a lost meta page.
-    has_metas: bool,
-    /// The highest raft index in any root. It may be from before a restore.
-    rooted: Option<u64>,
+    /// The consistent index and the term in its tree, if they can be read.
+    index: Option<u64>,
+    term: Option<u64>,
+    /// Whether both meta pages are intact, so that no later commit can be hidden.
+    has_both_metas: bool,
+    /// The highest consistent index in any root page, also in a free one. It may be from before a restore.
+    highest_index: Option<u64>,
+}
+
+/// A record of which the damaged file and the state have different copies.
+struct DisputedRecord<'a> {
+    in_file: &'a [u8],
+    in_state: KeyValueRef<'a>,
 }
 
 impl<'a> Remains<'a> {
+    /// Scans every page of the damaged db file `bytes`, and compares each record on it with the state of `proof`.
     pub fn read(proof: &Proof<'_, 'a>, bytes: &'a [u8]) -> Result<Self, Error> {
-        let (pages, state) = (Pages::open(bytes), proof.state);
-        let db = Image::split(bytes).db(Limits::default()).ok();
-        let has_metas = db.filter(|db| db.metas().slots.iter().all(Result::is_ok));
-        let meta = db.and_then(|db| MetaRecords::read(&Store::new(db)).ok());
-        let mut found = Self {
-            position: meta.as_ref().and_then(|(meta, _)| Some((meta.consistent_index?, meta.term))),
-            has_metas: has_metas.is_some(),
-            highest: meta.map(|(meta, _)| meta.compact_revision()).filter(|mark| *mark > 0),
-            tree: has_metas.and_then(|db| Stored::read(db).ok()),
-            ..Self::default()
-        };
+        let pages = Pages::open(bytes);
+        let mut remains = Self::of_tree(bytes);
         for leaf in scan(&pages, &PageSet::new(pages.count()), proof.progress)? {
             proof.progress.go_on()?;
-            let mut before: Option<i64> = None;
+            let mut previous_revision: Option<i64> = None;
             for item in leaf.open(&pages).items() {
                 let Ok(key) = Record::key_of(&item) else {
-                    found.rooted = found.rooted.max(index_in(&item));
+                    remains.highest_index = remains.highest_index.max(index_in(&item));
                     continue;
                 };
-                let main = key.revision.main;
-                found.highest = found.highest.max(Some(main));
-                let follows = before.replace(main).is_none_or(|before| main - before <= 1);
-                let kv = KeyValueRef::decode(item.value).ok();
-                let Some(kv) =
-                    kv.filter(|kv| kv.mod_revision == main || (key.tombstone && follows))
-                else {
-                    continue;
-                };
-                if main > state.revision {
-                    let (first, last) = found.later.unwrap_or((main, main));
-                    found.later = Some((first.min(main), last.max(main)));
-                    found.keys.extend(Some(kv.key).filter(|key| is_readable(key)));
-                } else if let Some(own) = state.item(item.key)? {
-                    if item.value != own.value && is_overwritten(&pages, item.value, own.value) {
-                        continue;
-                    }
-                    let own = Record::decode(&own)?.kv;
-                    found.foreign.extend((own.key != kv.key).then_some(main));
-                    if (own.key, own.lease) == (kv.key, kv.lease)
-                        && state.space.form().value(own.value).is(kv.value)
-                    {
-                        found.shared = found.shared.max(main);
-                    } else if found.disputed.len() < NAMED && !key.tombstone {
-                        found.disputed.insert(item.key, (item.value, own));
-                    }
+                let revision = key.revision.main;
+                remains.highest_revision = remains.highest_revision.max(Some(revision));
+                // A tombstone does not repeat its revision in its value, so only its neighbour can confirm it.
+                let follows_neighbour =
+                    previous_revision.is_none_or(|previous| revision - previous <= 1);
+                previous_revision = Some(revision);
+                if let Ok(kv) = KeyValueRef::decode(item.value)
+                    && (kv.mod_revision == revision || (key.tombstone && follows_neighbour))
+                {
+                    remains.compare_record(proof.state, &pages, item, Record { key, kv })?;
                 }
             }
         }
-        Ok(found)
+        Ok(remains)
     }
 
-    /// `is_covered` is whether the state has all that the server can have written to this file.
+    /// Reads what the meta pages and the tree of the db file `bytes` still say.
+    fn of_tree(bytes: &'a [u8]) -> Self {
+        let mut remains = Self::default();
+        let Ok(db) = Image::split(bytes).db(Limits::default()) else { return remains };
+        if let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) {
+            (remains.index, remains.term) = (meta.consistent_index, meta.term);
+            remains.highest_revision =
+                Some(meta.compact_revision()).filter(|revision| *revision > 0);
+        }
+        remains.has_both_metas = db.metas().slots.iter().all(Result::is_ok);
+        if remains.has_both_metas {
+            remains.tree = Stored::read(db).ok();
+        }
+        remains
+    }
+
+    /// Notes whether `state` lacks, shares or contradicts `record`, which was decoded from `item` on the damaged `pages`.
+    fn compare_record(
+        &mut self,
+        state: &Stored<'a>,
+        pages: &Pages<'_>,
+        item: Item<'a>,
+        record: Record<'a>,
+    ) -> Result<(), Error> {
+        let (revision, kv) = (record.key.revision.main, record.kv);
+        if revision > state.revision {
+            let (first, last) = self.later_revisions.unwrap_or((revision, revision));
+            self.later_revisions = Some((first.min(revision), last.max(revision)));
+            if is_readable(kv.key) {
+                self.later_keys.insert(kv.key);
+            }
+            return Ok(());
+        }
+        let Some(in_state) = state.item(item.key)? else { return Ok(()) };
+        // Another page has taken the place of a part of this value, so it says nothing.
+        if item.value != in_state.value && is_overwritten(pages, item.value, in_state.value) {
+            return Ok(());
+        }
+        let in_state = Record::decode(&in_state)?.kv;
+        if in_state.key != kv.key {
+            self.with_other_key.insert(revision);
+        }
+        if (in_state.key, in_state.lease) == (kv.key, kv.lease)
+            && state.space.form().value(in_state.value).is(kv.value)
+        {
+            self.newest_shared = self.newest_shared.max(revision);
+        } else if self.disputed.len() < NAMED && !record.key.tombstone {
+            self.disputed.insert(item.key, DisputedRecord { in_file: item.value, in_state });
+        }
+        Ok(())
+    }
+
+    /// The line of this damaged db. `is_covered` says whether the state has all entries that its server can have written to it.
     pub fn line(&self, proof: &Proof<'_, '_>, is_covered: bool) -> Result<LedgerLine, Error> {
-        if self.later.is_some() {
-            let line = LedgerLine::left_out(
-                "it is damaged and newer than the state, and may have had more",
-            );
-            return Ok(LedgerLine { revisions: self.later, ..line.with_keys(&self.keys) });
+        if self.later_revisions.is_some() {
+            let line = LedgerLine::new(Reason::DamagedAndNewer).with_keys(&self.later_keys);
+            return Ok(LedgerLine { revisions: self.later_revisions, ..line });
         }
-        if self.foreign.len() > FEW {
-            let why = "it is damaged, and has other keys than the state at the same revisions";
-            return Ok(LedgerLine { has_other_keys: true, ..LedgerLine::unknown(why) });
+        if self.with_other_key.len() > FEW {
+            return Ok(LedgerLine::new(Reason::DamagedWithOtherKeys));
         }
-        let mut unsettled = BTreeSet::new();
-        for (key, (other, own)) in self.disputed.iter().filter(|_| !proof.is_from_log) {
-            if !proof.outvotes(&(bucket::KEY, key.to_vec()), Some(other))? && !proof.has_logged(own)
+        let unsettled = self.unsettled_keys(proof)?;
+        if !unsettled.is_empty() {
+            return Ok(LedgerLine::new(Reason::DamagedWithOtherValues).with_keys(&unsettled));
+        }
+        Ok(LedgerLine::new(if is_covered {
+            Reason::DamagedButCoveredByLog
+        } else if self.ends_with_same_entry(proof.state) {
+            Reason::DamagedButEndsWithState
+        } else if self.is_earlier_than(proof.state) {
+            Reason::DamagedButEarlier
+        } else {
+            Reason::DamagedWithUnknownEnd
+        }))
+    }
+
+    /// The keys of the records in which this file differs from the state, if neither a log nor other members confirm the state's copy.
+    fn unsettled_keys(&self, proof: &Proof<'_, '_>) -> Result<BTreeSet<&'a [u8]>, Error> {
+        let mut keys = BTreeSet::new();
+        // The checksums of the log then cover every value of the state.
+        if proof.is_from_log {
+            return Ok(keys);
+        }
+        for (key, DisputedRecord { in_file, in_state }) in &self.disputed {
+            if !proof.members_confirm_record(&(bucket::KEY, key.to_vec()), Some(in_file))?
+                && !proof.has_logged_put(in_state)
             {
-                unsettled.insert(own.key);
+                keys.insert(in_state.key);
             }
         }
-        let is_earlier = |tree: &Stored<'_>| {
-            (Some(tree.revision), tree.revision) == (self.highest, self.shared)
-                && tree.revision < proof.state.revision
-                && tree.may_precede((tree.index, tree.revision), proof.state)
+        Ok(keys)
+    }
+
+    /// Whether this file is shown to end with the same raft entry as `state`, and to have no other keys, leases or users.
+    fn ends_with_same_entry(&self, state: &Stored<'_>) -> bool {
+        // etcd 3.4, which stores no term, changes its leases without a new index.
+        let has_same_leases_and_users = match &self.tree {
+            Some(tree) => {
+                tree.revision == state.revision
+                    && tree.subjects.differing(&state.subjects).is_empty()
+            }
+            None => state.term.is_some(),
         };
-        // etcd 3.4 changes its leases without a new index.
-        let has_subjects = self.tree.as_ref().map_or(proof.state.term.is_some(), |tree| {
-            tree.revision == proof.state.revision
-                && tree.subjects.differing(&proof.state.subjects).is_empty()
-        });
         // A free root page with a higher index shows that the active root is stale, unless a restore has reset the index.
-        let is_stale = self.rooted > Some(proof.state.index) && proof.state.least_start() == 1;
-        let is_level = self.has_metas
-            && !is_stale
-            && has_subjects
-            && self.shared > 0
-            && self.foreign.is_empty()
-            && self.position == Some((proof.state.index, proof.state.term));
-        Ok(if !unsettled.is_empty() {
-            LedgerLine::unknown(
-                "it is damaged, but nothing shows that the state's other values are the right ones",
-            )
-            .with_keys(&unsettled)
-        } else if is_covered {
-            LedgerLine::contained(
-                "the state has every entry of its member's log, and none of its pages has a later revision",
-            )
-        } else if is_level {
-            LedgerLine::contained(
-                "it is damaged, but it ends with the same entry as the state, and has no other records",
-            )
-        } else if self.tree.as_ref().is_some_and(is_earlier) {
-            LedgerLine::contained(
-                "it is damaged, but its last record is intact, and the state goes on from there",
-            )
-        } else {
-            LedgerLine::unread("it is damaged, and nothing shows which write was its last")
-        })
+        let has_stale_root = self.highest_index > Some(state.index) && state.least_start() == 1;
+        self.has_both_metas
+            && !has_stale_root
+            && has_same_leases_and_users
+            && self.newest_shared > 0
+            && self.with_other_key.is_empty()
+            && (self.index, self.term) == (Some(state.index), state.term)
     }
 
-    /// Whether it has the state's records beyond `revision`, and no others. Then its member numbered them as the state does.
-    pub fn confirms(&self, revision: i64) -> bool {
-        self.shared > revision
-            && self.foreign.is_empty()
+    /// Whether the last record of this file is intact, `state` has it too, and one raft log may have led from there to `state`.
+    fn is_earlier_than(&self, state: &Stored<'_>) -> bool {
+        let Some(tree) = &self.tree else { return false };
+        self.highest_revision == Some(tree.revision)
+            && self.newest_shared == tree.revision
+            && tree.revision < state.revision
+            && tree.may_precede(tree.end(), state)
+    }
+
+    /// Whether this file has records of the state after `revision`, and no others. Then its member numbered them as the state does.
+    pub fn confirms_records_after(&self, revision: i64) -> bool {
+        self.newest_shared > revision
+            && self.with_other_key.is_empty()
             && self.disputed.len() <= FEW
-            && self.later.is_none()
+            && self.later_revisions.is_none()
     }
 
-    /// Raft index of its last entry, if that can be read.
-    pub fn index(&self) -> Option<u64> {
-        let own = self.position.map(|(index, _)| index);
-        own.filter(|_| self.has_metas).or(own.max(self.rooted))
+    /// The raft index of the last entry in this file, if that can be read. If a meta page is lost, a free root page may have a later one.
+    pub fn last_index(&self) -> Option<u64> {
+        if self.has_both_metas && self.index.is_some() {
+            self.index
+        } else {
+            self.index.max(self.highest_index)
+        }
     }
 }

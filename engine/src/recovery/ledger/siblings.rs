@@ -3,171 +3,182 @@
 use super::{
     abandoned::last_written,
     account::Ledger,
-    folder::{FallCause, Sibling, SiblingRole, SkipCause},
-    line::{LedgerLine, LedgerStatus, Origin, Part},
+    folder::{FallCause, Sibling, SiblingRole},
+    line::{LedgerLine, Origin, Part},
     parts::Error,
-    strays::Strays,
+    reason::Reason,
+    strays::NearbyFiles,
 };
 use crate::input::{
     inventory::{Entry, EntryKind},
     member::{BackupFacts, is_clearly_later},
 };
 
-impl Strays<'_> {
-    pub fn sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
-        let Sibling { entry, role } = sibling;
-        let (from, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
-        match role {
-            SiblingRole::Skipped(cause) => {
-                let line = match cause {
-                    SkipCause::OtherCluster => {
-                        LedgerLine::skipped("it is a backup of another cluster")
-                    }
-                    SkipCause::OtherProgram => LedgerLine::noted("it is a file of another program"),
-                    SkipCause::Unfinished => LedgerLine::skipped("it is unfinished"),
-                    SkipCause::LinkToListedFile => LedgerLine::noted(
-                        "it is a broken link, and the file that it names is in this folder",
-                    ),
-                    SkipCause::BeforeRestore => LedgerLine::skipped(
-                        "it was not read, because the next backup follows a restore and has at least its revision",
-                    ),
-                    SkipCause::OlderByTime => {
-                        LedgerLine::skipped("it was not compared, because it is older by its time")
-                    }
-                };
-                ledger.add(&entry.path, Part::File, line);
-            }
-            SiblingRole::Unusable(stated) if self.has_passed(stated) => {
-                let why =
-                    "it cannot be used, but the state has gone past the revision that it states";
-                ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
-            }
-            // A blank file still shows that the cluster ran on. Only a log can have the writes of that time.
-            SiblingRole::Unusable(BackupFacts { revision, .. })
-                if !entry.may_hold_data()
-                    && (revision.is_some() || self.proof.own_log().next().is_none()) =>
-            {
-                ledger.saw(revision.unwrap_or_default());
-                let why = "it should be a later backup, but nothing in it can be read";
-                ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
-            }
-            SiblingRole::Fall { cause, .. } => {
-                Strays { fall: Some(*cause), ..*self }.entry(ledger, entry)?
-            }
-            SiblingRole::Earlier { own, next } => self.earlier(ledger, entry, own, next)?,
-            SiblingRole::Unordered(own) if self.may_follow_state(own) => {
-                let why = "it is from after a restore that the state does not show, and the times of the files do not show which is the later one";
-                ledger.add(&entry.path, Part::File, LedgerLine::unknown(why));
-            }
-            SiblingRole::Unordered(_) => {
-                let why = "it has another history than the state, and the times of the files do not show which is the later one";
-                self.lower(ledger, entry, why)?
-            }
-            _ => self.entry(ledger, entry)?,
-        }
-        let is_unread =
-            ledger.lines.iter().skip(from).filter(|it| it.is_open()).map(|it| it.is_unread).min()
-                == Some(true);
-        if is_unread && self.is_behind_logs(sibling) {
-            let why = "it cannot be read as a backup, but the logs have every write up to the members' last";
-            ledger.note(from, (&entry.path, Part::File), why);
+impl NearbyFiles<'_> {
+    /// Adds to `ledger` the lines of `sibling`, a file of the owner's folder that was not taken.
+    pub fn add_sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
+        let (first_line, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
+        self.add_by_role(ledger, sibling)?;
+        let open = Vec::from_iter(ledger.open_lines_from(first_line));
+        let is_only_unreadable =
+            !open.is_empty() && open.iter().all(|line| line.cause.is_lack_of_readable_data());
+        if is_only_unreadable && self.is_covered_by_logs(sibling) {
+            let path = &sibling.entry.path;
+            ledger.replace_lines(first_line, path, Part::File, Reason::UnusableButLogsComplete);
             ledger.is_unbounded = was_unbounded;
         }
-        for line in ledger.lines.iter_mut().skip(from) {
+        for line in &mut ledger.lines[first_line..] {
             line.origin = Origin::Sibling;
-            let SiblingRole::Fall { from, to, cause } = *role else { continue };
-            // Only a member that has gone on shows that the cluster did not step back to this backup.
-            if line.is_open() || (cause == FallCause::StepBack && self.proof.state.revision <= from)
-            {
-                (line.status, line.is_disputed) = (LedgerStatus::Unknown, false);
-                line.reason = format!(
-                    "the revision in this folder falls from {from} to {to}, as after an empty start or on a machine that was set back, and nothing shows which history you want"
-                );
+            if let SiblingRole::Fall { from, to, cause } = sibling.role {
+                // Only a member that has gone on shows that the cluster did not step back to this backup.
+                let may_be_present =
+                    cause == FallCause::StepBack && self.proof.state.revision <= from;
+                if line.is_open() || may_be_present {
+                    line.set_cause(Reason::RevisionFallsInFolder { from, to });
+                }
             }
         }
         Ok(())
     }
 
-    /// Reading every backup would lengthen the outage. So a sample decides whether the history of the state begins with the `next` one.
-    fn earlier(
+    /// Adds the lines of `sibling`, after comparing as much of it with the state as its role requires.
+    fn add_by_role(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
+        let Sibling { entry, role } = sibling;
+        let line = match role {
+            SiblingRole::Skipped(cause) => Some(LedgerLine::new(Reason::Skipped(*cause))),
+            SiblingRole::Unusable(facts) if self.has_state_passed(facts) => {
+                Some(LedgerLine::new(Reason::UnusableButPassed))
+            }
+            // An empty file still shows that the cluster ran on. Only a log can have the writes of that time.
+            SiblingRole::Unusable(facts)
+                if entry.kind == EntryKind::Empty
+                    && (facts.revision.is_some() || !self.proof.has_own_log()) =>
+            {
+                ledger.note_revision(facts.revision.unwrap_or_default());
+                Some(LedgerLine::new(Reason::UnusableAndLater))
+            }
+            SiblingRole::Earlier { own, next } => self.line_of_earlier_backup(entry, own, next)?,
+            SiblingRole::Unordered(facts) => self.line_of_unordered_backup(entry, facts)?,
+            SiblingRole::Fall { cause, .. } => {
+                return self.beside_fall(*cause).add_entry(ledger, entry);
+            }
+            SiblingRole::Unusable(_) | SiblingRole::Later => return self.add_entry(ledger, entry),
+        };
+        if let Some(line) = line {
+            ledger.add_line(&entry.path, Part::File, line);
+        }
+        Ok(())
+    }
+
+    /// The line of the backup `entry`, which has the facts `own` and was taken before `next`.
+    ///
+    /// Reading every backup would lengthen the outage. So it is only compared in full if a sample suggests that the state's history
+    /// begins with `next`.
+    fn line_of_earlier_backup(
         &self,
-        ledger: &mut Ledger,
         entry: &Entry,
         own: &BackupFacts,
         next: &BackupFacts,
-    ) -> Result<(), Error> {
-        let has_sample = |backup: &BackupFacts| -> Result<Option<bool>, Error> {
-            let writes = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
-            let writes = Some(writes).filter(|it| !it.is_empty());
-            Ok(writes.and_then(|it| backup.has_writes(&it, self.options, self.proof.progress)))
-        };
-        let agrees = has_sample(own)?;
-        if agrees == Some(false) && has_sample(next)? != Some(false) {
-            let why = "the later backups have another history, as after an empty start or on a machine that was set back, and nothing shows which history you want";
-            return Strays { fall: Some(FallCause::Unknown), ..*self }.lower(ledger, entry, why);
+    ) -> Result<Option<LedgerLine>, Error> {
+        let agrees = self.has_sample_of_state(own)?;
+        if agrees == Some(false) && self.has_sample_of_state(next)? != Some(false) {
+            let nearby = self.beside_fall(FallCause::Unknown);
+            return nearby.line_of_lower_backup(entry, Reason::LaterBackupsHaveOtherHistory);
         }
-        let extent = if agrees.is_some() { "in full" } else { "at all" };
-        let why = format!(
-            "it was not compared {extent}, because a later backup has at least its revision"
-        );
-        ledger.add(&entry.path, Part::File, LedgerLine::skipped(why));
-        Ok(())
+        Ok(Some(LedgerLine::new(Reason::EarlierBackup { is_sampled: agrees.is_some() })))
     }
 
-    /// Compares a backup with a lower revision. A contradiction is a doubt, for the reason `if_forked` if it shows another history.
-    /// A lack of evidence is none, because compaction leaves little of any old backup.
-    fn lower(&self, ledger: &mut Ledger, entry: &Entry, if_forked: &str) -> Result<(), Error> {
-        let mut own = Ledger::default();
-        self.entry(&mut own, entry)?;
-        let weight = |it: &&LedgerLine| (it.is_open(), it.is_forked, it.contradicts(), it.is_noted);
-        let Some(line) = own.lines.iter().rev().max_by_key(weight) else { return Ok(()) };
-        let line = if line.is_open() && (line.is_forked || line.has_other_keys) {
-            LedgerLine::unknown(if_forked)
-        } else if line.is_open() && !line.contradicts() {
-            let why = format!("it is taken for older by its revision alone; {}", line.reason);
-            LedgerLine { is_noted: line.is_unread, ..LedgerLine::skipped(why) }
-        } else {
-            line.clone()
-        };
-        ledger.add(&entry.path, Part::File, line);
-        Ok(())
+    /// Whether `backup` has the state's last few puts up to its own revision. Returns `None` if the state has none left, or the
+    /// backup would have to be unpacked.
+    fn has_sample_of_state(&self, backup: &BackupFacts) -> Result<Option<bool>, Error> {
+        let puts = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
+        if puts.is_empty() {
+            return Ok(None);
+        }
+        Ok(backup.has_writes(&puts, self.options, self.proof.progress))
     }
 
-    /// Whether only a lower backup shows a restore. The state may have compacted every record that would show the fork.
-    fn may_follow_state(&self, lower: &BackupFacts) -> bool {
+    /// The line of the backup `entry`, whose `facts` show a lower revision than the state's, but not which of both is the later.
+    fn line_of_unordered_backup(
+        &self,
+        entry: &Entry,
+        facts: &BackupFacts,
+    ) -> Result<Option<LedgerLine>, Error> {
+        if self.may_follow_hidden_restore(facts) {
+            return Ok(Some(LedgerLine::new(Reason::UnorderedAfterRestore)));
+        }
+        self.line_of_lower_backup(entry, Reason::UnorderedWithOtherHistory)
+    }
+
+    /// Compares the backup `entry`, which has a lower revision than the state, and sums the result up in one line.
+    ///
+    /// A contradiction raises a doubt, with the reason `if_forked` if it shows another history. A lack of evidence raises none,
+    /// because compaction leaves little of any old backup.
+    fn line_of_lower_backup(
+        &self,
+        entry: &Entry,
+        if_forked: Reason,
+    ) -> Result<Option<LedgerLine>, Error> {
+        let mut comparison = Ledger::default();
+        self.add_entry(&mut comparison, entry)?;
+        let worst = comparison.lines.into_iter().rev().max_by_key(|line| {
+            (line.is_open(), line.is_forked(), line.contradicts_state(), line.cause.deserves_note())
+        });
+        let Some(line) = worst else { return Ok(None) };
+        if line.is_open() && (line.is_forked() || line.cause == Reason::DamagedWithOtherKeys) {
+            return Ok(Some(LedgerLine::new(if_forked)));
+        }
+        if line.is_open() && !line.contradicts_state() {
+            return Ok(Some(LedgerLine::new(Reason::OlderByRevision(Box::new(line.cause)))));
+        }
+        Ok(Some(line))
+    }
+
+    /// Whether the cluster may have been restored to an earlier revision after the state, with `lower` as a backup from after that.
+    /// Only `lower` shows a restore then, and the state has compacted the records that would show the fork.
+    fn may_follow_hidden_restore(&self, lower: &BackupFacts) -> bool {
         let state = self.proof.state;
         lower.follows_restore(&[])
             && state.least_start() == 1
             && lower.revision <= Some(state.compacted)
-            && self.proof.own_log().next().is_none()
+            && !self.proof.has_own_log()
     }
 
-    /// Whether a backup lies between the one that was taken in its place and the state.
-    fn has_passed(&self, stated: &BackupFacts) -> bool {
-        let (state, taken) = (self.proof.state, self.owner.known_revisions().map(|it| it.0));
-        stated.revision.is_some_and(|revision| {
-            let is_behind = stated.index.map_or(revision < state.revision, |it| it <= state.index);
-            taken <= Some(revision) && revision <= state.revision && is_behind
-        })
+    /// Whether an unusable `backup` lies between the one that was taken in its place and the state, by the revision and the index
+    /// that its name or its manifest gives.
+    fn has_state_passed(&self, backup: &BackupFacts) -> bool {
+        let state = self.proof.state;
+        let Some(revision) = backup.revision else { return false };
+        let taken = self.owner.known_revisions().map(|(revision, _)| revision);
+        let is_behind =
+            backup.index.map_or(revision < state.revision, |index| index <= state.index);
+        taken <= Some(revision) && revision <= state.revision && is_behind
     }
 
-    /// Whether a file cannot hold later writes: the logs are complete, and it does not suggest that they are old copies.
-    fn is_behind_logs(&self, Sibling { entry, role }: &Sibling) -> bool {
-        let members = self.given.iter().flat_map(|it| it.opened).filter(|it| it.files().is_some());
-        let logs = members.filter_map(|it| last_written(it, self.options)).max();
-        // If even the backup that the logs continue looks later than they are, a copy has set the times.
-        let taken = self.options.unpacking.stored(&self.owner.located().path).ok().flatten();
-        let is_copied = is_clearly_later(taken.map(|it| it.modified), logs);
-        let is_later = match role {
-            SiblingRole::Unusable(stated) => {
-                stated.revision.is_some()
-                    || (entry.kind == EntryKind::Backup
-                        && !is_copied
-                        && is_clearly_later(stated.time, logs))
+    /// Whether an unreadable `sibling` cannot hold writes that the state lacks, because the members' logs are complete. That does
+    /// not hold if it suggests that these logs are old copies, or if a key or a permission would open it.
+    fn is_covered_by_logs(&self, sibling: &Sibling) -> bool {
+        let Sibling { entry, role } = sibling;
+        let may_be_newer_than_logs = match role {
+            SiblingRole::Unusable(facts) => {
+                facts.revision.is_some()
+                    || (entry.kind == EntryKind::Backup && self.is_later_than_logs(facts))
             }
+            // A folder that cannot be listed may have any backup in it.
             SiblingRole::Later => entry.bytes.is_none() && entry.missing_link_target().is_none(),
             _ => true,
         };
-        self.proof.has_complete_logs() && !is_later && !entry.is_inaccessible_backup()
+        self.proof.has_complete_logs() && !may_be_newer_than_logs && !entry.is_inaccessible_backup()
+    }
+
+    /// Whether `backup` was written clearly after the last write to the WAL of any given member.
+    fn is_later_than_logs(&self, backup: &BackupFacts) -> bool {
+        let members =
+            self.given.iter().flat_map(|input| input.opened).filter(|it| it.files().is_some());
+        let last_write = members.filter_map(|member| last_written(member, self.options)).max();
+        // If even the backup that the logs continue looks later than they are, a copy has set the times.
+        let taken = self.options.unpacking.stored(&self.owner.located().path).ok().flatten();
+        let is_copied = is_clearly_later(taken.map(|file| file.modified), last_write);
+        !is_copied && is_clearly_later(backup.time, last_write)
     }
 }

@@ -11,6 +11,16 @@ use crate::{
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
 };
 
+/// A place in the history of a db.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Point {
+    /// The raft index of the last applied entry.
+    pub index: u64,
+    /// The revision after that entry.
+    pub revision: i64,
+}
+
+/// An intact db, with what its small buckets say.
 pub struct Stored<'a> {
     pub db: Db<'a>,
     pub space: KeySpace<'a>,
@@ -55,6 +65,11 @@ impl<'a> Stored<'a> {
         })
     }
 
+    /// The point up to which this db has applied its log.
+    pub fn end(&self) -> Point {
+        Point { index: self.index, revision: self.revision }
+    }
+
     /// Whether no client has left anything in it.
     pub fn is_blank(&self) -> bool {
         self.revision <= 1 && self.subjects.records.is_empty()
@@ -65,19 +80,19 @@ impl<'a> Stored<'a> {
         self.revision.saturating_sub_unsigned(self.index).max(1)
     }
 
-    /// Whether the numbers and the members allow that one log led from this db, at `at`, to `later`.
-    pub fn may_lead_to(&self, (index, revision): (u64, i64), later: &Self) -> bool {
-        let entries = later.index.checked_sub(index);
+    /// Whether the numbers and the members allow that one log led from this db, at `point`, to `later`.
+    pub fn may_lead_to(&self, point: Point, later: &Self) -> bool {
+        let entries = later.index.checked_sub(point.index);
         // A restore forgets the removed members.
         let is_known = |id: &MemberId| later.members.contains(id) || later.removed.contains(id);
-        entries.is_some_and(|entries| later.revision.abs_diff(revision) <= entries)
+        entries.is_some_and(|entries| later.revision.abs_diff(point.revision) <= entries)
             && self.term.zip(later.term).is_none_or(|(own, later)| own <= later)
             && self.members.iter().any(is_known)
     }
 
-    /// The same without a forced start, which removes all other members at once.
-    pub fn may_precede(&self, at: (u64, i64), later: &Self) -> bool {
-        self.may_lead_to(at, later)
+    /// Whether one raft log may have led from this db, at `point`, to `later` without a forced start, which removes all other members at once.
+    pub fn may_precede(&self, point: Point, later: &Self) -> bool {
+        self.may_lead_to(point, later)
             && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)
     }
 

@@ -59,6 +59,11 @@ pub fn is_write(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some() || of(request).is_some()
 }
 
+/// Whether one of `entries` is such a request.
+pub fn has_write(entries: &[EntryRef<'_>]) -> bool {
+    entries.iter().filter_map(log_entries::request).any(|request| is_write(&request))
+}
+
 /// Names the first subjects.
 pub fn names(subjects: &BTreeSet<Subject>) -> Vec<String> {
     let name = |(name, key): &Subject| match (*name, <[u8; 8]>::try_from(key.as_slice())) {

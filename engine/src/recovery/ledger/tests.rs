@@ -3,10 +3,11 @@
 use super::{
     align::{Fit, fit, locate},
     forward::Followed,
-    line::LedgerStatus::{Contained, LeftOut, Unknown},
     log_entries::LogEntries,
     parts::DbAndLog,
-    proof::{Proof, Reach},
+    proof::{ContainedLog, Proof},
+    reason::LedgerStatus::{Contained, LeftOut, Unknown},
+    reason::LogEvidence,
     records::Compared,
     stored::Stored,
     subjects::{self, names},
@@ -211,16 +212,11 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
     ] {
         let new = stored(&format!("{state} member:1"));
         let own = LogEntries { restored: (first == 1).then_some(1), ..log_entries(first, log) };
-        let proof = Proof {
-            state: &new,
-            is_from_log: false,
-            holders: &[DbAndLog { log: Some(own), ..DbAndLog::default() }],
-            reaches: vec![Some(Reach::tied(new.index, ""))],
-            witnesses: Vec::new(),
-            progress: &Silent,
-        };
-        let (line, _) =
-            proof.db(&DbAndLog::default(), &stored("a=1 b=1 index:6 member:1"), None).unwrap();
+        let inputs = [DbAndLog { log: Some(own), ..DbAndLog::default() }];
+        let mut proof = Proof::new(&new, false, &inputs, &Silent);
+        proof.learn_contained_log(0, ContainedLog::own(new.index, LogEvidence::Applied));
+        let backup = stored("a=1 b=1 index:6 member:1");
+        let line = proof.line_of_db(&DbAndLog::default(), &backup, &mut None).unwrap();
         let named = words(line.keys.iter().map(|key| &key.0));
         assert_eq!((line.status, &*named), (status, keys), "{state} | {log}: {}", line.reason);
     }

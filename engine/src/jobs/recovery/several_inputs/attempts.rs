@@ -26,8 +26,9 @@ pub(super) fn is_whole(attempt: &Attempt) -> bool {
 
 /// Whether the state has the writes of all that was taken, whatever lies beside that.
 pub(super) fn fits(attempt: &Attempt) -> bool {
-    recovery(attempt)
-        .is_some_and(|it| !it.ledger.iter().any(|line| line.is_open() && line.path == line.input))
+    recovery(attempt).is_some_and(|it| {
+        !it.ledger.iter().any(|line| line.is_open() && line.origin == Origin::Input)
+    })
 }
 
 impl Examiner<'_> {
@@ -75,7 +76,7 @@ impl Examiner<'_> {
         let mut first = self.recovered_with(Preference::Present, known)?;
         let has_log = recovery(&first).is_some_and(|it| {
             it.ledger.iter().any(|line| line.kind == Part::Log && line.origin == Origin::Input)
-                && !it.rule.ends_with("backup")
+                && !it.is_backup_alone()
         });
         if !has_log {
             let mut has_read = false;
@@ -144,7 +145,9 @@ impl Examiner<'_> {
     fn needed_copies(&self, best: &Attempt) -> Vec<Slot> {
         let lines = || {
             recovery(best).into_iter().flat_map(|it| &it.ledger).filter(|line| {
-                line.is_open() && line.origin == Origin::Sibling && !line.is_disputed
+                line.is_open()
+                    && line.origin == Origin::Sibling
+                    && !line.cause.suggests_damaged_state()
             })
         };
         let is_needed = |path: &&Path| {

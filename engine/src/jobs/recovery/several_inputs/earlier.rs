@@ -21,7 +21,7 @@ use crate::{
     input::member::{Opened, Options},
     jobs::{reading::input::refused, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
-    recovery::ledger::{Sibling, SiblingRole},
+    recovery::ledger::{Origin, Sibling, SiblingRole},
 };
 
 /// Maximum number of states to build. Each old dir may need the ones before it.
@@ -73,7 +73,9 @@ pub(super) fn without_base(attempt: &Attempt) -> Vec<&Examined> {
             && !all
                 .iter()
                 .any(|it| it.facts.cluster == one.facts.cluster && !it.facts.has_lost_db())
-            && !lines().any(|line| line.place == *place && line.path == line.input && line.is_tied)
+            && !lines().any(|line| {
+                line.place == *place && line.origin == Origin::Input && line.shares_log_entries()
+            })
     };
     let mut found = Vec::from_iter(all.iter().enumerate().filter(lacks_base).map(|(_, one)| one));
     found.sort_by_key(|one| {
@@ -265,13 +267,12 @@ impl Examiner<'_> {
         });
         ledger.retain(|line| later.iter().all(|it| it.entry.path != Path::new(&line.path)));
         for line in &mut ledger {
-            (line.place, line.is_tied) = (place, false);
+            line.move_to_recovered_cluster(place);
             if line.is_open()
                 && proof.is_some()
                 && aside.is_some_and(|dir| Path::new(&line.path).starts_with(dir))
             {
-                line.status = LedgerStatus::Skipped;
-                line.reason = format!("an earlier recovery went on without it ({})", line.reason);
+                line.excuse_by_earlier_recovery();
             }
         }
         let source = RestoreSource {

@@ -28,7 +28,7 @@ use crate::{
     recovery::diagnose::cluster::{
         Answer, Examined, Given, GivenPath, Launch, Recovered, recovered,
     },
-    recovery::ledger::Sibling,
+    recovery::ledger::{Reason, Sibling},
 };
 
 /// What no file shows.
@@ -482,7 +482,7 @@ fn is_packed(input: &Examined) -> bool {
 fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
-    let mut outvoted = recovery.ledger.iter().filter(|line| line.is_outvoted);
+    let mut outvoted = recovery.ledger.iter().filter(|line| line.cause == Reason::Outvoted);
     recovery.is_whole()
         && !outvoted.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
 }

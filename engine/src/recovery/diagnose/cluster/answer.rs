@@ -10,7 +10,7 @@ use crate::{
     base::finding::{self, Finding},
     input::{clock::Bounds, member::Rebuilt},
     keyspace::mvcc::KeyName,
-    recovery::diagnose::ServerStart,
+    recovery::diagnose::{ServerStart, Verdict},
 };
 
 /// The answer for all paths.
@@ -21,6 +21,9 @@ pub struct Answer {
     /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several paths without a majority are
     /// never `healthy`.
     pub verdict: &'static str,
+    /// What `verdict` names.
+    #[serde(skip)]
+    pub typed_verdict: Verdict,
     /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but nothing excludes that.
     pub doubt: bool,
     /// The commands that settle the doubts about the chosen state. Each stands alone.

@@ -8,7 +8,7 @@ use super::{
     facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     pair::Pair,
-    recovery::{JOINED, RESTORED_LOG},
+    recovery::Rule,
     states::States,
 };
 use crate::{
@@ -80,19 +80,24 @@ impl Candidate {
         self.splices.last().map_or(self.base, |last| last.place)
     }
 
-    /// The name of the rule that proposes such a state.
-    pub fn rule(&self, inputs: &Inputs<'_>) -> &'static str {
+    /// The rule that proposes such a state.
+    pub fn rule(&self, inputs: &Inputs<'_>) -> Rule {
         let has_data = |one: &Facts| !one.is_file && one.usable().is_some_and(|it| it.revision > 1);
         let is_member = self
             .opened(inputs)
             .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
-        match () {
-            () if self.mending.is_some() => JOINED,
-            () if self.origin.is_some() => RESTORED_LOG,
-            () if !self.splices.is_empty() => "continued-log",
-            () if is_member => "newest-member",
-            () if inputs.facts.iter().any(has_data) => "newer-backup",
-            () => "newest-backup",
+        if self.mending.is_some() {
+            Rule::JoinedCopies
+        } else if self.origin.is_some() {
+            Rule::RestoredLog
+        } else if !self.splices.is_empty() {
+            Rule::ContinuedLog
+        } else if is_member {
+            Rule::NewestMember
+        } else if inputs.facts.iter().any(has_data) {
+            Rule::NewerBackup
+        } else {
+            Rule::NewestBackup
         }
     }
 

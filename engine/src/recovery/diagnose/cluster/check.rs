@@ -7,7 +7,6 @@ use super::{
     choose::Best,
     contents::Held,
     divergence::Divergence,
-    divergence_text::correct_ledger,
     facts::{Facts, StateFacts},
     inputs::{Inputs, space},
     proposal::Proposal,
@@ -22,7 +21,7 @@ use crate::{
     keyspace::rewrite::Rewrite,
     keyspace::schema::{MetaRecords, Store},
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
-    recovery::ledger::{LedgerLine, LedgerStatus},
+    recovery::ledger::{self, LedgerLine, LedgerStatus},
     recovery::start_command::DEFAULT_QUOTA,
 };
 
@@ -120,7 +119,7 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     let divergence = best.divergence.clone().filter(|_| best.survey.kinship == Kinship::One);
     if let Some(divergence) = &divergence {
         for choice in &mut choices {
-            correct_ledger(divergence, choice.base, &mut choice.ledger);
+            blame_divergence(divergence, choice.base, &mut choice.ledger);
         }
     }
     let starts = starts(inputs, best);
@@ -135,7 +134,7 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     };
     let mut recovery = recovery(inputs, one, state)?;
     if let Some(divergence) = &checked.divergence {
-        correct_ledger(divergence, one.candidate.base, &mut recovery.ledger);
+        blame_divergence(divergence, one.candidate.base, &mut recovery.ledger);
         recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::of).collect();
     }
     let is_empty = state.revision <= 1 && recovery.is_whole();
@@ -144,9 +143,9 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
         .or((facts.ways().len() > 1).then_some(Obstacle::TwoStates))
         .or(is_empty.then_some(Obstacle::Empty));
     let lacking = |line: &LedgerLine| {
-        let (from, to) = line
-            .entries
-            .filter(|_| line.path == line.input && line.status != LedgerStatus::Unknown)?;
+        let (from, to) = line.entries.filter(|_| {
+            line.origin == ledger::Origin::Input && line.status != LedgerStatus::Unknown
+        })?;
         let keys = line.keys.iter().map(|key| key.0.clone()).collect();
         let held = Held {
             entries: to.saturating_sub(from).saturating_add(1),
@@ -166,6 +165,18 @@ pub(super) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
         alone,
         ..checked
     })
+}
+
+/// Names the `divergence` as the reason why the state from the input at `base` lacks the writes of another input. The ledger compares
+/// only two inputs at a time, so its `lines` suspect a restore, or take the higher revision for the newer one.
+fn blame_divergence(divergence: &Divergence, base: usize, lines: &mut [LedgerLine]) {
+    for line in lines {
+        let is_db = line.origin == ledger::Origin::Input && line.kind != ledger::Part::Log;
+        let has_diverged = divergence.contents.between(base, line.place).is_some();
+        if line.is_open() && !line.cause.suggests_damaged_state() && is_db && has_diverged {
+            line.blame_divergence();
+        }
+    }
 }
 
 /// What each of several histories has alone.
@@ -195,12 +206,14 @@ fn recovery(
         ledger.is_unbounded || candidate.origin.is_some_and(|origin| origin.bump.is_none());
     let gap = ledger.highest.abs_diff(state.revision) + if is_unbounded { UNKNOWN_BUMP } else { 0 };
     let mending = candidate.mending.clone().unwrap_or_default();
+    let rule = candidate.rule(inputs);
     let mut recovery = Recovery {
         taken: mending.taken,
         records_from_logs: mending.from_logs,
         holes: mending.holes,
         doubtful_keys: mending.doubtful_keys,
-        rule: candidate.rule(inputs),
+        rule: rule.as_str(),
+        proposed_by: rule,
         base: inputs.path(candidate.base),
         logs: candidate.splices.iter().map(|splice| inputs.path(splice.place)).collect(),
         entries_applied: candidate.applied,

@@ -89,7 +89,7 @@ pub(super) fn best(
     // A backup is described by what it has beyond the members.
     let members = all.first().filter(|first| {
         let continues =
-            |one: &Proposal| !is_member(one) && !first.ledger.open().any(|line| line.is_forked);
+            |one: &Proposal| !is_member(one) && !first.ledger.open().any(|line| line.is_forked());
         first.candidate.facts(inputs).is_some_and(|it| !it.is_file)
             && winner.is_none_or(|(_, one)| continues(one))
     });
@@ -170,14 +170,13 @@ fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Propo
 /// The data dirs that do not belong to the cluster of this state.
 fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
     let own = one.candidate.place();
-    let is_tied = |place: &usize| {
-        *place == own
-            || one
-                .ledger
-                .lines
-                .iter()
-                .any(|line| line.place == *place && line.is_tied && !line.is_forked)
-    };
+    let is_tied =
+        |place: &usize| {
+            *place == own
+                || one.ledger.lines.iter().any(|line| {
+                    line.place == *place && line.shares_log_entries() && !line.is_forked()
+                })
+        };
     let groups = match &survey.kinship {
         Kinship::One => Vec::new(),
         Kinship::Clusters(clusters) => clusters.iter().map(|(_, group)| group).collect(),
@@ -233,8 +232,9 @@ impl Best {
         let choice = |one: &&Proposal| {
             let facts = one.candidate.facts(inputs)?;
             let state = facts.state.as_ref()?;
-            let is_forked =
-                |place: usize| one.ledger.open().any(|line| line.place == place && line.is_forked);
+            let is_forked = |place: usize| {
+                one.ledger.open().any(|line| line.place == place && line.is_forked())
+            };
             let fits = |place: &usize| {
                 [one.candidate.base, one.candidate.place()].contains(place)
                     || (!is_forked(*place)
@@ -261,7 +261,7 @@ impl Best {
             one.ledger.iter().any(|line| {
                 line.place == other.place
                     && line.is_open()
-                    && (line.is_forked || !line.is_tied && line.entries.is_some())
+                    && (line.is_forked() || !line.shares_log_entries() && line.entries.is_some())
             })
         };
         let pairs = of_dirs.iter().flat_map(|one| of_dirs.iter().map(move |other| (*one, *other)));

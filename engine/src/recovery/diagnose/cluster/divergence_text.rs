@@ -6,10 +6,7 @@ use super::{
     gathered::Gathered,
     words::key_list,
 };
-use crate::{
-    base::finding::{Code, Finding, Place, counted},
-    recovery::ledger::{LedgerLine, Part},
-};
+use crate::base::finding::{Code, Finding, Place, counted};
 
 /// The sentence after the verdict. `usual` is the one that does not mention the divergence.
 pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &str) -> String {
@@ -79,18 +76,6 @@ pub(super) fn reason(divergence: &Divergence, place: usize) -> Option<String> {
     let has_quorum = matches!(divergence.evidence(), Evidence::Quorum(_));
     (has_quorum && divergence.right().contains(&place))
         .then(|| "it is the newest of the inputs that agree".to_owned())
-}
-
-/// Names the divergence as the reason why the state from `base` lacks the writes of an input. The ledger compares only two
-/// inputs at a time, so it suspects a restore, or takes the higher revision for the newer one.
-pub(super) fn correct_ledger(divergence: &Divergence, base: usize, ledger: &mut [LedgerLine]) {
-    for line in ledger {
-        let is_db = line.path == line.input && line.kind != Part::Log;
-        let differs = divergence.contents.between(base, line.place).is_some();
-        if line.is_open() && !line.is_disputed && is_db && differs {
-            line.reason = "the members have diverged".to_owned();
-        }
-    }
 }
 
 /// Says that the input at `place` is wrong, and what shows that.

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     keyspace::mvcc::Error,
     recovery::diagnose::compare,
-    recovery::ledger::{LedgerStatus, Part},
+    recovery::ledger::{LedgerStatus, Origin, Part, Reason},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -60,15 +60,15 @@ pub(super) fn beside(inputs: &Inputs<'_>, one: &Proposal) -> Result<Vec<FileStan
             (own > other && !one.has(place)).then(|| Held::behind(&file, other)).transpose()?;
         let behind = (other > own).then(|| Held::behind(&state, own)).transpose()?;
         let mut lines = one.ledger.lines.iter().filter(|line| {
-            line.place == place && line.path == line.input && line.kind != Part::Log
+            line.place == place && line.origin == Origin::Input && line.kind != Part::Log
         });
-        let line = lines.next().filter(|line| line.is_open() || line.is_outvoted);
+        let line = lines.next().filter(|line| line.is_open() || line.cause == Reason::Outvoted);
         let difference =
             line.map(|_| compare(&state, &file, inputs.progress)).transpose()?.flatten();
         let differing =
             difference.map(|difference| Differing { one: chosen, other: place, difference });
         let unrelated =
-            line.is_some_and(|line| line.is_forked || line.status == LedgerStatus::Unknown);
+            line.is_some_and(|line| line.is_forked() || line.status == LedgerStatus::Unknown);
         standings.push(FileStanding { place, beside: chosen, ahead, behind, differing, unrelated });
     }
     Ok(standings)

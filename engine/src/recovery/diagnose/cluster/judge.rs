@@ -134,6 +134,7 @@ pub(super) fn judge_checked(
         && checked.recovery.as_ref().is_some_and(has_no_loss);
     Answer {
         verdict: verdict.as_str(),
+        typed_verdict: verdict,
         doubt,
         settle: settle(gathered, checked, given, doubt),
         choices: checked.choices.clone(),

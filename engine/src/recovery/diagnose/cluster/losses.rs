@@ -19,7 +19,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
         });
     }
     if let Some(recovery) = &checked.recovery {
-        let noted = recovery.ledger.iter().filter(|line| line.is_noted);
+        let noted = recovery.ledger.iter().filter(|line| line.cause.deserves_note());
         found.extend(noted.map(|line| {
             Finding::note(Code::Unaccounted, Place::File, format!("not used: {}", line.in_words()))
         }));

@@ -64,9 +64,9 @@ impl Proposal {
             let is_passed = ledger.lines.iter().any(|it| {
                 it.place == doubt.old
                     && it.kind != ledger::Part::Log
-                    && it.is_tied
+                    && it.shares_log_entries()
                     && !it.is_open()
-                    && !it.is_outvoted
+                    && it.cause != ledger::Reason::Outvoted
             });
             if is_passed && !candidate.unsettled.contains(&doubt.finding) {
                 candidate.unsettled.push(doubt.finding.clone());

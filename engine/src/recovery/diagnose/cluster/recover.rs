@@ -16,7 +16,7 @@ use super::{
     gathered::Gathered,
     given::Given,
     nodes::Nodes,
-    recovery::Recovery,
+    recovery::{Recovery, Rule},
     roster::Roster,
     step::Step,
     task::{NodeAction, Task},
@@ -63,7 +63,7 @@ pub(super) fn recover(
         ("the nodes are gone", "only if the nodes are gone and these copies are all that is left")
     } else if chosen.is_file
         && gathered.survey.quorum.as_ref().is_some_and(|it| it.majority)
-        && checked.recovery.as_ref().is_some_and(|it| it.rule == "newer-backup")
+        && checked.recovery.as_ref().is_some_and(|it| it.proposed_by == Rule::NewerBackup)
     {
         (
             "the nodes have no newer dirs",
@@ -221,7 +221,7 @@ fn new_cluster(
 ) {
     let (gathered, first) = (nodes.gathered, steps.len());
     let several = gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
-    let is_noted = recovery.ledger.iter().any(|line| line.is_noted);
+    let is_noted = recovery.ledger.iter().any(|line| line.cause.deserves_note());
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
     let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
         (false, ..) if recovery.left_out.is_empty() => {

@@ -11,10 +11,37 @@ use crate::{
     recovery::start_command,
 };
 
-/// The rule for a state that damaged copies give together.
-pub(super) const JOINED: &str = "joined-copies";
-/// The rule for a backup with the log of a cluster that was restored from it.
-pub(super) const RESTORED_LOG: &str = "restored-log";
+/// The rule that proposes a state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// The newest member with its own log.
+    #[default]
+    NewestMember,
+    /// A db with the log of another input.
+    ContinuedLog,
+    /// A backup with the log of a cluster that was restored from it.
+    RestoredLog,
+    /// The intact parts of damaged copies.
+    JoinedCopies,
+    /// A backup that is newer than the members.
+    NewerBackup,
+    /// A backup, because no member has data.
+    NewestBackup,
+}
+
+impl Rule {
+    /// The name of this rule in the JSON.
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::NewestMember => "newest-member",
+            Self::ContinuedLog => "continued-log",
+            Self::RestoredLog => "restored-log",
+            Self::JoinedCopies => "joined-copies",
+            Self::NewerBackup => "newer-backup",
+            Self::NewestBackup => "newest-backup",
+        }
+    }
+}
 
 /// The best state that the inputs give.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -23,6 +50,9 @@ pub(super) const RESTORED_LOG: &str = "restored-log";
 pub struct Recovery {
     /// The name of the rule that proposed it.
     pub rule: &'static str,
+    /// What `rule` names.
+    #[serde(skip)]
+    pub(crate) proposed_by: Rule,
     /// The input whose db it begins with; for joined copies, the newest of them.
     pub base: String,
     /// The other inputs whose logs continue it, in order.
@@ -81,11 +111,17 @@ impl Recovery {
 
     /// Whether it is joined from damaged copies.
     pub fn is_joined(&self) -> bool {
-        self.rule == JOINED
+        self.proposed_by == Rule::JoinedCopies
     }
 
+    /// Whether it is a backup to which no log was applied.
+    pub(crate) fn is_backup_alone(&self) -> bool {
+        matches!(self.proposed_by, Rule::NewerBackup | Rule::NewestBackup)
+    }
+
+    /// Whether it is a backup with the log of a cluster that was restored from it.
     pub(crate) fn is_restored_log(&self) -> bool {
-        self.rule == RESTORED_LOG
+        self.proposed_by == Rule::RestoredLog
     }
 
     /// Whether a server with the quota has room for writes.

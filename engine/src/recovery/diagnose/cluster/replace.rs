@@ -75,8 +75,8 @@ fn startable<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
     gathered.facts.iter().zip(&gathered.survey.standings).find(counting).map(|(one, _)| one)
 }
 
-/// What is lost if the intact members are started.
-fn lost(gathered: &Gathered<'_>, checked: &Checked) -> String {
+/// What may be lost if the intact members are started, or `None` if their files give no cause for a reservation.
+fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let standings = || gathered.facts.iter().zip(&gathered.survey.standings);
     let is_old = |standing: &Standing| {
         matches!(standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
@@ -90,7 +90,7 @@ fn lost(gathered: &Gathered<'_>, checked: &Checked) -> String {
     };
     let forced =
         gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
-    if !checked.is_whole() {
+    Some(if !checked.is_whole() {
         "they may lack the writes that the warnings name".to_owned()
     } else if !old.is_empty() {
         // Dirs are usually copied together.
@@ -104,11 +104,9 @@ fn lost(gathered: &Gathered<'_>, checked: &Checked) -> String {
     } else if forced {
         "nothing is lost since --force-new-cluster".to_owned()
     } else {
-        NOTHING.to_owned()
-    }
+        return None;
+    })
 }
-
-const NOTHING: &str = "nothing is lost";
 
 /// How many entries a follower can be behind without a reason to suspect an older copy.
 const LAG: u64 = 100;
@@ -140,7 +138,8 @@ pub(super) fn start(
         1 => "the only voter is intact".to_owned(),
         _ => format!("{} of {voters} voters are intact, which is a majority", good.voters.len()),
     };
-    let lost = lost(gathered, checked);
+    let possible_loss = possible_loss(gathered, checked);
+    let lost = possible_loss.as_deref().unwrap_or("nothing is lost");
     let standings = gathered.facts.iter().zip(&gathered.survey.standings);
     let far_behind: Vec<String> = standings
         .filter(|(one, standing)| {
@@ -153,7 +152,7 @@ pub(super) fn start(
         .collect();
     let unless = match far_behind.as_slice() {
         // The files alone cannot rule this out.
-        [] if voters > 1 && lost == NOTHING => format!(", if {NEWEST}"),
+        [] if voters > 1 && possible_loss.is_none() => format!(", if {NEWEST}"),
         [] => String::new(),
         [one] => format!(", unless {one}, which is far behind, is an older copy of its data dir"),
         many => format!(", unless one of {}, which are far behind, is an older copy", listed(many)),

@@ -12,7 +12,10 @@ use super::{
     states::States,
     survey::{Kinship, Survey},
 };
-use crate::{input::replay::restored::Unsure, recovery::diagnose::AgainstError};
+use crate::{
+    input::replay::restored::Unsure,
+    recovery::{diagnose::AgainstError, ledger::Origin},
+};
 
 type Rule = fn(&mut Proposals<'_>) -> Result<(), AgainstError>;
 
@@ -81,9 +84,10 @@ impl<'p> Proposals<'p> {
     }
 
     fn longer(&self, one: &Proposal) -> Result<Option<Proposal>, AgainstError> {
-        let open = one.ledger.open().filter(|line| !line.is_forked && line.path == line.input);
+        let open =
+            one.ledger.open().filter(|line| !line.is_forked() && line.origin == Origin::Input);
         let mut logs = Vec::from_iter(open.filter_map(|line| {
-            Some((!line.is_tied, Reverse(line.entries?.1), &line.path, line.place))
+            Some((!line.shares_log_entries(), Reverse(line.entries?.1), &line.path, line.place))
         }));
         logs.sort_unstable();
         for (.., place) in logs {
@@ -167,8 +171,8 @@ fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
             one.has(place)
                 || one.ledger.lines.iter().any(|line| {
                     line.place == place
-                        && line.path == line.input
-                        && line.is_tied
+                        && line.origin == Origin::Input
+                        && line.shares_log_entries()
                         && line.entries.is_some()
                 })
         };
@@ -191,8 +195,9 @@ fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
     if !found.outvoted.is_empty() && found.all.iter().any(|one| !one.is_doubtful) {
         return Ok(());
     }
-    let is_disputed =
-        |one: &Proposal| one.is_doubtful || one.ledger.open().any(|line| line.is_disputed);
+    let is_disputed = |one: &Proposal| {
+        one.is_doubtful || one.ledger.open().any(|line| line.cause.suggests_damaged_state())
+    };
     let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);
     let mut joined = joined_candidates::proposals(inputs, do_differ)?;
     joined.sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));

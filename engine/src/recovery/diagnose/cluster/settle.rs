@@ -118,12 +118,14 @@ impl Doubts<'_> {
         self.recovery
             .ledger
             .iter()
-            .any(|line| line.path == path && line.is_open() && line.is_disputed)
+            .any(|line| line.path == path && line.is_open() && line.cause.suggests_damaged_state())
     }
 
     /// A segment that shares nothing with the state would alarm for ever, and no path leaves it out of a WAL dir.
     fn old_segments(&self) -> Option<Step> {
-        let logs = self.lines(Origin::Stray).filter(|line| line.kind == Part::Log && !line.is_tied);
+        let logs = self
+            .lines(Origin::Stray)
+            .filter(|line| line.kind == Part::Log && !line.shares_log_entries());
         // An entry of an archive cannot be moved.
         let paths = Vec::from_iter(logs.map(|line| line.path.as_str()).filter(|path| {
             Path::new(path).is_file() && path.contains(".wal") && !self.is_evidence(path)

@@ -30,7 +30,7 @@ use crate::{
     input::replay::restored::Unsure,
     keyspace::schema::members::Member,
     recovery::diagnose::{Verdict, Way},
-    recovery::ledger::Part,
+    recovery::ledger::{Origin, Part},
 };
 
 /// The steps, the least expensive first.
@@ -552,7 +552,7 @@ fn nothing_chosen(
     steps: &mut Vec<Step>,
 ) -> &'static str {
     if let [one, other, ..] = checked.choices.as_slice() {
-        let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked) {
+        let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked()) {
             true => "these have different histories: see what each of them has",
             false => "one of these may be damaged: see which is right",
         };
@@ -611,8 +611,9 @@ fn nothing_chosen(
 /// A step for each run of an archive that has writes of its own.
 fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    let runs = lines
-        .filter(|line| line.is_open() && line.kind == Part::History && line.path != line.input);
+    let runs = lines.filter(|line| {
+        line.is_open() && line.kind == Part::History && line.origin != Origin::Input
+    });
     let why = "if the cluster did not leave this history on purpose, recover from it instead. That leaves out the later history and the other inputs";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()

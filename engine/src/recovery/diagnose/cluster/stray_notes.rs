@@ -52,7 +52,7 @@ pub(super) fn with_notes(
             for same in lines.chunk_by(|one, next| one.path == next.path) {
                 let is_told = |line: &&LedgerLine| {
                     line.is_open()
-                        || line.is_noted
+                        || line.cause.deserves_note()
                         || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
                 };
                 if let Some(line) = same.first().filter(|_| !same.iter().any(is_told)) {

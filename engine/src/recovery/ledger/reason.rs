@@ -1,0 +1,317 @@
+//! Why a part of an input has its status. The status follows from the reason, and `sentences` has the words for each.
+
+use serde::Serialize;
+
+use super::folder::SkipCause;
+
+/// Whether a state has the writes of one part of an input.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LedgerStatus {
+    /// Evidence shows that it has them all.
+    Contained,
+    /// The part is a file without records or entries.
+    Companion,
+    /// The caller asked for a moment or an entry without them.
+    AsAsked,
+    /// It lacks only entries that the leader of a later term overruled.
+    Overruled,
+    /// Nothing shows whether it has them.
+    #[default]
+    Unknown,
+    /// It lacks some of them.
+    LeftOut,
+    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup in a folder.
+    Skipped,
+}
+
+/// What shows that the state has the entries of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LogEvidence {
+    /// A log that the state has applied has the same entries.
+    SameEntries,
+    /// The cluster has removed the member of the log, and has gone on since.
+    MemberRemoved,
+    /// The last writes of the log are revisions of the state, in their order.
+    WritesAreRevisions,
+    /// The member has repaired this segment, and kept its entries.
+    SegmentRepaired,
+    /// The state contains the db that applied the entries.
+    DbContained,
+    /// The state itself has applied them.
+    Applied,
+    /// The state was restored from the revision at which the log ends.
+    RestoredFromItsEnd,
+}
+
+/// Why a part has its status. In the names, "it" is the part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Reason {
+    // Any part.
+    #[default]
+    NoEvidence,
+    HasNoWrites,
+    Unreadable {
+        error: String,
+    },
+    OtherHistory,
+    /// A restore has left its history, and the cluster has been backed up since.
+    AbandonedByRestore,
+    /// The members have diverged, which explains the inner reason.
+    Diverged(Box<Reason>),
+    /// It is open for the inner reason, but an earlier recovery has gone on without it.
+    DroppedByEarlierRecovery(Box<Reason>),
+
+    // An intact db.
+    BaseOfState,
+    MadeByEntriesOfState,
+    ContainedThrough {
+        later_db: String,
+    },
+    SharesRecords {
+        records: u64,
+        creations: u64,
+    },
+    SourceOfRestore,
+    /// It differs only in records that a log or most other copies show to be damaged.
+    Outvoted,
+    BeforeRestoredBackup,
+    NewerThanState,
+    AfterRestoredRevision {
+        revision: i64,
+    },
+    ForksFrom {
+        later_db: String,
+    },
+    CompactedWithoutTrace,
+    CompactedAcrossRestore,
+    EntriesGiveOtherKeys,
+    EntriesGiveOtherRevision {
+        expected: i64,
+        found: i64,
+    },
+    KeysVanished,
+    LeasesOrUsersAreNewer,
+    LeasesOrUsersDiffer,
+    RecordDiffersFromMostFiles {
+        revision: i64,
+    },
+    RecordDiffers {
+        revision: i64,
+    },
+
+    // A damaged db.
+    DamagedButCoveredByLog,
+    DamagedButEndsWithState,
+    DamagedButEarlier,
+    DamagedAndNewer,
+    DamagedWithOtherKeys,
+    DamagedWithOtherValues,
+    DamagedWithUnknownEnd,
+
+    // A log.
+    EntriesContained(LogEvidence),
+    EntriesNotFound,
+    EntriesNotApplicable,
+    EntriesDamaged,
+    NoEntryReadable,
+    BeginsAfterState,
+    ClientsSawHigherRevisions,
+    OverruledByLaterLeader,
+    MissedByLaterLeader,
+    FollowedByRestore,
+    AppliedToOtherHistory,
+    AppliedToUnprovenBackup,
+    AppliedToUnprovenDb,
+    MayBeAppliedTwice,
+    OverriddenButContained,
+    OverriddenByForcedStart,
+    OverriddenAndCompacted,
+    SegmentContradictsDb,
+
+    // A part of an archive or of a chain of deltas.
+    DeltaOfContainedDb,
+    /// It has later revisions, and was not applied for the cause that the reader of the input gave.
+    LaterButNotApplied {
+        cause: String,
+    },
+    /// The same for a part whose revisions are unknown.
+    NotApplied {
+        cause: String,
+    },
+    OtherEntryChosen,
+    OtherRunChosen,
+    NoBaseReadable,
+    RevisionFallsInArchive {
+        from: i64,
+        to: i64,
+    },
+
+    // Another file in a data dir.
+    EmptyDirectory,
+    SetAside,
+    SpecialFile,
+    UnreadableCompanion {
+        error: String,
+    },
+    HasNoRecordsOrEntries,
+    NeedsUnpacking,
+    DeltaWithoutSnapshot,
+    NothingReadable,
+    NestedTooDeeply,
+
+    // Another file in a folder of backups.
+    Skipped(SkipCause),
+    UnusableButPassed,
+    UnusableButLogsComplete,
+    UnusableAndLater,
+    EarlierBackup {
+        is_sampled: bool,
+    },
+    /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision than the state.
+    OlderByRevision(Box<Reason>),
+    LaterBackupsHaveOtherHistory,
+    UnorderedWithOtherHistory,
+    UnorderedAfterRestore,
+    RevisionFallsInFolder {
+        from: i64,
+        to: i64,
+    },
+}
+
+impl Reason {
+    /// The status of a part for which this is the reason.
+    pub fn status(&self) -> LedgerStatus {
+        use Reason::*;
+        match self {
+            HasNoWrites
+            | BaseOfState
+            | MadeByEntriesOfState
+            | ContainedThrough { .. }
+            | SharesRecords { .. }
+            | SourceOfRestore
+            | Outvoted
+            | DamagedButCoveredByLog
+            | DamagedButEndsWithState
+            | DamagedButEarlier
+            | EntriesContained(_)
+            | OverriddenButContained
+            | DeltaOfContainedDb
+            | EmptyDirectory => LedgerStatus::Contained,
+
+            HasNoRecordsOrEntries => LedgerStatus::Companion,
+
+            OtherEntryChosen | OtherRunChosen => LedgerStatus::AsAsked,
+
+            OverruledByLaterLeader => LedgerStatus::Overruled,
+
+            AbandonedByRestore
+            | DroppedByEarlierRecovery(_)
+            | BeforeRestoredBackup
+            | SetAside
+            | SpecialFile
+            | UnreadableCompanion { .. }
+            | Skipped(_)
+            | UnusableButPassed
+            | UnusableButLogsComplete
+            | EarlierBackup { .. }
+            | OlderByRevision(_) => LedgerStatus::Skipped,
+
+            OtherHistory
+            | NewerThanState
+            | AfterRestoredRevision { .. }
+            | LeasesOrUsersAreNewer
+            | RecordDiffers { .. }
+            | DamagedAndNewer
+            | EntriesNotApplicable
+            | EntriesDamaged
+            | ClientsSawHigherRevisions
+            | MissedByLaterLeader
+            | OverriddenByForcedStart
+            | LaterButNotApplied { .. } => LedgerStatus::LeftOut,
+
+            NoEvidence
+            | Unreadable { .. }
+            | ForksFrom { .. }
+            | CompactedWithoutTrace
+            | CompactedAcrossRestore
+            | EntriesGiveOtherKeys
+            | EntriesGiveOtherRevision { .. }
+            | KeysVanished
+            | LeasesOrUsersDiffer
+            | RecordDiffersFromMostFiles { .. }
+            | DamagedWithOtherKeys
+            | DamagedWithOtherValues
+            | DamagedWithUnknownEnd
+            | EntriesNotFound
+            | NoEntryReadable
+            | BeginsAfterState
+            | FollowedByRestore
+            | AppliedToOtherHistory
+            | AppliedToUnprovenBackup
+            | AppliedToUnprovenDb
+            | MayBeAppliedTwice
+            | OverriddenAndCompacted
+            | SegmentContradictsDb
+            | NotApplied { .. }
+            | NoBaseReadable
+            | RevisionFallsInArchive { .. }
+            | NeedsUnpacking
+            | DeltaWithoutSnapshot
+            | NothingReadable
+            | NestedTooDeeply
+            | UnusableAndLater
+            | LaterBackupsHaveOtherHistory
+            | UnorderedWithOtherHistory
+            | UnorderedAfterRestore
+            | RevisionFallsInFolder { .. } => LedgerStatus::Unknown,
+
+            Diverged(inner) => inner.status(),
+        }
+    }
+
+    /// Whether the part and the state have two copies of the same data that differ, so that the state itself may be damaged.
+    pub fn suggests_damaged_state(&self) -> bool {
+        self.is_contradicted_by_entries()
+            || matches!(
+                self,
+                Self::RecordDiffers { .. }
+                    | Self::RecordDiffersFromMostFiles { .. }
+                    | Self::SegmentContradictsDb
+            )
+    }
+
+    /// Whether the entries after an older db do not lead to the state. A later db cannot vouch for the state then, because it may
+    /// have lost the same writes.
+    pub fn is_contradicted_by_entries(&self) -> bool {
+        matches!(
+            self,
+            Self::EntriesGiveOtherKeys | Self::EntriesGiveOtherRevision { .. } | Self::KeysVanished
+        )
+    }
+
+    /// Whether the status is unknown only because too little of the part can be read.
+    pub fn is_lack_of_readable_data(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreadable { .. }
+                | Self::DamagedWithUnknownEnd
+                | Self::NeedsUnpacking
+                | Self::NothingReadable
+                | Self::NestedTooDeeply
+        )
+    }
+
+    /// Whether the part raises no doubt, but the user should hear that it was not used.
+    pub fn deserves_note(&self) -> bool {
+        match self {
+            Self::AbandonedByRestore
+            | Self::BeforeRestoredBackup
+            | Self::UnusableButLogsComplete
+            | Self::Skipped(SkipCause::OtherProgram | SkipCause::LinkToListedFile) => true,
+            Self::OlderByRevision(inner) => inner.is_lack_of_readable_data(),
+            _ => false,
+        }
+    }
+}
