@@ -2,7 +2,7 @@
 //!
 //! Such a part is a doubt until the present history has a backup of its own: by then, somebody has chosen to live with the restore.
 
-use std::path::Path;
+use std::{fs::Metadata, path::Path};
 
 use super::{
     account::Ledger,
@@ -244,12 +244,15 @@ impl DbAndLog<'_> {
 pub fn last_written(opened: &Opened, options: &Options) -> Option<Time> {
     let last_segment = opened.files().and_then(|files| files.segments.last());
     let path = last_segment.map_or(&opened.located().db, |(_, path)| path);
+    let stored = options.unpacking.stored(path).ok().flatten().map(|file| file.modified);
     if opened.files().is_none()
-        && let Ok(Some(file)) = options.unpacking.stored(path)
+        && let Some(modified) = stored
     {
-        return Some(BackupFacts::likely_time(path, file.modified));
+        return Some(BackupFacts::likely_time(path, modified));
     }
-    // A log in a tar has only the time of that.
-    let on_disk = path.ancestors().find_map(|path| path.metadata().ok())?;
-    if on_disk.is_file() { on_disk.modified().ok().map(Time::from) } else { None }
+    // A tar keeps the time of each entry. An entry that was unpacked without it is at least as old as the tar.
+    let on_disk =
+        path.ancestors().find_map(|path| path.metadata().ok()).filter(Metadata::is_file)?;
+    let latest = Time::from(on_disk.modified().ok()?);
+    Some(stored.filter(|time| time.seconds() > 0).map_or(latest, |time| time.min(latest)))
 }
