@@ -6,7 +6,7 @@ use super::{
     folder::{FallCause, Sibling, SiblingRole},
     line::{LedgerLine, Origin, Part},
     parts::Error,
-    reason::Reason,
+    reason::{LedgerStatus, Reason},
     strays::NearbyFiles,
 };
 use crate::input::{
@@ -104,10 +104,13 @@ impl NearbyFiles<'_> {
         entry: &Entry,
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, Error> {
-        if self.may_follow_hidden_restore(facts) {
+        let line = self.line_of_lower_backup(entry, Reason::UnorderedWithOtherHistory)?;
+        // Entries that write nothing also hide an old restore from the state, so the numbers count only if the records show nothing.
+        let is_contained = line.as_ref().is_some_and(|line| line.status == LedgerStatus::Contained);
+        if !is_contained && self.may_follow_hidden_restore(facts) {
             return Ok(Some(LedgerLine::new(Reason::UnorderedAfterRestore)));
         }
-        self.line_of_lower_backup(entry, Reason::UnorderedWithOtherHistory)
+        Ok(line)
     }
 
     /// Compares the backup `entry`, which has a lower revision than the state, and sums the result up in one line.
