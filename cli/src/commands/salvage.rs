@@ -1,9 +1,8 @@
 //! `salvage`: saves the readable data of a damaged db into a new data dir.
 
-use std::ffi::OsStr;
-
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
+    archive::has_packed_extension,
     finding::{Code, Finding, Place, Severity, counted},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
@@ -54,9 +53,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
 /// Creates a db file if the name ends in `.db`, and otherwise a data dir.
 fn destination(args: &args::Salvage) -> Result<Destination> {
     let (path, owner) = (args.output.clone(), args.owner);
-    let is_packed =
-        |end: &OsStr| ["zst", "age", "gz", "xz", "bz2", "zip"].iter().any(|it| end == *it);
-    if path.extension().is_some_and(is_packed) && !path.is_dir() {
+    if has_packed_extension(&path) && !path.is_dir() {
         return Err(anyhow!(
             "salvage does not pack its output, so {} would become a data dir: give a name that ends in .db, and pack that with `etcdsnap save`",
             path.display()

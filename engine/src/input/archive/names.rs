@@ -1,5 +1,7 @@
 //! The names of entries. They appear in messages and never reach the file system.
 
+use std::path::Path;
+
 use crate::input::datadir::{Kind, MemberFile};
 
 /// Appends the name of an entry to that of its archive, without `.`, `..`, control characters and needless slashes.
@@ -101,8 +103,14 @@ pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
 }
 
 /// The extensions of compressed, encrypted and archived files.
-pub(crate) const PACKED: [&str; 12] =
+const PACKED: [&str; 12] =
     ["age", "bz2", "gz", "lz4", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
+
+/// Whether the name of `path` promises a compressed, encrypted or archived file, such as `.gz`, `.tgz` or `.age`.
+pub fn has_packed_extension(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    PACKED.iter().any(|packed| extension.eq_ignore_ascii_case(packed))
+}
 
 /// The extension of `file` before those of packing and rotating, such as `log` for `cron.log.1.gz`.
 pub(crate) fn inner_extension(file: &str) -> Option<&str> {

@@ -8,7 +8,8 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{Link, Name, is_packed, names::is_of_calendar, shape};
+use super::{Link, Name, names::is_of_calendar, shape};
+use crate::input::archive::has_packed_extension;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart, unless it is a part of a date.
 pub(crate) fn job(path: &Path) -> PathBuf {
@@ -35,7 +36,7 @@ pub(crate) fn job(path: &Path) -> PathBuf {
 fn pattern(mut name: &str) -> String {
     // Scripts compress and rotate older backups.
     while let Some((stem, _)) =
-        name.rsplit_once('.').filter(|_| is_packed(name.as_ref()) || is_rotated(name))
+        name.rsplit_once('.').filter(|_| has_packed_extension(name.as_ref()) || is_rotated(name))
     {
         name = stem;
     }

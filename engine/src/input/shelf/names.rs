@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::{
     base::{staging::final_name, time::Time},
-    input::archive::{PACKED, inner_extension, promises_backup},
+    input::archive::{has_packed_extension, inner_extension, promises_backup},
 };
 
 /// What the name of a file promises, from the least to the most.
@@ -67,9 +67,9 @@ impl NameHint {
             Self::Backup
         } else if has_other_content || name.starts_with('.') {
             Self::Other
-        } else if (is_packed(path) || is_dated_backup) && !is_about_keys(path) {
+        } else if (has_packed_extension(path) || is_dated_backup) && !is_about_keys(path) {
             Self::Likely
-        } else if is_packed(path)
+        } else if has_packed_extension(path)
             || has_backup_word(&name)
             || name.contains(|letter: char| letter.is_ascii_digit())
         {
@@ -105,11 +105,6 @@ pub(crate) fn is_about_keys(path: &Path) -> bool {
 pub(crate) fn is_unfinished(path: &Path) -> bool {
     path.file_name().and_then(final_name).is_some()
         || path.extension().is_some_and(|extension| extension == "part")
-}
-
-/// Whether the name promises a compressed, encrypted or archived file.
-pub(crate) fn is_packed(path: &Path) -> bool {
-    lower_name(path).rsplit_once('.').is_some_and(|(_, extension)| PACKED.contains(&extension))
 }
 
 /// Whether the name ends like that of a log file, a checksum, settings or a certificate.
