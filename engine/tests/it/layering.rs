@@ -109,20 +109,63 @@ fn the_ledger_may_use_neither_the_rules_nor_their_matchers() {
     }
 }
 
+/// The code of the modules whose paths begin with `prefix`, without their unit tests.
+fn code_below(prefix: &str) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (module, path) in sources() {
+        let name = module.join("::");
+        if name.starts_with(prefix) && !module.contains(&"tests".to_owned()) {
+            let code = fs::read_to_string(&path).unwrap();
+            found.push((name, code.split("#[cfg(test)]\nmod ").next().unwrap().to_owned()));
+        }
+    }
+    assert!(!found.is_empty(), "no module begins with {prefix}");
+    found
+}
+
+#[test]
+fn code_that_decides_does_not_use_code_that_words() {
+    for (folder, allowed) in [("comparison", &[][..]), ("choice", &["comparison"])] {
+        for (name, code) in code_below(&format!("recovery::diagnose::cluster::{folder}")) {
+            let mut used = modules_used(&code, "cluster");
+            used.retain(|used| !allowed.contains(&used.as_str()));
+            assert!(used.is_empty() && !code.contains("super::super"), "{name} uses {used:?}");
+        }
+    }
+    // Only a line may ask for its sentence.
+    for (name, code) in code_below("recovery::ledger::") {
+        assert!(name.ends_with("::line") || !code.contains("sentences::"), "{name}");
+    }
+}
+
+#[test]
+fn no_decision_of_a_recovery_reads_the_text_of_a_message() {
+    let texts = [".reason", ".message", ".summary", ".why", ".rule", "answer.verdict"];
+    let tests = [" ==", " !=", ".contains(", ".starts_with(", ".ends_with("];
+    let jobs = ["backup_folder", "several_inputs", "recover", "doctor"];
+    let mut modules = [code_below("recovery::ledger"), code_below("recovery::diagnose")].concat();
+    modules.extend(jobs.iter().flat_map(|job| code_below(&format!("jobs::recovery::{job}"))));
+    for (name, code) in modules {
+        for (text, test) in texts.iter().flat_map(|text| tests.map(|test| (text, test))) {
+            assert!(!code.contains(&format!("{text}{test}")), "{name} has {text}{test}");
+        }
+    }
+}
+
 /// Modules whose texts may contain flags of other programs, such as etcd.
 const WITH_FLAGS: [&str; 17] = [
     "backup::node_files::files",
     "backup::node_files::settings",
     "datadir::foreign",
-    "diagnose::cluster::distribution",
-    "diagnose::cluster::elsewhere",
-    "diagnose::cluster::etcdctl",
-    "diagnose::cluster::judge",
-    "diagnose::cluster::nodes",
-    "diagnose::cluster::rejoin",
-    "diagnose::cluster::replace",
-    "diagnose::cluster::roster",
-    "diagnose::cluster::space",
+    "diagnose::cluster::advice::distribution_steps",
+    "diagnose::cluster::advice::wal_dir_steps",
+    "diagnose::cluster::advice::etcdctl",
+    "diagnose::cluster::advice::build_answer",
+    "diagnose::cluster::advice::node_commands",
+    "diagnose::cluster::advice::rejoin_steps",
+    "diagnose::cluster::advice::replace_steps",
+    "diagnose::cluster::advice::roster",
+    "diagnose::cluster::advice::nospace_steps",
     "recovery::doctor_launch",
     "recovery::node",
     "recovery::restore_nodes",

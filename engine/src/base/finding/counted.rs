@@ -23,3 +23,12 @@ pub(crate) fn listed(names: impl IntoIterator<Item = impl Display>, most: usize)
         more => format!("{} and {more} more", first.join(", ")),
     }
 }
+
+/// Joins words: `a`, `a and b`, `a, b and c`.
+pub(crate) fn joined_with_and(words: &[String]) -> String {
+    match words {
+        [] => String::new(),
+        [one] => one.clone(),
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
+    }
+}

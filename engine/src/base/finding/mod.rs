@@ -21,7 +21,7 @@ pub use catalogue::{Code, Entry};
 pub use causes::{Cause, causes};
 pub use code::{Purpose, UnknownCode};
 pub use counted::counted;
-pub(crate) use counted::{first_of, listed};
+pub(crate) use counted::{first_of, joined_with_and, listed};
 pub use json::{alone, by_cause};
 pub use place::Place;
 pub use report::{Finding, sort};

@@ -1,0 +1,236 @@
+//! The answer as data, to be printed or serialised.
+
+use serde::Serialize;
+
+use super::step::Step;
+use crate::{
+    base::finding::{self, Finding},
+    input::{clock::Bounds, member::Rebuilt},
+    keyspace::mvcc::KeyName,
+    recovery::diagnose::cluster::{
+        choice::best_state::{Choice, Recovery},
+        comparison::release::Refusal,
+    },
+    recovery::diagnose::{ServerStart, Verdict},
+};
+
+/// The answer for all paths.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Answer {
+    /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several paths without a majority are
+    /// never `healthy`.
+    pub verdict: &'static str,
+    /// What `verdict` names.
+    #[serde(skip)]
+    pub typed_verdict: Verdict,
+    /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but nothing excludes that.
+    pub doubt: bool,
+    /// The commands that settle the doubts about the chosen state. Each stands alone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub settle: Vec<Step>,
+    /// Explains the verdict in a few words.
+    pub summary: String,
+    /// What the first of the steps does, in a few words.
+    pub next_step: Option<String>,
+    /// The best state that the paths give, or `None` if there is none to recover.
+    pub recovery: Option<Recovery>,
+    /// A newer state that has holes. A recovery only writes it on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub salvage: Option<Recovery>,
+    /// If there is none because the paths contradict each other: the states to choose from, and what each would lose.
+    pub choices: Vec<Choice>,
+    /// The path to recover from, or `None` if no choice would be right.
+    pub recover_from: Option<String>,
+    /// The path whose db replaces the lost db of the chosen path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub db_from: Option<String>,
+    /// Why this path was chosen.
+    pub reason: Option<String>,
+    /// Information about the voters, or `None` if they are unknown.
+    pub quorum: Option<QuorumAnswer>,
+    /// Findings about all paths together, followed by those about the chosen or only path.
+    #[serde(serialize_with = "finding::alone")]
+    pub findings: Vec<Finding>,
+    /// The steps to take, in order.
+    pub next: Vec<Step>,
+    /// The same way in fewer steps, with the front end's own commands wherever they do the job. These act on the node that runs them.
+    pub next_short: Vec<Step>,
+    /// The title of a section of the guide to read before any step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guide_section: Option<&'static str>,
+    /// All paths, in the given order.
+    pub members: Vec<MemberAnswer>,
+    /// Number of entries of the chosen path that its own files do not prove to be committed.
+    pub entries_uncommitted: u64,
+    /// The newest revision of the chosen path that is known to be committed.
+    pub revision_committed: Option<i64>,
+    /// Differences between contents that should be equal.
+    pub differences: Vec<DifferenceAnswer>,
+    /// Data that one path has and another one lacks.
+    pub lacking: Vec<LackingAnswer>,
+    /// Whether nothing is damaged or lost, everything agrees, and all paths could be read.
+    #[serde(skip)]
+    pub sound: bool,
+}
+
+/// Information about the voters.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct QuorumAnswer {
+    /// Number of voters.
+    pub voters: usize,
+    /// Number of voters with a dir among the paths.
+    pub here: usize,
+    /// Number of voters whose dir has all their data, and can be started once any damaged files are moved away.
+    pub intact: usize,
+    /// How many of these have damaged files, which must be moved away or which a server repairs.
+    pub damaged: usize,
+    /// Number of voters in a majority.
+    pub needed: usize,
+    /// Whether the intact voters can elect a leader.
+    pub majority: bool,
+    /// Whether the paths contain every acknowledged write.
+    pub complete: bool,
+    /// Ids of the voters.
+    pub voter_ids: Vec<String>,
+    /// Ids of the voters without a dir among the paths.
+    pub missing_ids: Vec<String>,
+    /// Ids of the learners.
+    pub learner_ids: Vec<String>,
+    /// The last raft index at which all logs agree.
+    pub agreed_index: Option<u64>,
+    /// The last raft index in the logs of a majority.
+    pub majority_index: Option<u64>,
+    /// Raft index of a membership change that is not known to be committed.
+    pub pending_change: Option<u64>,
+}
+
+impl QuorumAnswer {
+    /// Describes how many voters are intact and how many are a majority, or `None` if there are no voters.
+    pub fn in_words(&self) -> Option<String> {
+        (self.voters > 0).then(|| in_words(self.voters, (self.intact, self.damaged), self.needed))
+    }
+}
+
+/// Describes how many voters are intact and how many are needed.
+pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
+    match (voters, intact) {
+        (1, _) if damaged > 0 => {
+            "the only voter has all its data, but some of its files are damaged".to_owned()
+        }
+        _ if damaged > 0 => format!(
+            "{intact} of the {voters} voters have all their data, {damaged} of them with damaged files; a majority is {needed}"
+        ),
+        (1, 0) => "the only voter is not here or not intact".to_owned(),
+        (1, _) => "the only voter is here and intact".to_owned(),
+        (_, 0) => format!("none of the {voters} voters is here and intact; a majority is {needed}"),
+        (_, 1) => format!("1 of the {voters} voters is here and intact; a majority is {needed}"),
+        _ => format!("{intact} of the {voters} voters are here and intact; a majority is {needed}"),
+    }
+}
+
+/// The answer for one path.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MemberAnswer {
+    /// The path as it was given.
+    pub path: String,
+    /// The verdict on this path alone, or `unreadable`.
+    pub verdict: &'static str,
+    /// Why the path could not be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// Id of the member.
+    pub member_id: Option<String>,
+    /// Id of its cluster.
+    pub cluster_id: Option<String>,
+    /// Its name.
+    pub name: Option<String>,
+    /// The release of etcd that its cluster ran, such as `3.6`.
+    pub version: Option<String>,
+    /// Whether Kubernetes objects were seen in it. The verdict does not say that an API server can read them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kubernetes: bool,
+    /// If the caller named no release, and its own starts: those before and after it that do not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_by: Vec<Refusal>,
+    /// What etcd does on these files as they are. `None` for a snapshot, for a running member, and if no file shows the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<ServerStart>,
+    /// Set if its db cannot be used, and its revision and keys come from other files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuilt: Option<Rebuilt>,
+    /// `voter`, `learner`, `former`, `snapshot` or `unknown`.
+    pub role: &'static str,
+    /// Whether its log counts for the majority.
+    pub counts: bool,
+    /// The newest revision.
+    pub revision: Option<i64>,
+    /// When the newest revision was written.
+    pub last_write: Option<Bounds>,
+    /// Number of live keys.
+    pub keys: Option<u64>,
+    /// Raft index of the last entry of its log.
+    pub last_index: Option<u64>,
+    /// Term of that entry.
+    pub last_term: Option<u64>,
+    /// Raft index up to which its own files prove that entries are committed.
+    pub known_index: Option<u64>,
+    /// Number of entries in its state that are not known to be committed.
+    pub entries_uncommitted: Option<u64>,
+    /// The newest revision that is known to be committed.
+    pub revision_committed: Option<i64>,
+    /// How many entries of the chosen path it lacks.
+    pub entries_behind: Option<u64>,
+    /// How many revisions of the chosen path it lacks.
+    pub revisions_behind: Option<i64>,
+    /// Whether a server is using the files.
+    pub running: bool,
+    /// Findings about this path alone.
+    #[serde(serialize_with = "finding::alone")]
+    pub findings: Vec<Finding>,
+}
+
+/// Differences between two paths.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DifferenceAnswer {
+    /// The path that differs. If a majority agrees, this is the wrong one.
+    pub path: String,
+    /// The path it was compared with.
+    pub compared_with: String,
+    /// The first revision with different records.
+    pub first_revision: Option<i64>,
+    /// The revision up to which the paths were compared.
+    pub compared_to: i64,
+    /// Number of keys that differ.
+    pub keys_differing: u64,
+    /// The first keys that differ.
+    pub keys: Vec<KeyName>,
+}
+
+/// Data that one path has and another one lacks.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LackingAnswer {
+    /// The path that lacks the data.
+    pub path: String,
+    /// The path that has the data.
+    pub held_by: String,
+    /// Why the data is missing: `overruled`, `not-recovered`, `another-history` or `older`.
+    pub reason: &'static str,
+    /// First and last raft index, if logs were compared.
+    pub entries: Option<(u64, u64)>,
+    /// First and last revision, if states were compared.
+    pub revisions: Option<(i64, i64)>,
+    /// Number of keys that the data writes or deletes.
+    pub keys_written: u64,
+    /// The first of these keys.
+    pub keys: Vec<KeyName>,
+}

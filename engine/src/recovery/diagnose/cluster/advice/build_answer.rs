@@ -1,0 +1,762 @@
+//! Creates the answer for all paths.
+
+use super::{
+    answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer, in_words},
+    context::Gathered,
+    displaced::{displaced, mismatch},
+    divergence_findings,
+    doubt_steps::settle,
+    loss_findings::losses,
+    next_steps,
+    node_commands::{CONTAINERS, is_bitnami},
+    roster::Roster,
+    summary::{summary, verdict},
+    words::{NEWEST, key_list, listed, range, short_way},
+};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, counted},
+    base::ids::MemberId,
+    keyspace::mvcc::KeyName,
+    keyspace::schema::members::Member,
+    recovery::diagnose::cluster::{
+        choice::{
+            best_state::Recovery,
+            final_checks::{BUMP, Checked, Obstacle},
+        },
+        comparison::{
+            contents::{Differing, Held},
+            divergence::Divergence,
+            facts::Facts,
+            given::Given,
+            survey::{Alone, Discount, Kinship, Quorum, Role, Standing},
+        },
+    },
+    recovery::diagnose::{Diagnosis, Verdict},
+    recovery::start_command::DEFAULT_QUOTA,
+};
+
+/// Creates the answer, without a check of the chosen state against the inputs: only `gathered` shows what it lacks.
+pub fn judge(gathered: &Gathered<'_>) -> Answer {
+    let recovery =
+        gathered.chosen().and_then(|one| Some((one, one.state.as_ref()?))).map(|(one, state)| {
+            Recovery {
+                base: one.path.display().to_string(),
+                revision: state.revision,
+                keys: state.keys,
+                highest_revision: state.revision,
+                bump_revision: BUMP,
+                db_bytes: state.bytes,
+                quota_bytes: DEFAULT_QUOTA,
+                quota_assumed: true,
+                ..Recovery::default()
+            }
+        });
+    let divergence =
+        Divergence::of_dirs(gathered.facts, gathered.survey, gathered.contents).if_any();
+    let checked = Checked { recovery, divergence, ..Checked::default() };
+    judge_checked(gathered, &checked, &Given::default(), &[])
+}
+
+/// Creates the answer about a checked state. `logged` are members that only the logs may name.
+pub(crate) fn judge_checked(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+    logged: &[Member],
+) -> Answer {
+    let mut found: Vec<Finding> =
+        given.unread.iter().filter_map(|place| unreadable(gathered, *place)).collect();
+    match &gathered.survey.kinship {
+        Kinship::Clusters(clusters) => {
+            let groups: Vec<String> = clusters
+                .iter()
+                .map(|(id, places)| format!("cluster {id}: {}", gathered.paths(places)))
+                .collect();
+            let message = format!(
+                "these are members of {} different clusters, whose data is not compared: {}",
+                clusters.len(),
+                groups.join("; ")
+            );
+            found.push(Finding::damage(Code::SeveralClusters, Place::File, message));
+        }
+        Kinship::Histories { .. } => histories(gathered, &mut found),
+        Kinship::One => {
+            found.extend(mismatch(gathered));
+            if let Some(divergence) = &checked.divergence {
+                found.extend(divergence_findings::findings(gathered, divergence));
+            }
+            if let Some(quorum) = &gathered.survey.quorum {
+                votes(gathered, checked, quorum, &mut found);
+            }
+        }
+    }
+    each(gathered, &mut found);
+    checks(gathered, (checked, given), &mut found);
+    found.extend(losses(gathered, checked));
+    if checked.recovery.as_ref().is_none_or(|it| it.ledger.is_empty()) {
+        alone(gathered, checked, &mut found);
+    }
+    files(gathered, checked, &mut found);
+    let alone_path = gathered.facts.len() == 1;
+    let subject = gathered.chosen().or(gathered.facts.first().filter(|_| alone_path));
+    if let Some(Ok(judged)) = subject.map(|subject| &subject.judged) {
+        found.extend(judged.findings.iter().cloned());
+    }
+    let mut seen = Vec::new();
+    found.retain(|finding| {
+        let new = !seen.contains(finding);
+        seen.push(finding.clone());
+        new
+    });
+    let mut verdict = verdict(gathered, checked);
+    if checked.divergence.is_some() {
+        verdict = verdict.max(Verdict::Recoverable);
+    }
+    let sound = verdict != Verdict::RecoverableWithLoss
+        && gathered.facts.iter().all(|one| is_sound(one, alone_path))
+        && !found.iter().any(|finding| finding.severity == Severity::Damage);
+    let state = subject.and_then(|subject| subject.state.as_ref());
+    let mut summary = summary(gathered, checked);
+    if let Some(divergence) = &checked.divergence {
+        summary = divergence_findings::summary(gathered, divergence, &summary);
+    }
+    if verdict == Verdict::Healthy && !sound {
+        // The verdict is that on the chosen state, but the exit code covers every path.
+        summary += "; another path needs attention";
+    }
+    // One backup stands for a folder that has nothing else to give.
+    let is_plain = alone_path && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
+    let command = &|task: &_| (gathered.command)(&given.with_own_paths(task, gathered.facts));
+    let next = next_steps::next(
+        &if is_plain { *gathered } else { Gathered { command, ..*gathered } },
+        checked,
+        given,
+        logged,
+    );
+    let (roster, voters) = Roster::of_new_cluster(gathered, checked);
+    let initial_cluster = roster.initial_cluster(&voters);
+    let has_no_loss = |it: &Recovery| it.left_out.is_empty() && it.holes.is_empty();
+    let doubt = verdict == Verdict::RecoverableWithLoss
+        && checked.recovery.as_ref().is_some_and(has_no_loss);
+    Answer {
+        verdict: verdict.as_str(),
+        typed_verdict: verdict,
+        doubt,
+        settle: settle(gathered, checked, given, doubt),
+        choices: checked.choices.clone(),
+        summary,
+        next_step: next.first,
+        recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
+        salvage: checked.salvage.clone(),
+        recover_from: gathered.survey.chosen.map(|chosen| gathered.path(chosen)),
+        db_from: gathered.survey.pair.map(|pair| gathered.path(pair.db)),
+        reason: reason(gathered, checked),
+        quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
+        findings: found,
+        next_short: short_way(&next.steps),
+        guide_section: is_bitnami(gathered.facts).then_some(CONTAINERS),
+        next: next.steps,
+        members: members(gathered, checked),
+        differences: differences(gathered, checked),
+        entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
+        revision_committed: state.and_then(|state| state.revision_committed),
+        lacking: lacking(gathered, checked),
+        sound,
+    }
+}
+
+fn is_sound(one: &Facts, alone: bool) -> bool {
+    let damaged = |judged: &Diagnosis| {
+        judged.findings.iter().any(|finding| finding.severity == Severity::Damage)
+    };
+    match one.verdict() {
+        Some(Verdict::Healthy | Verdict::Recoverable) => !one.judged.as_ref().is_ok_and(damaged),
+        // An empty data dir alone is fine. Next to others, it means that a member is missing.
+        Some(Verdict::Empty) => alone,
+        Some(_) => false,
+        None => false,
+    }
+}
+
+/// Adds the findings of the check.
+fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: &mut Vec<Finding>) {
+    let chosen = gathered.survey.chosen.map(|place| gathered.path(place)).unwrap_or_default();
+    match &checked.obstacle {
+        Some(Obstacle::Unsure(place, why)) => {
+            let message = format!(
+                "a restore created the log of {}, and it is not applied: {why}",
+                gathered.path(*place)
+            );
+            found.push(Finding::damage(Code::RestoreUnknown, Place::File, message));
+        }
+        Some(Obstacle::Empty) if gathered.chosen().is_some_and(|one| !one.has_nothing()) => {
+            let message = format!(
+                "no key was ever written to {chosen}: a new cluster from it would be empty"
+            );
+            found.push(Finding::warning(Code::EmptyStore, Place::File, message));
+        }
+        _ => {}
+    }
+    let Some(recovery) = &checked.recovery else { return };
+    if !recovery.fits_quota() {
+        let assumed = if recovery.quota_assumed { ", which is assumed" } else { "" };
+        let message = format!(
+            "even without its history, the db needs {} bytes, and the quota is {}{assumed}: start the members with a larger one, \
+             or they refuse writes",
+            recovery.db_bytes, recovery.quota_bytes
+        );
+        found.push(Finding::warning(Code::OverQuota, Place::File, message));
+    }
+    let Some(origin) = checked.origin.filter(|it| !given.is_source_proven() || it.bump.is_none())
+    else {
+        return;
+    };
+    let base = &recovery.base;
+    let mut message = match given.is_source_proven() {
+        true => format!("the cluster id of {chosen} shows that it was recovered from {base}"),
+        false => format!(
+            "a restore created the log of {chosen}, which does not name its backup: this recovery assumes that it was {base}"
+        ),
+    };
+    message += &match origin.bump {
+        Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
+        Some(bump) => format!(", with a bump of {bump}. If that restore had a rounder one, it used another backup"),
+        None => ". No entry depends on the bump or shows it, so the revisions may differ from those that clients saw".to_owned(),
+    };
+    if origin.explained == 0 && !given.is_source_proven() && recovery.is_whole() {
+        message += ". No entry confirms this backup. If the restore used another one, the keys and values are wrong";
+    }
+    if origin.doubts > 0 {
+        message += &format!(
+            ". {} on a revision that the key never had",
+            counted(origin.doubts as u64, "compare fails", "compares fail")
+        );
+    }
+    found.push(Finding::warning(Code::RestoreUnknown, Place::File, message));
+}
+
+fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+    let chosen = gathered.chosen()?;
+    if let Some(joined) = checked.recovery.as_ref().filter(|it| it.is_joined()) {
+        let paths = Vec::from_iter(joined.taken.iter().map(|it| it.path.clone()));
+        return Some(format!("the state is joined from the intact parts of {}", listed(&paths)));
+    }
+    if let Some((divergence, place)) = checked.divergence.as_ref().zip(gathered.survey.chosen)
+        && gathered.survey.pair.is_none()
+        && let Some(reason) = divergence_findings::reason(divergence, place)
+    {
+        return Some(reason);
+    }
+    if chosen.is_file {
+        let beside = gathered.files.iter().find(|file| Some(file.place) == gathered.survey.chosen);
+        let more = beside.and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));
+        return Some(match more {
+            Some((ahead, dir)) => format!(
+                "it has the same history as {dir}, and {} more",
+                counted(ahead.entries, "revision", "revisions")
+            ),
+            None => "it is intact and has the newest revision".to_owned(),
+        });
+    }
+    if gathered.facts.len() == 1 {
+        return None;
+    }
+    let position = chosen.reach()?;
+    if let Some(pair) = gathered.survey.pair {
+        return Some(format!(
+            "its log is the most up-to-date: it ends with entry {} of term {}; it continues the state of {}",
+            position.index,
+            position.term,
+            gathered.path(pair.db)
+        ));
+    }
+    let by_db =
+        chosen.log.as_ref().is_none_or(|log| log.last().index < position.index || log.from_db);
+    if by_db {
+        return Some(format!(
+            "its db contains every entry up to {}, all of them committed, and no log here continues from there",
+            position.index
+        ));
+    }
+    Some(format!(
+        "its log is the most up-to-date: it ends with entry {} of term {}",
+        position.index, position.term
+    ))
+}
+
+fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
+    let Kinship::Histories { groups, partings } = &gathered.survey.kinship else { return };
+    let is_restored = |place: usize| {
+        gathered.facts.get(place).and_then(|one| one.log.as_ref()?.restored).is_some()
+    };
+    for parting in partings {
+        let (one, other) = (gathered.path(parting.one), gathered.path(parting.other));
+        let how = match parting.at {
+            Some(at) => format!("their committed entries differ from index {at} on"),
+            None => match gathered.contents.between(parting.one, parting.other) {
+                Some(difference) => format!(
+                    "up to revision {}, {}{}",
+                    difference.compared_to,
+                    counted(difference.count, "key differs", "keys differ"),
+                    key_list(difference.count, &difference.keys)
+                ),
+                None => match [parting.one, parting.other].map(is_restored) {
+                    [true, false] => format!(
+                        "a restore began a new log for {one}, so they part at the restored snapshot"
+                    ),
+                    [false, true] => format!(
+                        "a restore began a new log for {other}, so they part at the restored snapshot"
+                    ),
+                    _ => {
+                        "their revisions, raft indexes or members contradict each other".to_owned()
+                    }
+                },
+            },
+        };
+        let message = format!(
+            "{one} and {other} have the same cluster id, but {how}: they were separated, for example by --force-new-cluster, by a restore with the old token, or by a start on an older copy of a data dir"
+        );
+        found.push(Finding::damage(Code::TwoHistories, Place::File, message));
+    }
+    // A log that belongs to several histories does not show which of them continued.
+    let holders = |place: &usize| groups.iter().filter(|group| group.contains(place)).count();
+    let alone = |group: &Vec<usize>| -> Vec<usize> {
+        group.iter().copied().filter(|place| holders(place) == 1).collect()
+    };
+    let groups: Vec<Vec<usize>> = groups.iter().map(alone).collect();
+    let written = |group: &Vec<usize>| {
+        group.iter().filter_map(|place| gathered.facts.get(*place)?.modified).max()
+    };
+    let mut times: Vec<Option<u64>> = groups.iter().map(written).collect();
+    let last = groups.iter().max_by_key(|group| written(group));
+    times.sort_unstable();
+    times.dedup();
+    if let Some(last) = last.filter(|_| times.len() > 1 && !times.contains(&None)) {
+        let message = format!(
+            "the files of {} were modified last; that does not prove that they are the right ones",
+            gathered.paths(last)
+        );
+        found.push(Finding::note(Code::WrittenLast, Place::File, message));
+    }
+}
+
+/// Adds findings about the voters.
+fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mut Vec<Finding>) {
+    let (voters, intact) = (quorum.conf.voters.len(), quorum.intact.len());
+    if let Some((index, before)) = &quorum.pending {
+        let message = format!(
+            "entry {index} changes the membership and is not known to be committed; before it, the voters were {}",
+            ids(&before.voters)
+        );
+        found.push(Finding::warning(Code::MembershipPending, Place::File, message));
+    } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
+        let message = format!(
+            "entry {index} changes the membership, but no log here shows that it is committed. Servers would start with the voters \
+             before it, {}, and too few of these are here to elect a leader",
+            ids(&before.voters)
+        );
+        found.push(Finding::warning(Code::MembershipPending, Place::File, message));
+    }
+    // For a single voter, the diagnosis of its own dir is sufficient.
+    if quorum.majority || voters == 0 || (voters == 1 && !quorum.here.is_empty()) {
+        return;
+    }
+    let displaced = displaced(gathered).len();
+    if displaced > 0 && quorum.here.len() + displaced == voters {
+        return;
+    }
+    let here = in_words(voters, (intact, gathered.damaged(&quorum.intact)), quorum.conf.majority());
+    if gathered.runs() {
+        let message = format!("{here}. The other members are not here, and may be running too");
+        found.push(Finding::note(Code::NoMajority, Place::File, message));
+    } else if gathered.is_complete() && checked.is_whole() {
+        let message = format!(
+            "{here}. Even so, the most up-to-date log has every acknowledged write, if {NEWEST}"
+        );
+        found.push(Finding::note(Code::NoMajority, Place::File, message));
+    } else {
+        let message =
+            format!("{here}. The other members may have had writes that these files lack");
+        found.push(Finding::warning(Code::NoMajority, Place::File, message));
+    }
+}
+
+fn unreadable(gathered: &Gathered<'_>, place: usize) -> Option<Finding> {
+    let problem = gathered.facts.get(place)?.judged.as_ref().err()?;
+    Some(Finding::unreadable(format!("{} cannot be read: {problem}", gathered.path(place))))
+}
+
+/// Adds findings about each path.
+fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
+    let quorum = gathered.survey.quorum.as_ref();
+    for (place, (one, standing)) in
+        gathered.facts.iter().zip(&gathered.survey.standings).enumerate()
+    {
+        let path = gathered.path(place);
+        found.extend(unreadable(gathered, place));
+        if one.stranger {
+            let message = format!(
+                "{path} has no log, and its db lists no member of the other dirs' cluster: it belongs to another cluster and is \
+                 not compared"
+            );
+            found.push(Finding::damage(Code::Stranger, Place::File, message));
+        } else if one.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
+            let whose = match one.member {
+                Some(id) => format!(
+                    "of the members that its db lists, only {} has no other dir here: it is that member's db, or a copy of \
+                     another member's",
+                    Roster::new(gathered).display_name(id)
+                ),
+                None => "its db does not show which member it belongs to".to_owned(),
+            };
+            let message = format!("{path} has no log: {whose}");
+            found.push(Finding::note(Code::DbOnly, Place::File, message));
+        }
+        if let Some(at) = one.log.as_ref().and_then(|log| log.forced) {
+            let message = format!(
+                "{path} was started with --force-new-cluster at entry {at}: it lacks writes that had only reached other members by then. \
+                 If their dirs still exist, pass them too"
+            );
+            found.push(Finding::warning(Code::ForcedNewCluster, Place::File, message));
+        }
+        let member = one.member.map(|id| id.to_string()).unwrap_or_default();
+        match standing.discount {
+            Some(Discount::Older(newer)) if gathered.survey.kinship == Kinship::One => {
+                let message = format!(
+                    "{path} and {} are dirs of the same member, {member}, and {path} is not newer: it is ignored",
+                    gathered.path(newer)
+                );
+                found.push(Finding::note(Code::OlderCopy, Place::File, message));
+            }
+            Some(Discount::Doubtful(other)) => {
+                let message = format!(
+                    "{path} is ignored: {} is a dir of the same member, {member}; that dir is damaged and may be newer",
+                    gathered.path(other)
+                );
+                found.push(Finding::warning(Code::OlderCopy, Place::File, message));
+            }
+            Some(Discount::Forgetful) => {
+                let message = format!(
+                    "{path} lacks votes or entries of its own member, {member}, that the other logs have: it is an older copy, or a \
+                     server was once started with an empty data dir. It can help to elect a leader that lacks acknowledged writes. Do \
+                     not start it"
+                );
+                found.push(Finding::damage(Code::RolledBack, Place::File, message));
+            }
+            Some(Discount::RolledBack) => {
+                let last = one.log.as_ref().map(|log| log.last().index).unwrap_or_default();
+                let committed = quorum.map(|quorum| quorum.committed).unwrap_or_default();
+                let message = format!(
+                    "{path} ends at entry {last}, but a majority had entry {committed}, and too few of the others can have it. This dir, or another \
+                     one that ends earlier, is an older copy or has lost its end. Do not start it"
+                );
+                found.push(Finding::damage(Code::RolledBack, Place::File, message));
+            }
+            _ => {}
+        }
+        if let Some((from, to)) = standing.overruled {
+            let held = gathered.alone.iter().find(|(alone, _)| alone.place == place);
+            let keys = held.map(|(_, held)| key_list(held.count, &held.keys)).unwrap_or_default();
+            let message = format!(
+                "{path}: the leader of a later term overruled {}{keys}. Unless a member lost its data before that election, {} never \
+                 acknowledged to a client",
+                range("entry", "entries", from, to),
+                if from == to { "it was" } else { "they were" },
+            );
+            found.push(Finding::note(Code::Overruled, Place::File, message));
+        }
+        if gathered.survey.chosen == Some(place) || one.is_file {
+            continue;
+        }
+        if let Some(behind) = standing.behind.filter(|behind| *behind > 0) {
+            let revisions = revisions_behind(gathered, place)
+                .filter(|revisions| *revisions > 0)
+                .map(|revisions| {
+                    format!(" and {}", counted(revisions.unsigned_abs(), "revision", "revisions"))
+                })
+                .unwrap_or_default();
+            let starts = quorum.is_some_and(|quorum| quorum.majority)
+                && matches!(standing.role, Role::Voter | Role::Learner)
+                && standing.discount.is_none()
+                && one.starts.is_some();
+            let then = if starts {
+                ". It catches up once it is started. If these files are an older copy of the dir, do not start them: etcd would \
+                 stop with \"tocommit is out of range\", or elect a leader that lacks acknowledged writes. Replace such a member like \
+                 a lost one"
+            } else {
+                ""
+            };
+            let behind = counted(behind, "entry", "entries");
+            let message = format!("{path} is behind by {behind}{revisions}{then}");
+            found.push(Finding::note(Code::Behind, Place::File, message));
+        }
+    }
+}
+
+/// How many revisions of the chosen state a member lacks.
+fn revisions_behind(gathered: &Gathered<'_>, place: usize) -> Option<i64> {
+    let standing = gathered.survey.standings.get(place)?;
+    let own = gathered.facts.get(place)?.usable()?;
+    let overruled = standing.diverged.is_some();
+    let chosen = gathered.chosen()?.usable()?;
+    (!overruled && standing.behind.is_some())
+        .then(|| chosen.revision.saturating_sub(own.revision).max(0))
+}
+
+/// Adds findings about data that the chosen path lacks, unless a later term overruled it. A ledger takes their place.
+fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
+    for (alone, held) in gathered.alone.iter().filter(|(alone, _)| !is_overruled(gathered, alone)) {
+        let histories = gathered.survey.kinship != Kinship::One;
+        let standing = gathered.survey.standings.get(alone.place);
+        let diverged = standing.is_some_and(|standing| standing.diverged.is_some()) && !histories;
+        let path = gathered.path(alone.place);
+        let (holds, lacks) = if alone.place == alone.lacking {
+            (format!("the log of {path}"), "its db".to_owned())
+        } else {
+            (path, gathered.path(alone.lacking))
+        };
+        let message = format!(
+            "{holds} holds {} that {lacks} lacks: {}{}{}",
+            range("entry", "entries", alone.from, alone.to),
+            counted(held.count, "key", "keys"),
+            key_list(held.count, &held.keys),
+            if diverged {
+                "; the leader of a later term did not have them, and too few voters are here to tell whether they were \
+                 acknowledged to clients"
+            } else {
+                ""
+            },
+        );
+        // With a recovery, the check has found that these are no acknowledged writes that it lacks.
+        let severity = if histories || checked.recovery.is_some() {
+            Severity::Note
+        } else {
+            Severity::Warning
+        };
+        found.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
+    }
+}
+
+fn is_overruled(gathered: &Gathered<'_>, alone: &Alone) -> bool {
+    let standing = gathered.survey.standings.get(alone.place);
+    gathered.survey.kinship == Kinship::One
+        && standing.is_some_and(|standing| standing.overruled.is_some())
+}
+
+fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
+    let lines = || checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    let is_told = |place: usize| lines().any(|line| line.place == place && line.is_open());
+    for file in gathered.files.iter().filter(|file| !is_told(file.place)) {
+        if have_diverged(checked, file.place, file.beside) {
+            continue;
+        }
+        let (path, chosen) = (gathered.path(file.place), gathered.path(file.beside));
+        let held = |held: &Held| {
+            format!(
+                "{}: {}{}",
+                counted(held.entries, "revision", "revisions"),
+                counted(held.count, "key", "keys"),
+                key_list(held.count, &held.keys)
+            )
+        };
+        let same = file.has_same_history();
+        if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
+            let message = format!(
+                "{path} and {chosen} are from different clusters, or a restore lies between them. A compaction removed the revisions \
+                 that would show what each of them lacks"
+            );
+            // Without a chosen dir, it is open which of them to use.
+            let severity = match gathered.survey.chosen {
+                Some(_) => Severity::Warning,
+                None => Severity::Damage,
+            };
+            found.push(Finding::new(severity, Code::SnapshotUnrelated, Place::File, message));
+        }
+        if let Some(ahead) = file.ahead.as_ref().filter(|_| same) {
+            let message = format!("{path} is newer than {chosen}, which lacks {}", held(ahead));
+            found.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
+        }
+        if let Some(behind) = file.behind.as_ref().filter(|_| same) {
+            let message = format!("{path} is older than {chosen}: it lacks {}", held(behind));
+            found.push(Finding::note(Code::SnapshotOlder, Place::File, message));
+        }
+        if let Some(Differing { difference, .. }) = &file.differing {
+            let keys = key_list(difference.count, &difference.keys);
+            let message = if difference.may_be_damage() {
+                format!(
+                    "{path} and {chosen} have different values at the same revision{keys}: one of them is damaged"
+                )
+            } else {
+                format!(
+                    "{path} and {chosen} have different histories: up to revision {}, {}{keys}",
+                    difference.compared_to,
+                    counted(difference.count, "key differs", "keys differ"),
+                )
+            };
+            found.push(Finding::damage(Code::SnapshotDiffers, Place::File, message));
+        }
+    }
+}
+
+/// Whether the findings about divergence have described the difference between two inputs.
+fn have_diverged(checked: &Checked, one: usize, other: usize) -> bool {
+    checked.divergence.as_ref().is_some_and(|found| found.contents.between(one, other).is_some())
+}
+
+fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
+    let voters = || quorum.conf.voters.iter().map(|id| MemberId(*id));
+    QuorumAnswer {
+        voters: quorum.conf.voters.len(),
+        here: quorum.here.len(),
+        intact: quorum.intact.len(),
+        damaged,
+        needed: quorum.conf.majority(),
+        majority: quorum.majority,
+        complete: quorum.complete,
+        voter_ids: voters().map(|id| id.to_string()).collect(),
+        missing_ids: voters()
+            .filter(|id| !quorum.here.contains(id))
+            .map(|id| id.to_string())
+            .collect(),
+        learner_ids: quorum.conf.learners.iter().map(|id| format!("{id:x}")).collect(),
+        agreed_index: quorum.agreed,
+        majority_index: quorum.held,
+        pending_change: quorum.pending.as_ref().map(|(index, _)| *index),
+    }
+}
+
+fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
+    let standings = gathered.survey.standings.iter();
+    let suspects = checked.divergence.as_ref().map(Divergence::suspects).unwrap_or_default();
+    let one = |(place, (one, standing)): (usize, (&Facts, _))| {
+        let standing: &Standing = standing;
+        let log = one.log.as_ref();
+        let known = log.map(|log| log.committed(one.member));
+        MemberAnswer {
+            path: gathered.path(place),
+            verdict: match (one.verdict(), standing.discount) {
+                (None, _) => "unreadable",
+                // Its log counts with the db of another path.
+                _ if gathered.survey.pair.is_some_and(|pair| pair.log == place) => gathered
+                    .chosen()
+                    .and_then(Facts::verdict)
+                    .unwrap_or(Verdict::Recoverable)
+                    .as_str(),
+                // Its files are sound, but lack acknowledged writes.
+                (Some(verdict), Some(Discount::RolledBack | Discount::Forgetful)) => {
+                    verdict.max(Verdict::RecoverableWithLoss).as_str()
+                }
+                // Its files are sound, but it must not start.
+                (Some(verdict), _)
+                    if checked.apart.contains(&place)
+                        || suspects.contains(&place)
+                        || checked.is_unsafe_to_start(place, one) =>
+                {
+                    verdict.max(Verdict::Recoverable).as_str()
+                }
+                (Some(verdict), _) => verdict.as_str(),
+            },
+            error: one.judged.as_ref().err().cloned(),
+            member_id: one.member.map(|id| id.to_string()),
+            cluster_id: one.cluster.map(|id| id.to_string()),
+            name: one.name().map(str::to_owned),
+            version: None,
+            kubernetes: false,
+            refused_by: Vec::new(),
+            start: checked.starts.get(place).cloned().flatten(),
+            rebuilt: None,
+            role: match standing.role {
+                _ if one.is_file => "snapshot",
+                Role::Voter => "voter",
+                Role::Learner => "learner",
+                Role::Former => "former",
+                Role::Unknown => "unknown",
+            },
+            counts: standing.counts(),
+            revision: one.state.as_ref().map(|state| state.revision),
+            last_write: one.state.as_ref().map(|state| state.written),
+            keys: one.state.as_ref().and_then(|state| state.keys),
+            last_index: log.filter(|log| !log.from_db).map(|log| log.last().index),
+            last_term: log.filter(|log| !log.from_db).map(|log| log.last().term),
+            known_index: known,
+            entries_uncommitted: one.state.as_ref().map(|state| state.entries_uncommitted),
+            revision_committed: one.state.as_ref().and_then(|state| state.revision_committed),
+            entries_behind: standing.behind,
+            revisions_behind: revisions_behind(gathered, place),
+            running: one.running,
+            findings: one.findings().to_vec(),
+        }
+    };
+    gathered.facts.iter().zip(standings).enumerate().map(one).collect()
+}
+
+fn differences(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnswer> {
+    let (contents, right) = match &checked.divergence {
+        Some(divergence) => (&divergence.contents, divergence.right()),
+        None => (gathered.contents, gathered.contents.right().unwrap_or_default()),
+    };
+    let of_files = gathered.files.iter().filter_map(|file| file.differing.as_ref());
+    contents
+        .differences
+        .iter()
+        .chain(of_files.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
+        .map(|Differing { one, other, difference }| {
+            let (wrong, with) = if right.contains(other) { (one, other) } else { (other, one) };
+            DifferenceAnswer {
+                path: gathered.path(*wrong),
+                compared_with: gathered.path(*with),
+                first_revision: difference.first_revision,
+                compared_to: difference.compared_to,
+                keys_differing: difference.count,
+                keys: keys(&difference.keys),
+            }
+        })
+        .collect()
+}
+
+fn lacking(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
+    let mut lacking: Vec<LackingAnswer> = Vec::new();
+    for (alone, held) in gathered.alone {
+        lacking.push(LackingAnswer {
+            path: gathered.path(alone.lacking),
+            held_by: gathered.path(alone.place),
+            reason: match is_overruled(gathered, alone) {
+                true => "overruled",
+                false if gathered.survey.kinship == Kinship::One => "not-recovered",
+                false => "another-history",
+            },
+            entries: Some((alone.from, alone.to)),
+            revisions: None,
+            keys_written: held.count,
+            keys: keys(&held.keys),
+        });
+    }
+    let revision = |place: usize| Some(gathered.facts.get(place)?.state.as_ref()?.revision);
+    for file in gathered.files {
+        let chosen = file.beside;
+        let sides = [(&file.ahead, file.place, chosen), (&file.behind, chosen, file.place)];
+        for (held, by, path) in sides {
+            let Some(held) = held else { continue };
+            let revisions = revision(path).map(|last| last.saturating_add(1)).zip(revision(by));
+            lacking.push(LackingAnswer {
+                path: gathered.path(path),
+                held_by: gathered.path(by),
+                reason: if have_diverged(checked, by, path) { "another-history" } else { "older" },
+                entries: None,
+                revisions,
+                keys_written: held.count,
+                keys: keys(&held.keys),
+            });
+        }
+    }
+    lacking
+}
+
+fn keys(keys: &[Vec<u8>]) -> Vec<KeyName> {
+    keys.iter().map(|key| KeyName(key.clone())).collect()
+}
+
+fn ids(ids: &[u64]) -> String {
+    let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
+    if ids.is_empty() { "nobody".to_owned() } else { listed(&ids) }
+}

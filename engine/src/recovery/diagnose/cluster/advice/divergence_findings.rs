@@ -1,0 +1,118 @@
+//! The summary and the findings about members that have diverged.
+
+use super::{context::Gathered, words::key_list};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    recovery::diagnose::cluster::comparison::{
+        contents::Differing,
+        divergence::{Divergence, Evidence},
+    },
+};
+
+/// The sentence after the verdict. `usual` is the one that does not mention the divergence.
+pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &str) -> String {
+    let wrong = divergence.wrong();
+    let have = if wrong.len() == 1 { "has" } else { "have" };
+    let wrong = gathered.paths(&wrong);
+    match divergence.evidence() {
+        Evidence::Quorum(agreeing) if divergence.has_snapshots() => format!(
+            "the members have diverged: {wrong} {have} other data than {agreeing} inputs that agree"
+        ),
+        Evidence::Quorum(agreeing) => format!(
+            "{wrong} {have} diverged from the other members; {agreeing} of {} voters agree, which is a quorum",
+            divergence.voters.len()
+        ),
+        Evidence::Wal => format!("the members have diverged; {usual}"),
+        Evidence::Missing if gathered.survey.chosen.is_some() => {
+            format!("the members hold different data; {usual}")
+        }
+        Evidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
+            "the members have diverged, or one input is damaged; no quorum shows which is right"
+                .to_owned()
+        }
+        Evidence::Missing => {
+            "the members have diverged, and no quorum shows which is right".to_owned()
+        }
+    }
+}
+
+/// A finding for each wrong input, or for each pair that differs if none is known to be wrong.
+pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<Finding> {
+    let mut messages = Vec::new();
+    if let Some(right) = divergence.right().first() {
+        for wrong in divergence.wrong() {
+            let Some(difference) = divergence.contents.between(*right, wrong) else { continue };
+            let pair = Differing { one: *right, other: wrong, difference: difference.clone() };
+            let blame = blame(gathered, divergence, wrong);
+            messages.push(format!("{blame}. {}", details(gathered, &pair)));
+        }
+    } else {
+        for pair in &divergence.contents.differences {
+            let (one, other) = (gathered.path(pair.one), gathered.path(pair.other));
+            messages.push(format!("{one} differs from {other}. {}", details(gathered, pair)));
+        }
+    }
+    let damage = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
+    let mut found: Vec<Finding> = messages.into_iter().map(damage).collect();
+    if divergence.has_distant_snapshots() {
+        let message = "the snapshots list the same members and show no restore, but their raft indexes are far apart. etcd 3.4 does not \
+                       store the index of a failed transaction. If the snapshots were taken at different times, the cluster may instead \
+                       have been started on older data between them";
+        found.push(damage(message.to_owned()));
+    }
+    if divergence.evidence() == Evidence::Missing && gathered.survey.chosen.is_none() {
+        let message = format!(
+            "a quorum is {} of the {} voters, and these files do not show that so many agree. A higher revision does not show which \
+             member is right",
+            divergence.quorum_size(),
+            divergence.voters.len()
+        );
+        found.push(Finding::damage(Code::ContentUndecided, Place::File, message));
+    }
+    found
+}
+
+/// Why the input at `place` was chosen, if others were ruled out.
+pub(super) fn reason(divergence: &Divergence, place: usize) -> Option<String> {
+    let has_quorum = matches!(divergence.evidence(), Evidence::Quorum(_));
+    (has_quorum && divergence.right().contains(&place))
+        .then(|| "it is the newest of the inputs that agree".to_owned())
+}
+
+/// Says that the input at `place` is wrong, and what shows that.
+fn blame(gathered: &Gathered<'_>, divergence: &Divergence, place: usize) -> String {
+    let (wrong, right) = (gathered.path(place), gathered.paths(divergence.right()));
+    match divergence.evidence() {
+        Evidence::Quorum(_) if divergence.has_snapshots() => format!(
+            "{wrong} differs from {right}. If these come from different voters, they are a quorum, and {wrong} is wrong"
+        ),
+        Evidence::Quorum(_) => {
+            format!("{wrong} differs from {right}, which include a quorum: {wrong} is wrong")
+        }
+        _ => format!("{wrong} differs from {right} and from the WAL: {wrong} is wrong"),
+    }
+}
+
+/// Says where two inputs are in the raft log, and which keys differ.
+fn details(gathered: &Gathered<'_>, pair: &Differing) -> String {
+    let position = |place: usize| {
+        let state = gathered.facts.get(place)?.state.as_ref()?;
+        let index = state.applied.unwrap_or(state.contained);
+        Some(format!(
+            "{} has revision {} at raft index {index}",
+            gathered.path(place),
+            state.revision
+        ))
+    };
+    let difference = &pair.difference;
+    let mut text = format!("As of revision {}, ", difference.keys_at);
+    text += &counted(difference.count, "key differs", "keys differ");
+    text += &key_list(difference.count, &difference.keys);
+    if let Some(revision) = difference.first_revision {
+        text += &format!(", first at revision {revision}");
+    }
+    if let (Some(one), Some(other)) = (position(pair.one), position(pair.other)) {
+        text += &format!(". {one}, and {other}");
+    }
+    text
+}

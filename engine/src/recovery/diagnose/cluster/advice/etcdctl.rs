@@ -1,0 +1,93 @@
+//! Command lines that call running members. Without the settings of a node, the user fills in the certificates.
+
+use super::node_commands::Nodes;
+use crate::base::shell;
+
+/// The address of a member whose URLs are unknown.
+const LOCAL: &str = "127.0.0.1:2379";
+
+/// Calls members of a running cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Etcdctl {
+    /// The command up to its arguments.
+    program: String,
+    /// Assignments for all that is known. Unlike flags, they do not conflict with the variables that a user has exported.
+    variables: String,
+    lacks_certificates: bool,
+    auth: bool,
+}
+
+impl Etcdctl {
+    /// Calls any of `endpoints`. Each request contains a user if the data says that the server asks for one.
+    pub(super) fn new(nodes: &Nodes<'_>, endpoints: &[String]) -> Self {
+        let Nodes { gathered, launch, .. } = nodes;
+        let endpoints = match endpoints {
+            [] if launch.is_some_and(|it| it.client.is_some()) => format!("https://{LOCAL}"),
+            [] => format!("http://{LOCAL}"),
+            _ => endpoints.join(","),
+        };
+        let has_tls = endpoints.contains("https://");
+        let mut words = vec!["etcdctl".to_owned(), format!("--endpoints={endpoints}")];
+        let mut variables = format!("ETCDCTL_ENDPOINTS={}", shell::quote(&endpoints));
+        if has_tls {
+            let files = ["--cacert=ca.crt", "--cert=client.crt", "--key=client.key"];
+            words.extend(files.map(String::from));
+            let ca = launch.iter().flat_map(|it| &it.ca).map(|ca| ("CACERT", ca));
+            let client = launch.iter().flat_map(|it| &it.client);
+            for (name, file) in
+                ca.chain(client.flat_map(|(cert, key)| [("CERT", cert), ("KEY", key)]))
+            {
+                variables += &format!(" ETCDCTL_{name}={}", shell::quote(file));
+            }
+        }
+        let mut states = gathered.chosen().into_iter().chain(gathered.facts);
+        let auth = states.find_map(|one| one.state.as_ref()).is_some_and(|it| it.auth);
+        if auth {
+            words.push("--user=root:PASSWORD".to_owned());
+            variables += " ETCDCTL_USER=root:PASSWORD";
+        }
+        let program =
+            if launch.is_some() { format!("{variables} etcdctl") } else { shell::line(words) };
+        Self { program, variables, lacks_certificates: has_tls && launch.is_none(), auth }
+    }
+
+    /// The command line with these arguments.
+    pub(super) fn line(&self, arguments: &[&str]) -> String {
+        format!("{} {}", self.program, shell::line(arguments))
+    }
+
+    /// The command that prints the status of each endpoint. Only its JSON has the revision.
+    pub(super) fn status(&self) -> String {
+        self.line(&["endpoint", "status", "--write-out=json"])
+    }
+
+    /// Directs `command` at the members. It must read etcdctl's variables.
+    pub(super) fn directed(&self, command: &str) -> String {
+        format!("{} {command}", self.variables)
+    }
+
+    /// A sentence about the variables that [`Etcdctl::directed`] cannot set, or an empty text.
+    pub(super) fn to_export(&self) -> &'static str {
+        if self.lacks_certificates {
+            ". Export ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY first"
+        } else {
+            ""
+        }
+    }
+
+    /// A sentence about what the user must fill in, to be added to another one, or an empty text.
+    pub(super) fn to_fill_in(&self) -> &'static str {
+        if self.auth {
+            ". Authentication is on: replace PASSWORD with the password of root"
+        } else {
+            ""
+        }
+    }
+}
+
+/// Retries a command for about a minute. If no try succeeds, the whole command fails.
+pub(super) fn again(command: &str) -> String {
+    format!(
+        "for try in 1 2 3 4 5 6 7 8 9 10 11 12; do {command} && break; [ $try -lt 12 ] && sleep 5; done"
+    )
+}

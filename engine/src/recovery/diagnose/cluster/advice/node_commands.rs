@@ -1,0 +1,140 @@
+//! The commands that act on the node of a member. They depend on what starts etcd there.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    context::Gathered,
+    distribution_steps::Distribution,
+    step::Step,
+    task::{NodeAction, Task},
+    words::step,
+};
+use crate::{
+    base::{ids::MemberId, shell},
+    recovery::diagnose::cluster::comparison::{facts::Facts, launch::Launch},
+};
+
+/// The section of the guide for members in containers.
+pub(super) const CONTAINERS: &str = "etcd in a StatefulSet, in Compose or on Talos";
+
+/// Whether a path is in the volume of Bitnami's image.
+pub(super) fn is_bitnami(facts: &[Facts]) -> bool {
+    let is_inside = |path: &Path| path.ancestors().any(|above| above.ends_with("bitnami/etcd"));
+    facts
+        .iter()
+        .any(|one| is_inside(&one.path) || one.path.canonicalize().is_ok_and(|it| is_inside(&it)))
+}
+
+/// The nodes of the cluster.
+pub(super) struct Nodes<'n> {
+    pub gathered: &'n Gathered<'n>,
+    pub launch: Option<&'n Launch>,
+    distribution: Option<Distribution>,
+    pub are_containers: bool,
+}
+
+impl<'n> Nodes<'n> {
+    pub fn new(gathered: &'n Gathered<'n>, launch: Option<&'n Launch>) -> Self {
+        let (distribution, are_containers) =
+            (Distribution::of(gathered.facts), is_bitnami(gathered.facts));
+        Self { gathered, launch, distribution, are_containers }
+    }
+
+    /// Whether the front end can stop and start their etcd.
+    pub fn are_ours(&self) -> bool {
+        self.distribution.is_none() && !self.are_containers
+    }
+
+    /// The settings of the members `names`. A copy belongs to one member, but an installed file has its path on every node.
+    pub fn manifest(&self, names: &[String]) -> Option<PathBuf> {
+        let Launch { manifest, name: own, .. } = self.launch?;
+        let is_installed = ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
+        let is_own = self.gathered.conf().voters.len() <= 1
+            || names.iter().all(|name| Some(name) == own.as_ref());
+        (is_installed || is_own).then(|| manifest.clone())
+    }
+
+    /// The front end's command for the nodes of the members `names`.
+    pub fn command(&self, action: NodeAction, names: &[String]) -> String {
+        (self.gathered.command)(&Task::Node { action, manifest: self.manifest(names) })
+    }
+
+    /// The command that starts the members `names`, with the tools of their nodes if these have one.
+    pub fn start(&self, names: &[String]) -> String {
+        match (&self.distribution, self.launch) {
+            (Some(distribution), _) => format!("systemctl start {}", distribution.unit),
+            _ if self.are_containers => {
+                let conf = self.gathered.conf();
+                let count =
+                    Some(conf.voters.len() + conf.learners.len()).filter(|count| *count > 0);
+                let count = count.map_or("N".to_owned(), |count| count.to_string());
+                format!("kubectl scale statefulset NAME --replicas={count}")
+            }
+            (_, Some(Launch { is_pod: true, .. })) => self.command(NodeAction::Start, names),
+            (_, Some(Launch { unit: Some(unit), .. })) => shell::line(["systemctl", "start", unit]),
+            _ => "systemctl start etcd".to_owned(),
+        }
+    }
+
+    /// The step that stops the member `name`.
+    pub fn stop(&self, why: &str, name: String) -> Step {
+        let ours = step(why, self.command(NodeAction::Stop, &[name]));
+        match (&self.distribution, self.launch) {
+            (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
+            (None, Some(_)) => ours,
+            (None, None) => {
+                let why = format!("{why}. For a static pod or a container, stop that instead");
+                let manual = step(why, "systemctl stop etcd");
+                if self.are_ours() { manual.shortened([ours]) } else { manual }
+            }
+        }
+    }
+
+    /// What [`Nodes::start`] leaves to the user, as a clause to add, or an empty text.
+    pub fn start_caveat(&self) -> &'static str {
+        match self.launch {
+            _ if self.are_containers => {
+                "; turn ETCD_DISASTER_RECOVERY off first, or the container may delete its data dir"
+            }
+            Some(_) => "",
+            None => "; for a static pod, put its manifest back instead",
+        }
+    }
+
+    /// The short step that starts the members `names`. It does not guess at a unit.
+    pub fn short_start(&self, why: &str, names: &[String]) -> Step {
+        if self.are_containers {
+            step(format!("{why}{}", self.start_caveat()), self.start(names))
+        } else if self.are_ours() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
+            step(why, self.command(NodeAction::Start, names))
+        } else {
+            step(why, self.start(names))
+        }
+    }
+
+    /// Lets the front end ask the members in place of `manual`.
+    pub fn asking(&self, manual: Step, why: &str) -> Step {
+        match self.are_ours() {
+            true => manual.shortened([step(why, self.command(NodeAction::Examine, &[]))]),
+            false => manual,
+        }
+    }
+
+    /// The short step that replaces the member `old`. `endpoint` is the URL of a member that certainly runs by then.
+    pub fn rejoin(
+        &self,
+        shown: &str,
+        old: Option<MemberId>,
+        names: &[String],
+        endpoint: Option<&String>,
+    ) -> Step {
+        let remove = old
+            .map_or("removes its old member".to_owned(), |id| format!("does `member remove {id}`"));
+        step(
+            format!(
+                "on the node of {shown}, join the others again. This {remove}, moves its data aside, and adds and starts a new member"
+            ),
+            self.command(NodeAction::Rejoin(endpoint.cloned()), names),
+        )
+    }
+}

@@ -1,0 +1,50 @@
+//! The steps that make a started cluster accept writes again after it ran out of space.
+
+use super::{
+    etcdctl::{Etcdctl, again},
+    node_commands::Nodes,
+    step::Step,
+    words::step,
+};
+
+/// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
+const PATIENT: &str = "--command-timeout=10m";
+
+/// Adds the steps. `urls` are the client URLs of each started voter.
+pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Vec<Step>) {
+    let gathered = nodes.gathered;
+    let state = gathered.chosen().and_then(|chosen| chosen.state.as_ref());
+    let Some(state) = state.filter(|state| state.nospace) else { return };
+    // Each member must be defragmented once.
+    let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
+    let all = Etcdctl::new(nodes, &urls);
+    let once = if gathered.facts.iter().all(|one| one.running || one.is_file) {
+        ""
+    } else {
+        "once they run: "
+    };
+    let mut first = format!(
+        "{once}the alarm NOSPACE is active, so the cluster refuses writes until the next steps are done{}. ",
+        all.to_fill_in()
+    );
+    // A server refuses to compact the same revision twice.
+    if state.compact_revision < state.revision {
+        let one = Etcdctl::new(nodes, urls.get(..1).unwrap_or_default());
+        let status = one.line(&["endpoint", "status", "--write-out=json"]);
+        let revision = format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
+        let compact = one.line(&[PATIENT, "compact", "--physical"]);
+        steps.push(step(
+            format!("{first}Compact the history up to the current revision"),
+            again(&format!("{compact} $({revision})")),
+        ));
+        first.clear();
+    }
+    steps.push(step(
+        format!("{first}Defragment each member, which gives the space back. A member does not answer in the meantime"),
+        again(&all.line(&[PATIENT, "defrag"])),
+    ));
+    steps.push(step(
+        "disarm the alarm. If it comes back, the data itself is too large: start the members with a larger --quota-backend-bytes",
+        again(&all.line(&["alarm", "disarm"])),
+    ));
+}

@@ -1,0 +1,195 @@
+//! The verdict on all inputs, and the one sentence that explains it.
+
+use super::{context::Gathered, displaced::displaced};
+use crate::{
+    base::finding::{Code, counted, listed},
+    recovery::diagnose::cluster::{
+        choice::{
+            best_state::Recovery,
+            final_checks::{Checked, Obstacle},
+        },
+        comparison::{
+            facts::Facts,
+            survey::{Kinship, Quorum, Role},
+        },
+    },
+    recovery::diagnose::{ServerStart, StartOutcome, Verdict},
+    recovery::ledger::{LedgerStatus, Origin},
+};
+
+/// The verdict on the chosen state. If there is none, at best `recoverable-with-loss`.
+pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
+    let Some(verdict) = gathered.chosen().and_then(Facts::verdict) else {
+        let best = gathered.facts.iter().filter_map(Facts::verdict).min();
+        // If there are intact paths, choosing one of them would lose the data of the others.
+        return best.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
+    };
+    let outvoted = gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
+    let is_unread = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
+    let only_voter = gathered.survey.quorum.as_ref().filter(|it| it.conf.voters.len() == 1);
+    let is_unsafe = |place: usize| checked.is_unsafe_to_start(place, &gathered.facts[place]);
+    let cannot_start = outvoted
+        || gathered.survey.chosen.is_some_and(is_unsafe)
+        || is_unread
+        || gathered
+            .facts
+            .iter()
+            .zip(&gathered.survey.standings)
+            .any(|(one, it)| one.is_emptied() && it.role == Role::Voter)
+        || gathered
+            .facts
+            .iter()
+            .any(|one| one.has(Code::DbLocked) || one.has(Code::RefusingRelease))
+        || !checked.apart.is_empty()
+        || (only_voter.is_some_and(|it| !it.majority) && !gathered.runs())
+        || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.runs());
+    verdict.max(match (checked.is_whole(), cannot_start) {
+        (false, _) => Verdict::RecoverableWithLoss,
+        (true, true) => Verdict::Recoverable,
+        (true, false) => Verdict::Healthy,
+    })
+}
+
+fn lacks_majority(gathered: &Gathered<'_>) -> bool {
+    gathered.survey.quorum.as_ref().is_some_and(|it| !it.majority && it.conf.voters.len() > 1)
+}
+
+/// Explains the verdict in a few words.
+pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
+    let quorum = gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty());
+    let votes = quorum.map(|quorum| {
+        let damaged = gathered.damaged(&quorum.intact);
+        match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
+            (1, _, false) if quorum.here.is_empty() => "the only voter is not here".to_owned(),
+            (1, ..) => start_of_only_voter(gathered, checked, quorum),
+            (voters, intact, true) if gathered.has_files_in_the_way(&quorum.intact) => {
+                format!("{intact} of {voters} voters can start after damaged files are moved away")
+            }
+            (voters, intact, true) if damaged > 0 => {
+                format!("{intact} of {voters} voters have all their data, {damaged} of them with damaged files")
+            }
+            (voters, intact, true) => format!("{intact} of {voters} voters are intact"),
+            (_, _, false) if !displaced(gathered).is_empty() => {
+                "the members have different cluster ids".to_owned()
+            }
+            (voters, intact, false) if quorum.here.len() >= quorum.conf.majority() => {
+                format!("no majority has usable files, {intact} of {voters} voters")
+            }
+            (voters, intact, false) => format!("no majority is here, {intact} of {voters} voters"),
+        }
+    });
+    let running = gathered.facts.iter().filter(|one| one.running).count() as u64;
+    let state = match (&checked.obstacle, &checked.recovery) {
+        (Some(Obstacle::Unread(places)), _) => {
+            Some(format!("{} cannot be read", gathered.paths(places)))
+        }
+        _ if running > 0 => Some(counted(running, "member is running", "members are running")),
+        (Some(Obstacle::Unsure(..)), _) => {
+            Some("a restored log does not show what it continues".to_owned())
+        }
+        (Some(Obstacle::TwoStates), _) => Some("db and log give different states".to_owned()),
+        (Some(Obstacle::Empty), _) => Some("the store has no keys".to_owned()),
+        (None, Some(recovery)) if !recovery.left_out.is_empty() || !recovery.holes.is_empty() => {
+            Some(match only_elsewhere(recovery) {
+                Some(path) => format!("the state lacks writes that {path} holds"),
+                None => "some writes cannot be recovered".to_owned(),
+            })
+        }
+        (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
+            Some("some values are in doubt".to_owned())
+        }
+        (None, Some(recovery)) if !recovery.is_whole() => {
+            let open = recovery.ledger.iter().filter(|it| it.is_open());
+            let mut paths = Vec::from_iter(open.map(|it| &it.path));
+            paths.dedup();
+            Some(format!("nothing shows that the state has every write of {}", listed(paths, 2)))
+        }
+        (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
+            Some("later writes may be in none of these files".to_owned())
+        }
+        (None, Some(recovery)) if recovery.is_joined() => {
+            Some("the damaged files repair each other".to_owned())
+        }
+        (None, Some(recovery)) if !recovery.repairs.is_empty() => {
+            Some("the db can be repaired".to_owned())
+        }
+        (None, Some(recovery)) if votes.is_none() => {
+            Some(format!("{} can be restored", recovery.base))
+        }
+        (None, Some(_)) => None,
+        (None, None) => return nothing_chosen(gathered).to_owned(),
+    };
+    let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
+    let hindrances = [
+        (Code::DbLocked, "another process has locked the db"),
+        (Code::RefusingRelease, "the files do not suit this release of etcd"),
+        (Code::Removed, "a member was removed"),
+        (Code::Corrupt, "the alarm CORRUPT is active"),
+        (Code::Nospace, "the alarm NOSPACE is active"),
+    ];
+    let hindrance =
+        hindrances.into_iter().find(|(code, _)| gathered.facts.iter().any(|one| one.has(*code)));
+    [state, hindrance.map(|(_, words)| words.to_owned()), votes]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Says what etcd does on the files of a cluster's only voter, as they are.
+fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum) -> String {
+    let counted = gathered.dirs_of(&quorum.here).first().map(|(place, _)| *place);
+    let is_own =
+        |dir: &Facts| !dir.is_file && dir.member.is_some_and(|id| quorum.here.contains(&id));
+    let place = counted.or_else(|| gathered.facts.iter().position(is_own));
+    let start = place.and_then(|place| checked.starts.get(place)?.as_ref());
+    let is_untested = place.is_some_and(|place| gathered.facts[place].has(Code::UntestedRelease));
+    let has_files_in_the_way = quorum.majority && gathered.has_files_in_the_way(&quorum.intact);
+    let words = match (start.map(|start| start.outcome), start) {
+        (Some(StartOutcome::Fails), _) if has_files_in_the_way => {
+            "the only voter does not start until its damaged files are moved away"
+        }
+        _ if has_files_in_the_way => "move the damaged files away before you start the only voter",
+        (Some(StartOutcome::Fails), _) => "the only voter cannot start",
+        (Some(StartOutcome::WrongData), _) => "the only voter would serve wrong data",
+        (Some(StartOutcome::Unsupported), _) => {
+            "that release of etcd would be an unsupported downgrade"
+        }
+        (Some(StartOutcome::Starts), _) if quorum.majority => "the only voter can start",
+        (_, Some(start)) if is_untested && quorum.majority => {
+            return format!(
+                "no damage was found, but etcdsnap has not been tested with etcd {}",
+                start.version
+            );
+        }
+        (_, Some(ServerStart { why: Some(why), .. })) => {
+            return format!(
+                "it is unknown whether the only voter starts with the right data: {why}"
+            );
+        }
+        (_, None) if quorum.majority => "the only voter has all its data",
+        _ => "do not start the only voter on these files",
+    };
+    words.to_owned()
+}
+
+/// The first stray file or other backup with writes that the state lacks, unless an input's own files have such writes too.
+fn only_elsewhere(recovery: &Recovery) -> Option<&str> {
+    let lost = || recovery.ledger.iter().filter(|it| it.status == LedgerStatus::LeftOut);
+    let is_all = recovery.holes.is_empty()
+        && lost().all(|it| matches!(it.origin, Origin::Stray | Origin::Sibling));
+    lost().next().filter(|_| is_all).map(|line| line.path.as_str())
+}
+
+fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
+    let has_state = gathered.facts.iter().any(|one| one.usable().is_some());
+    match gathered.survey.kinship {
+        Kinship::Clusters(_) => "these are members of several clusters",
+        Kinship::Histories { .. } => "these members have different histories",
+        Kinship::One if has_state => "the inputs differ, and none is proven right",
+        Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
+            "nothing was ever stored here"
+        }
+        Kinship::One => "no input gives an intact state",
+    }
+}

@@ -1,0 +1,142 @@
+//! The front end's own tasks among the next steps, as data.
+
+use std::path::PathBuf;
+
+use crate::{
+    recovery::diagnose::Way,
+    recovery::diagnose::cluster::comparison::{facts::Facts, given::Given},
+};
+
+/// A task of the front end, which is part of a [`Step`](super::Step). The front end writes it as a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Task {
+    /// Diagnose these paths together.
+    Doctor {
+        /// The data dirs and files.
+        paths: Vec<PathBuf>,
+        /// The directories of the logs, one for each data dir in `paths`, or none if each log is in its data dir.
+        wal_dirs: Vec<PathBuf>,
+    },
+    /// Show where two inputs differ.
+    Diff(PathBuf, PathBuf),
+    /// Save a snapshot.
+    Save {
+        /// The data dir or file to save.
+        input: PathBuf,
+        /// Whether `input` is a file.
+        is_file: bool,
+        /// The directory of its log, if that is not in `input`.
+        wal_dir: Option<PathBuf>,
+        /// How to read `input`.
+        way: Way,
+        /// The snapshot to write.
+        output: PathBuf,
+    },
+    /// List what can still be read from these files, without writing anything.
+    SurveySalvage {
+        /// The damaged input.
+        input: PathBuf,
+        /// The directory of its log, if that is not in `input`.
+        wal_dir: Option<PathBuf>,
+        /// Where a later salvage would write.
+        output: PathBuf,
+    },
+    /// Write the keys of the v2 API to a file.
+    ExportV2 {
+        /// The data dir that has these keys.
+        input: PathBuf,
+        /// The directory of its log, if that is not in `input`.
+        wal_dir: Option<PathBuf>,
+        /// The file to write.
+        output: PathBuf,
+    },
+    /// Write the best state of these paths.
+    #[non_exhaustive]
+    Recover {
+        /// The data dirs and files.
+        paths: Vec<PathBuf>,
+        /// The directories of the logs, as for [`Task::Doctor`].
+        wal_dirs: Vec<PathBuf>,
+        /// The bump of the restore that created the logs. `Some(None)` if the user must fill it in.
+        restored_with_bump: Option<Option<u64>>,
+        /// The quota of the servers, if the caller gave one.
+        quota_bytes: Option<u64>,
+        /// The user and the group that own the old data dir, if the new ones would have another owner.
+        owner: Option<(u32, u32)>,
+        /// The directory for the data dirs of all members, or the snapshot.
+        output: PathBuf,
+        /// For a snapshot, the bump that it must contain; `None` for data dirs.
+        snapshot: Option<u64>,
+        /// Whether to write the newest state, although it has holes.
+        salvage: bool,
+        /// The settings of the node to recover for. They take the place of `output`.
+        manifest: Option<PathBuf>,
+        /// Whether to make this node a cluster of its own with the state, in place of writing `output`.
+        apply: bool,
+        /// With `apply`: whether there are other voters, which an earlier step has stopped.
+        others_stopped: bool,
+        /// Whether the release that is to start may refuse the state, unless that is written for it.
+        may_be_refused: bool,
+    },
+    /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it: see [`Task::Recover`].
+    Restore {
+        /// The snapshot.
+        snapshot: PathBuf,
+        /// The directory for the new data dirs, which is also the token of the new cluster.
+        cluster: String,
+        /// The value of etcd's flag `--initial-cluster`.
+        initial_cluster: String,
+        /// How much to raise the revision. All revisions up to the raised one are marked as compacted.
+        bump: u64,
+        /// Whether to clear the alarms and leave out free pages, so that the new cluster accepts writes.
+        clear_space: bool,
+    },
+    /// Save a snapshot of the running member that etcdctl's variables name. The step sets them before this command.
+    #[non_exhaustive]
+    SaveRunning {
+        /// The snapshot to write.
+        output: PathBuf,
+    },
+    /// Act on the etcd of the node on which the command runs.
+    #[non_exhaustive]
+    Node {
+        /// What to do.
+        action: NodeAction,
+        /// The settings of that etcd, or `None` if the command must find them.
+        manifest: Option<PathBuf>,
+    },
+}
+
+/// What [`Task::Node`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeAction {
+    /// Diagnose it, and ask its cluster for a leader.
+    Examine,
+    /// Stop it, so that nothing restarts it.
+    Stop,
+    /// Start it on its own data.
+    Start,
+    /// Make it a new member of the running cluster: the one at this client URL, or else the one that its files name.
+    Rejoin(Option<String>),
+}
+
+impl Given {
+    /// If `task` is about all inputs, it gets the caller's paths. With only what was taken from them, it would not see the rest.
+    pub(super) fn with_own_paths(&self, task: &Task, facts: &[Facts]) -> Task {
+        let mut task = task.clone();
+        let is_input = |path: &std::path::Path| facts.iter().any(|one| one.path == path);
+        let own = self.paths(facts);
+        if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
+            && facts.iter().all(|one| paths.contains(&one.path))
+        {
+            paths.retain(|path| !is_input(path));
+            paths.splice(0..0, own.iter().map(|it| it.path.clone()));
+            if self.source.is_some() {
+                *wal_dirs = own.into_iter().filter_map(|it| it.wal_dir).collect();
+            }
+        }
+        task
+    }
+}

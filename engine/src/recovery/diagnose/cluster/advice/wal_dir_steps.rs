@@ -1,0 +1,58 @@
+//! The step if logs are missing: a server can keep its log outside its data dir.
+
+use super::{
+    context::Gathered,
+    step::Step,
+    task::Task,
+    words::{listed, step},
+};
+use crate::{
+    base::finding::Code, recovery::diagnose::Verdict,
+    recovery::diagnose::cluster::comparison::facts::Facts,
+};
+
+/// The data dirs without a log.
+pub(super) fn without_log<'g>(gathered: &Gathered<'g>) -> impl Iterator<Item = &'g Facts> {
+    gathered.facts.iter().filter(|one| lacks_log(one))
+}
+
+/// Whether this is a data dir without a log. In an empty one nothing is missing: a server that never joined its cluster
+/// leaves no log.
+pub(super) fn lacks_log(one: &Facts) -> bool {
+    one.has(Code::WalMissing) && !one.is_file && one.verdict() != Some(Verdict::Empty)
+}
+
+/// What to know before a restored data dir takes the place of one whose log was outside, or an empty text.
+pub(super) fn restored_log(gathered: &Gathered<'_>) -> &'static str {
+    let outside = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
+    if gathered.facts.iter().any(outside) {
+        "A restored data dir contains its log, so remove --wal-dir from the unit or manifest. "
+    } else {
+        ""
+    }
+}
+
+/// The step to find the missing logs. It comes first, because it costs nothing and can save every acknowledged write.
+pub(super) fn find_logs(gathered: &Gathered<'_>) -> Option<Step> {
+    let missing: Vec<String> =
+        without_log(gathered).map(|one| one.path.display().to_string()).collect();
+    let dirs: Vec<&Facts> = gathered.facts.iter().filter(|one| !one.is_file).collect();
+    let wal_dir = |(number, one): (usize, &&Facts)| match &one.wal_dir {
+        Some(wal_dir) if !lacks_log(one) => wal_dir.clone(),
+        _ if dirs.len() == 1 => "/path/to/wal".into(),
+        _ => format!("/path/to/wal-{number}").into(),
+    };
+    let wal_dirs = (1..).zip(&dirs).map(wal_dir).collect();
+    let paths = gathered.facts.iter().map(|one| one.path.clone()).collect();
+    let (logs, directories) = match missing.len() {
+        0 => return None,
+        1 => ("log", "its directory"),
+        _ => ("logs", "their directories"),
+    };
+    let why = format!(
+        "find the {logs} of {}: the latest writes may only be there. A server with --wal-dir keeps its log outside the data dir. \
+         Look for this flag in the unit or manifest, and run this again with {directories}",
+        listed(&missing)
+    );
+    Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))
+}

@@ -1,0 +1,184 @@
+//! The best state as data: what it is made of, and what it has of each input.
+
+use serde::Serialize;
+
+use crate::{
+    base::finding::{self, Finding},
+    keyspace::mvcc::KeyName,
+    recovery::join::Taken,
+    recovery::ledger::{LedgerLine, LedgerStatus},
+    recovery::start_command,
+};
+
+/// The rule that proposes a state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// The newest member with its own log.
+    #[default]
+    NewestMember,
+    /// A db with the log of another input.
+    ContinuedLog,
+    /// A backup with the log of a cluster that was restored from it.
+    RestoredLog,
+    /// The intact parts of damaged copies.
+    JoinedCopies,
+    /// A backup that is newer than the members.
+    NewerBackup,
+    /// A backup, because no member has data.
+    NewestBackup,
+}
+
+impl Rule {
+    /// The name of this rule in the JSON.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::NewestMember => "newest-member",
+            Self::ContinuedLog => "continued-log",
+            Self::RestoredLog => "restored-log",
+            Self::JoinedCopies => "joined-copies",
+            Self::NewerBackup => "newer-backup",
+            Self::NewestBackup => "newest-backup",
+        }
+    }
+}
+
+/// The best state that the inputs give.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The name of the rule that proposed it.
+    pub rule: &'static str,
+    /// What `rule` names.
+    #[serde(skip)]
+    pub(crate) proposed_by: Rule,
+    /// The input whose db it begins with; for joined copies, the newest of them.
+    pub base: String,
+    /// The other inputs whose logs continue it, in order.
+    pub logs: Vec<String>,
+    /// Number of log entries that were applied to that db.
+    pub entries_applied: u64,
+    /// Its revision, before any bump.
+    pub revision: i64,
+    /// Number of its live keys.
+    pub keys: Option<u64>,
+    /// If it is a backup with the log of a cluster that was restored from it: the bump of that restore, if that is known.
+    pub restored_with_bump: Option<u64>,
+    /// The damage that it does not have, because a log gives the right data.
+    #[serde(serialize_with = "finding::alone")]
+    pub repairs: Vec<Finding>,
+    /// The differences that no input settles.
+    #[serde(serialize_with = "finding::alone")]
+    pub unsettled: Vec<Finding>,
+    /// If it is joined from damaged copies: what each input gave.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub taken: Vec<Taken>,
+    /// Number of its records that every db had lost, and the logs gave.
+    pub records_from_logs: u64,
+    /// What it lacks because no input has an intact copy. With any of these, the cluster may never have had this state.
+    #[serde(serialize_with = "finding::alone")]
+    pub holes: Vec<Finding>,
+    /// If it is joined: all keys that `holes` and `unsettled` count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub doubtful_keys: Vec<KeyName>,
+    /// The writes that an input holds and the state lacks.
+    pub left_out: Vec<LeftOut>,
+    /// A line for each part of each input. It has those of `left_out`, and also the parts of which nothing is known.
+    pub ledger: Vec<LedgerLine>,
+    /// The voters with their names and peer URLs, as `name=url,…`.
+    pub initial_cluster: String,
+    /// The highest revision that any input shows.
+    pub highest_revision: i64,
+    /// A bump that leaves every revision behind that a client may have seen.
+    pub bump_revision: u64,
+    /// The most bytes that its db needs without the history.
+    pub db_bytes: u64,
+    /// The quota that it was compared with.
+    pub quota_bytes: u64,
+    /// Whether that is etcd's default, because the caller gave none.
+    pub quota_assumed: bool,
+}
+
+impl Recovery {
+    /// Whether it is shown to have every write that an input holds, and no value that is in doubt.
+    pub fn is_whole(&self) -> bool {
+        self.left_out.is_empty()
+            && self.unsettled.is_empty()
+            && self.holes.is_empty()
+            && !self.ledger.iter().any(LedgerLine::is_open)
+    }
+
+    /// Whether it is joined from damaged copies.
+    pub fn is_joined(&self) -> bool {
+        self.proposed_by == Rule::JoinedCopies
+    }
+
+    /// Whether it is a backup to which no log was applied.
+    pub(crate) fn is_backup_alone(&self) -> bool {
+        matches!(self.proposed_by, Rule::NewerBackup | Rule::NewestBackup)
+    }
+
+    /// Whether it is a backup with the log of a cluster that was restored from it.
+    pub(crate) fn is_restored_log(&self) -> bool {
+        self.proposed_by == Rule::RestoredLog
+    }
+
+    /// Whether a server with the quota has room for writes.
+    pub fn fits_quota(&self) -> bool {
+        start_command::fits_quota(self.db_bytes, self.quota_bytes)
+    }
+}
+
+/// One of several states that each lack writes of another.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Choice {
+    /// The inputs that give this state.
+    pub paths: Vec<String>,
+    /// Its revision.
+    pub revision: i64,
+    /// Number of its live keys.
+    pub keys: Option<u64>,
+    /// What it has of all inputs, and what it would lose.
+    pub ledger: Vec<LedgerLine>,
+    /// The input with its db, that with its last entry, and those of `paths`.
+    #[serde(skip)]
+    pub(crate) base: usize,
+    #[serde(skip)]
+    pub(crate) place: usize,
+    #[serde(skip)]
+    pub(crate) places: Vec<usize>,
+}
+
+/// Writes that an input holds and the best state lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LeftOut {
+    /// The path that holds them.
+    pub held_by: String,
+    /// First and last raft index, if they are in a log.
+    pub entries: Option<(u64, u64)>,
+    /// First and last revision, if they are in a db.
+    pub revisions: Option<(i64, i64)>,
+    /// Their number, or `None` if they cannot be read. A log also holds writes that the server refused.
+    pub writes: Option<u64>,
+    /// Number of keys that would have another value with them.
+    pub keys_written: u64,
+    /// The first of these keys.
+    pub keys: Vec<KeyName>,
+}
+
+impl LeftOut {
+    pub(crate) fn of(line: &LedgerLine) -> Option<Self> {
+        (line.status == LedgerStatus::LeftOut).then(|| Self {
+            held_by: line.path.clone(),
+            entries: line.entries,
+            revisions: line.revisions,
+            writes: line.writes,
+            keys_written: line.keys_written.unwrap_or_default(),
+            keys: line.keys.clone(),
+        })
+    }
+}

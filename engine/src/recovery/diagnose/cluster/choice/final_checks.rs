@@ -1,0 +1,271 @@
+//! Turns the best state and its ledger into a recovery.
+//!
+//! Which bump leaves every revision behind? Does the state fit the quota? Is it a store with data? The verdict and every sentence
+//! about loss come from here.
+
+use super::{
+    best_state::{Choice, LeftOut, Recovery},
+    choose::Best,
+    proposal::Proposal,
+};
+use crate::{
+    base::finding::{Code, Finding, Place},
+    input::member::Opened,
+    input::replay::restored::{Origin, Unsure},
+    keyspace::mvcc::{self, Cut, View},
+    keyspace::rewrite::Rewrite,
+    keyspace::schema::{MetaRecords, Store},
+    recovery::diagnose::cluster::comparison::{
+        contents::Held,
+        divergence::Divergence,
+        facts::{Facts, StateFacts},
+        inputs::{Inputs, space},
+        survey::{Alone, Discount, Kinship},
+    },
+    recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
+    recovery::ledger::{self, LedgerLine, LedgerStatus},
+    recovery::start_command::DEFAULT_QUOTA,
+};
+
+/// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
+pub(crate) const BUMP: u64 = 1_000_000_000;
+/// What an earlier bump may have been, if nothing shows it.
+const UNKNOWN_BUMP: u64 = 1000 * BUMP;
+/// Why nothing can be recovered, although the inputs do not contradict each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// These inputs could not be read, and may hold more.
+    Unread(Vec<usize>),
+    /// The log of this input comes from a restore, and cannot be applied.
+    Unsure(usize, Unsure),
+    /// The chosen member's db and its log give different states.
+    TwoStates,
+    /// No key was ever written to the state.
+    Empty,
+}
+
+/// The result of the check.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Checked {
+    /// `None` if no state was chosen, or there is an obstacle.
+    pub recovery: Option<Recovery>,
+    /// A newer state with holes.
+    pub salvage: Option<Recovery>,
+    pub obstacle: Option<Obstacle>,
+    pub origin: Option<Origin>,
+    /// The entries that the state lacks or may lack, also those that were never acknowledged.
+    pub alone: Vec<(Alone, Held)>,
+    /// The states among which the user must choose.
+    pub choices: Vec<Choice>,
+    /// The data dirs with another history, whose writes the state has.
+    pub apart: Vec<usize>,
+    /// Set if members hold different data after the same entries.
+    pub divergence: Option<Divergence>,
+    /// The settings in the db of the state.
+    pub meta: MetaRecords,
+    /// For each input that is the data dir of a stopped member: what etcd does on it.
+    pub starts: Vec<Option<ServerStart>>,
+}
+
+impl Checked {
+    /// Whether the member at `place`, which has these `facts`, may not start with the right data on its files as they are. For
+    /// a release that was not tested, nothing in the files speaks against it.
+    pub fn is_unsafe_to_start(&self, place: usize, facts: &Facts) -> bool {
+        let start = self.starts.get(place).and_then(Option::as_ref);
+        start.is_some_and(|it| it.outcome != StartOutcome::Starts)
+            && !facts.has(Code::UntestedRelease)
+    }
+
+    /// Whether the check found no loss.
+    pub fn is_whole(&self) -> bool {
+        self.recovery.as_ref().is_none_or(Recovery::is_whole)
+    }
+}
+
+/// Predicts the start of each member from its own files, and from the comparison with the others.
+fn starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
+    let contents = best.divergence.as_ref().map_or(&best.contents, |it| &it.contents);
+    let start = |place: usize| {
+        let findings = inputs.facts.get(place)?.findings();
+        let mut start = inputs.examined.get(place)?.start(inputs.given.release, findings)?;
+        if contents.groups.len() > 1 && contents.groups.iter().flatten().any(|it| *it == place) {
+            let why = "its data differs from that of other members";
+            match contents.right() {
+                Some(right) if right.contains(&place) => {}
+                Some(_) => start.unless(StartOutcome::WrongData, why),
+                None => start.unless(StartOutcome::Unknown, why),
+            }
+        }
+        let discount = best.survey.standings.get(place).and_then(|it| it.discount);
+        if matches!(discount, Some(Discount::RolledBack | Discount::Forgetful))
+            || best.apart.contains(&place)
+        {
+            start.unless(StartOutcome::Unknown, "it lacks writes that another input has");
+        }
+        Some(start)
+    };
+    (0..inputs.facts.len()).map(start).collect()
+}
+
+/// Checks `best`.
+pub(crate) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, AgainstError> {
+    let unread = Some(inputs.given.unread.clone()).filter(|unread| !unread.is_empty());
+    let unsure = best.unsure.map(|(place, why)| Obstacle::Unsure(place, why));
+    let obstacle = unread.map(Obstacle::Unread).or(unsure);
+    let (mut choices, apart) = (best.choices.clone(), best.apart.clone());
+    let offered =
+        best.salvage.as_ref().filter(|_| obstacle.is_none() && best.survey.kinship == Kinship::One);
+    let salvage = offered
+        .and_then(|one| Some(recovery(inputs, one, one.candidate.facts(inputs)?.state.as_ref()?)))
+        .transpose()?;
+    let divergence = best.divergence.clone().filter(|_| best.survey.kinship == Kinship::One);
+    if let Some(divergence) = &divergence {
+        for choice in &mut choices {
+            blame_divergence(divergence, choice.base, &mut choice.ledger);
+        }
+    }
+    let starts = starts(inputs, best);
+    let checked =
+        Checked { salvage, obstacle, choices, apart, divergence, starts, ..Checked::default() };
+    let chosen = best.chosen.as_ref().and_then(|one| {
+        let facts = one.candidate.facts(inputs)?;
+        Some((one, facts, facts.state.as_ref()?))
+    });
+    let Some((one, facts, state)) = chosen else {
+        return Ok(Checked { alone: of_histories(inputs, best)?, ..checked });
+    };
+    let mut recovery = recovery(inputs, one, state)?;
+    if let Some(divergence) = &checked.divergence {
+        blame_divergence(divergence, one.candidate.base, &mut recovery.ledger);
+        recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::of).collect();
+    }
+    let is_empty = state.revision <= 1 && recovery.is_whole();
+    let obstacle = checked
+        .obstacle
+        .or((facts.ways().len() > 1).then_some(Obstacle::TwoStates))
+        .or(is_empty.then_some(Obstacle::Empty));
+    let lacking = |line: &LedgerLine| {
+        let (from, to) = line.entries.filter(|_| {
+            line.origin == ledger::Origin::Input && line.status != LedgerStatus::Unknown
+        })?;
+        let keys = line.keys.iter().map(|key| key.0.clone()).collect();
+        let held = Held {
+            entries: to.saturating_sub(from).saturating_add(1),
+            keys,
+            count: line.keys_written?,
+        };
+        Some((Alone { place: line.place, lacking: one.candidate.place(), from, to }, held))
+    };
+    let alone = one.ledger.lines.iter().filter_map(lacking).collect();
+    let db = one.candidate.opened(inputs).and_then(|opened| opened.database().ok());
+    let meta = db.map(|db| MetaRecords::read(&Store::new(db))).transpose();
+    Ok(Checked {
+        meta: meta.map_err(mvcc::Error::from)?.unwrap_or_default().0,
+        recovery: obstacle.is_none().then_some(recovery),
+        obstacle,
+        origin: one.candidate.origin,
+        alone,
+        ..checked
+    })
+}
+
+/// Names the `divergence` as the reason why the state from the input at `base` lacks the writes of another input. The ledger compares
+/// only two inputs at a time, so its `lines` suspect a restore, or take the higher revision for the newer one.
+fn blame_divergence(divergence: &Divergence, base: usize, lines: &mut [LedgerLine]) {
+    for line in lines {
+        let is_db = line.origin == ledger::Origin::Input && line.kind != ledger::Part::Log;
+        let has_diverged = divergence.contents.between(base, line.place).is_some();
+        if line.is_open() && !line.cause.suggests_damaged_state() && is_db && has_diverged {
+            line.blame_divergence();
+        }
+    }
+}
+
+/// What each of several histories has alone.
+fn of_histories(inputs: &Inputs<'_>, best: &Best) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
+    let mut alone = Vec::new();
+    for one in best.survey.alone(&inputs.facts) {
+        let Some(raft) = inputs.opened(one.place).and_then(Opened::raft_files) else { continue };
+        let lacking = inputs
+            .opened(one.lacking)
+            .filter(|_| inputs.facts.get(one.lacking).is_some_and(|it| it.state.is_some()));
+        let space = lacking.map(space).transpose()?.flatten();
+        let view = space.map(|space| View::at(&space, None, inputs.progress)).transpose()?;
+        alone.extend(
+            Held::in_log(&raft.log(), (one.from, one.to), view.as_ref())?.map(|held| (one, held)),
+        );
+    }
+    Ok(alone)
+}
+
+fn recovery(
+    inputs: &Inputs<'_>,
+    one: &Proposal,
+    state: &StateFacts,
+) -> Result<Recovery, AgainstError> {
+    let Proposal { candidate, ledger, .. } = one;
+    let is_unbounded =
+        ledger.is_unbounded || candidate.origin.is_some_and(|origin| origin.bump.is_none());
+    let gap = ledger.highest.abs_diff(state.revision) + if is_unbounded { UNKNOWN_BUMP } else { 0 };
+    let mending = candidate.mending.clone().unwrap_or_default();
+    let rule = candidate.rule(inputs);
+    let mut recovery = Recovery {
+        taken: mending.taken,
+        records_from_logs: mending.from_logs,
+        holes: mending.holes,
+        doubtful_keys: mending.doubtful_keys,
+        rule: rule.as_str(),
+        proposed_by: rule,
+        base: inputs.path(candidate.base),
+        logs: candidate.splices.iter().map(|splice| inputs.path(splice.place)).collect(),
+        entries_applied: candidate.applied,
+        revision: state.revision,
+        keys: state.keys,
+        restored_with_bump: candidate.origin.and_then(|origin| origin.bump),
+        repairs: [candidate.repairs.as_slice(), &inputs.lost_writes].concat(),
+        unsettled: candidate
+            .unsettled
+            .iter()
+            .cloned()
+            .chain(candidate.origin.and_then(doubts))
+            .collect(),
+        left_out: ledger.lines.iter().filter_map(LeftOut::of).collect(),
+        ledger: ledger.lines.clone(),
+        initial_cluster: String::new(),
+        highest_revision: ledger.highest,
+        bump_revision: gap.saturating_add(BUMP / 2).div_ceil(BUMP).saturating_mul(BUMP),
+        db_bytes: state.bytes,
+        quota_bytes: inputs.given.quota_bytes.unwrap_or(DEFAULT_QUOTA),
+        quota_assumed: inputs.given.quota_bytes.is_none(),
+    };
+    if let Some(opened) = candidate.opened(inputs).filter(|_| !recovery.fits_quota()) {
+        recovery.db_bytes = live_bytes(opened, inputs)?.unwrap_or(state.bytes);
+    }
+    Ok(recovery)
+}
+
+/// The caller may insist on a bump or a backup that the compares do not fit.
+fn doubts(origin: Origin) -> Option<Finding> {
+    if let Some(bump) = origin.better_bump {
+        let message = format!(
+            "the log's compares fit a bump of {bump} better than the given one: some transactions may have taken the wrong branch"
+        );
+        return Some(Finding::damage(Code::RestoreUnknown, Place::File, message));
+    }
+    let Origin { doubts, explained, .. } = origin;
+    let message = format!(
+        "{doubts} of the revisions in the log's compares do not fit the backup, and {explained} do: if the cluster was restored \
+         from another backup, these writes are lost"
+    );
+    (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))
+}
+
+/// The size of a db with the live keys of `opened`, or `None` if it cannot be written.
+fn live_bytes(opened: &Opened, inputs: &Inputs<'_>) -> Result<Option<u64>, mvcc::Error> {
+    let (Ok(db), Some(space)) = (opened.database(), space(opened)?) else { return Ok(None) };
+    let cut = Cut::live(&Store::new(db), &space, &mvcc::Part::whole(), inputs.progress)?;
+    let measured = Rewrite::with_cut(db, cut)
+        .and_then(|rewrite| rewrite.for_server().measure(inputs.progress));
+    inputs.progress.go_on()?;
+    Ok(measured.ok().map(|measured| measured.size_bytes))
+}

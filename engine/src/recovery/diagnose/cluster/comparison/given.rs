@@ -1,0 +1,81 @@
+//! What the caller has asked for, and what it knows besides the files.
+
+use std::path::PathBuf;
+
+use super::{facts::Facts, launch::Launch};
+use crate::{
+    input::member::Options,
+    keyspace::schema::servers::Server,
+    recovery::ledger::{LedgerLine, Sibling},
+};
+
+/// What no file shows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Given {
+    /// How to read files.
+    pub reading: Options,
+    /// The bump of the restore that created the members' logs.
+    pub restored_with_bump: Option<u64>,
+    /// The quota of the new cluster's servers.
+    pub quota_bytes: Option<u64>,
+    /// Whether the caller prefers the newest state, even with holes.
+    pub salvage: bool,
+    /// Whether the answer names the neighbouring releases that refuse a data dir.
+    pub with_neighbours: bool,
+    /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
+    pub release: Option<Server>,
+    /// The inputs that could not be read, and may hold more than the others.
+    pub unread: Vec<usize>,
+    /// Whether the caller will write the state, rather than describe it.
+    pub is_recovery: bool,
+    /// The caller's paths, or none if they are those of the inputs.
+    pub paths: Vec<GivenPath>,
+    /// Set if the only backup was built from earlier inputs.
+    pub source: Option<RestoreSource>,
+    /// The settings of one node.
+    pub launch: Option<Launch>,
+    /// For each input that was taken from a folder: the other files there.
+    pub siblings: Vec<Vec<Sibling>>,
+}
+
+/// A path as the caller gave it.
+#[derive(Clone, Debug)]
+pub(crate) struct GivenPath {
+    pub path: PathBuf,
+    pub wal_dir: Option<PathBuf>,
+    /// The inputs that it gave.
+    pub taken: Vec<PathBuf>,
+}
+
+/// The state with which an earlier recovery may have begun the members' logs.
+#[derive(Clone, Debug)]
+pub(crate) struct RestoreSource {
+    /// Whether their cluster id shows that it did.
+    pub is_proven: bool,
+    /// The bump, if the id shows that too.
+    pub bump: Option<u64>,
+    /// What it has of its own inputs, and their highest revision.
+    pub ledger: Vec<LedgerLine>,
+    pub highest: i64,
+}
+
+impl Given {
+    /// The bump of the restore that created the members' logs, if it is known.
+    pub(crate) fn bump(&self) -> Option<u64> {
+        self.source.as_ref().and_then(|it| it.bump).or(self.restored_with_bump)
+    }
+
+    pub(crate) fn is_source_proven(&self) -> bool {
+        self.source.as_ref().is_some_and(|it| it.is_proven)
+    }
+
+    /// The caller's paths for these `facts`.
+    pub(crate) fn paths(&self, facts: &[Facts]) -> Vec<GivenPath> {
+        let own = |one: &Facts| GivenPath {
+            path: one.path.clone(),
+            wal_dir: one.given_wal_dir.clone(),
+            taken: vec![one.path.clone()],
+        };
+        if self.paths.is_empty() { facts.iter().map(own).collect() } else { self.paths.clone() }
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests that need the private parts of the comparison, the choice and the advice together.
+
+mod answers;
+#[cfg(feature = "zstd")]
+mod sabotaged;
+mod simulated_raft;

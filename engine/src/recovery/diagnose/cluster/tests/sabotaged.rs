@@ -1,0 +1,28 @@
+//! The danger: the ledger only looks right because the rules propose the right state.
+
+use crate::recovery::diagnose::cluster::choice::rules::sabotage;
+
+#[path = "../../../../../tests/draws/harness/mod.rs"]
+#[expect(dead_code, reason = "other tests use the rest")]
+mod harness;
+
+#[test]
+fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input() {
+    use etcdsnap_engine::{
+        jobs::{PlainWords, recover},
+        progress::Silent,
+    };
+    let tally = harness::run(harness::Checks::default(), &|paths, options| {
+        sabotage::IS_ON.set(true);
+        let found = recover::find(paths, options, &Silent, &PlainWords);
+        sabotage::IS_ON.set(false);
+        let answer = found.as_ref().map(|found| &found.answer);
+        assert!(
+            answer.iter().all(|it| it.choices.len() < 2 && it.db_from.is_none()),
+            "the rules were used"
+        );
+        found
+    });
+    println!("{tally}");
+    assert!(tally.passes(), "some draws failed; the lines above name them");
+}
