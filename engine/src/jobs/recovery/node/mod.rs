@@ -16,7 +16,6 @@ mod kubelet;
 mod kubelet_settings;
 mod last_restore;
 mod managed;
-mod mark;
 mod old_dirs;
 mod processes;
 mod relation;
@@ -40,13 +39,13 @@ pub use self::{
     kubelet_settings::KubeletStart,
     last_restore::LastRestore,
     managed::Managed,
-    mark::Mark,
     old_dirs::{Founding, OldDir},
     processes::is_running,
     relation::Relation,
     stage::{Order, Staged},
     versions::Versions,
 };
+pub use super::mark::Mark;
 use crate::{
     base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Server,
 };

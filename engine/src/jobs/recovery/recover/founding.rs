@@ -7,7 +7,11 @@ use crate::{
     },
     error::Error,
     input::member::Opened,
-    keyspace::{mvcc::LeaseOrphans, schema::Store},
+    jobs::recovery::mark::Mark,
+    keyspace::{
+        mvcc::LeaseOrphans,
+        schema::{MetaRecords, Store},
+    },
     recovery::diagnose::{
         cluster::{BUMP, Examined, Recovered},
         fingerprint,
@@ -85,7 +89,6 @@ pub(in crate::jobs::recovery) fn proof(
         return Ok(None);
     };
     let store = Store::new(state.database()?);
-    #[cfg(feature = "kube")]
     if has_mark(id, recovered.cluster, &store)? {
         return Ok(Some(Proof { bump: None }));
     }
@@ -111,10 +114,7 @@ pub(in crate::jobs::recovery) fn proof(
 }
 
 /// Whether `id` says that a node recovered the `old` cluster up to the last entry of `store`.
-#[cfg(feature = "kube")]
 fn has_mark(id: ClusterId, old: Option<ClusterId>, store: &Store<'_>) -> Result<bool, Error> {
-    use crate::{jobs::recovery::node::Mark, keyspace::schema::MetaRecords};
-
     let last = MetaRecords::read(store)?.0.consistent_index.unwrap_or_default();
     let mark = Mark::of(id, old, (0, last), std::time::SystemTime::now().into());
     Ok(matches!(mark, Some(Mark::Recovered { index, .. }) if index == last))
