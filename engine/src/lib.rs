@@ -91,6 +91,8 @@
 //! | [`pb`] | etcd's protobuf messages |
 //! | [`container`] | the compressed snapshot |
 //!
+//! The summary of each other module begins with "Helper". These are public because the program needs them.
+//!
 //! A released item of any module stays, with its signature. It may become deprecated.
 
 // A unit test shares the judge of `tests/draws`, which names the engine as an embedder does.

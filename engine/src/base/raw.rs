@@ -1,4 +1,4 @@
-//! Bounds-checked little- and big-endian reads from untrusted bytes.
+//! Helper: bounds-checked little- and big-endian reads from untrusted bytes.
 //!
 //! Nothing here can panic: a read past the end returns `None`, and the caller adds the place in the file to the error.
 

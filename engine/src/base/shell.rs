@@ -1,4 +1,4 @@
-//! Quoting for POSIX shells.
+//! Helper: quoting for POSIX shells.
 
 use std::{borrow::Cow, ffi::OsStr, path::Path};
 

@@ -1,4 +1,4 @@
-//! Atomic output: files and directories appear complete or not at all.
+//! Helper: atomic output: files and directories appear complete or not at all.
 //!
 //! [`Stage`] creates output under a temporary name next to the target, syncs it, and renames it last. If a run is
 //! killed, its output keeps the temporary name. [`remains`] finds it, and nothing mistakes it for the target.
