@@ -6,6 +6,7 @@ mod advice;
 #[path = "../../../engine/tests/it/answers.rs"]
 mod answers;
 mod backup_folders;
+mod backup_names;
 mod benching;
 mod beside;
 mod bridged;

@@ -269,7 +269,7 @@ fn salvage_refuses_standard_output() {
 #[test]
 fn the_name_of_a_packed_file_does_not_become_a_data_dir() {
     let dir = crate::facts::case("flag-before-command");
-    for name in ["saved.db.zst", "saved.db.zst.age", "saved.db.gz"] {
+    for name in ["saved.db.zst", "saved.db.zst.age", "saved.db.gz", "saved.db.tgz", "saved.tar"] {
         let said =
             crate::recover::shown(dir.path(), &format!("salvage backup.db --output {name}"), 2);
         assert!(said.contains("ends in .db") && !dir.path().join(name).exists(), "{said}");
