@@ -10,7 +10,7 @@ use std::{
 use tempfile::TempDir;
 
 use super::record::testdata;
-use crate::facts::case_into;
+use crate::inspect::facts::case_into;
 
 pub struct Desk(TempDir);
 

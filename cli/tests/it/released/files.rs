@@ -123,7 +123,10 @@ fn a_snapshot_encrypted_with_a_passphrase_opens_whole() {
     // Each command derives the key again, which is slow by design.
     each_release(|stored| {
         stored.assert_unpacks("passphrase.db.zst.age", "plain.db");
-        stored.assert_has_all_keys(crate::sweep::amount("unpacked.db", "passphrase.db.zst.age"));
+        stored.assert_has_all_keys(crate::support::sweep::amount(
+            "unpacked.db",
+            "passphrase.db.zst.age",
+        ));
     });
 }
 

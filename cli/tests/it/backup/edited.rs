@@ -1,0 +1,127 @@
+//! Files that people edit, or mix up. Guards against a backup that stays locked because of a character that nobody sees,
+//! and against an error that hides the mix-up or prints a secret.
+
+use std::{fs, path::Path, process::Command};
+
+use age::secrecy::ExposeSecret as _;
+
+use crate::inspect::facts::case;
+
+fn run(dir: &Path, line: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let ran = command.args(line.split(' ')).current_dir(dir).output().unwrap();
+    (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
+}
+
+/// Returns a new secret key and its public key.
+fn pair() -> (String, String) {
+    let identity = age::pq::Identity::generate();
+    (identity.to_string().expose_secret().to_owned(), identity.to_public().to_string())
+}
+
+/// Returns a file with the one `line`, as several editors and mishaps leave it.
+fn edited(line: &str) -> Vec<Vec<u8>> {
+    let wide = format!("\u{feff}# made\r\n{line}\r\n");
+    vec![
+        format!("# made\n \t\n{line}\n  \n").into(),
+        format!("{line}  \n").into(),
+        format!("\u{feff}{line} \r\n\r\n").into(),
+        format!("  # indented\r  {line}\r").into(),
+        format!("\u{a0}\n{line}\u{200b}\n").into(),
+        [b"# f\xfcr Backups\n", line.as_bytes()].concat(),
+        wide.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        wide.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ]
+}
+
+#[test]
+fn keys_work_whatever_an_editor_has_added() {
+    let (dir, (secret, public)) = (case("flag-before-command"), pair());
+    for (number, (secret, public)) in edited(&secret).iter().zip(edited(&public)).enumerate() {
+        fs::write(dir.path().join("secret"), secret).unwrap();
+        fs::write(dir.path().join("public"), public).unwrap();
+        let (code, said) =
+            run(dir.path(), &format!("convert backup.db {number}.age --encrypt public"));
+        assert_eq!(code, Some(0), "{number}: {said}");
+        let (code, said) = run(dir.path(), &format!("hashkv {number}.age --identity secret"));
+        assert!(code == Some(0) && said.starts_with("2444676012, 46"), "{number}: {said}");
+    }
+}
+
+#[test]
+fn a_broken_key_is_named_by_its_line() {
+    let (dir, (secret, public)) = (case("flag-before-command"), pair());
+    for (key, line) in
+        [(secret, "status backup.db --identity"), (public, "convert backup.db a --encrypt")]
+    {
+        fs::write(dir.path().join("keys"), format!("{key}\n\n{}\n", &key[..40])).unwrap();
+        let (code, said) = run(dir.path(), &format!("{line} keys"));
+        assert!(code == Some(2) && said.contains("line 3 is no valid key"), "{said}");
+        assert!(!said.contains(&key[20..40]), "{said}");
+    }
+}
+
+#[test]
+fn a_manifest_may_have_a_byte_order_mark() {
+    let dir = case("flag-before-command");
+    let env = format!("\u{feff}ETCD_NAME=cp7\r\nETCD_DATA_DIR={}/old\r\n", dir.path().display());
+    let wide = Vec::from_iter(env.encode_utf16().flat_map(u16::to_le_bytes));
+    for bytes in [env.into_bytes(), wide] {
+        fs::write(dir.path().join("etcd.env"), bytes).unwrap();
+        let (code, said) =
+            run(dir.path(), "restore backup.db --manifest etcd.env --dry-run -w json");
+        assert!(code == Some(0) && said.contains(r#""name":"cp7""#), "{said}");
+    }
+}
+
+#[test]
+fn a_file_of_the_wrong_kind_is_named_as_what_it_is() {
+    let (dir, (secret, public)) = (case("flag-before-command"), pair());
+    let pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: kube-apiserver\nspec: {}\n";
+    let pem = |label| format!("-----BEGIN {label}-----\nc2VjcmV0\n-----END {label}-----\n").into();
+    let files: [(&str, Vec<u8>); 15] = [
+        ("an age identity", secret.clone().into()),
+        ("a file of public keys", public.into()),
+        (
+            "the EncryptionConfiguration of an API server",
+            r#"{"kind":"EncryptionConfiguration"}"#.into(),
+        ),
+        ("the manifest of the Pod \"kube-apiserver\"", pod.into()),
+        ("a kubeconfig", "apiVersion: v1\nkind: Config\nusers: [{token: c2VjcmV0}]\n".into()),
+        ("kubeadm's InitConfiguration", "kind: InitConfiguration\n---\nkind: Pod\n".into()),
+        ("a configuration of k3s or RKE2", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
+        ("a Compose file", "name: etcd\nservices:\n  etcd: {}\n".into()),
+        ("a configuration of etcd", "name: cp1\ndata-dir: old\n".into()),
+        ("a systemd unit", "[Service]\nExecStart=/usr/bin/etcd\n".into()),
+        ("an env file", "ETCD_NAME=cp1\n".into()),
+        ("a certificate", pem("CERTIFICATE")),
+        ("a private key in PEM", pem("EC PRIVATE KEY")),
+        ("a database or a snapshot", fs::read(dir.path().join("backup.db")).unwrap()),
+        ("an empty file", Vec::new()),
+    ];
+    let settings = ["a configuration of etcd", "a systemd unit", "an env file"];
+    let mut flags = vec![
+        ("status backup.db --identity", &["an age identity"][..]),
+        ("convert backup.db out --encrypt", &["a file of public keys"]),
+        (
+            "kube get backup.db pods --encryption-config",
+            &["the EncryptionConfiguration of an API server"],
+        ),
+        ("restore backup.db --dry-run --manifest", &settings),
+        ("recover backup.db --dry-run --plan-from", &settings),
+    ];
+    if cfg!(feature = "live") {
+        flags.push(("save out --endpoints unix:none --cacert", &["a certificate"]));
+    }
+    for (what, bytes) in &files {
+        fs::write(dir.path().join("file"), bytes).unwrap();
+        for (line, _) in flags.iter().filter(|(_, right)| !right.contains(what)) {
+            let (code, said) = run(dir.path(), &format!("{line} file"));
+            assert!(
+                code == Some(2) && said.contains(&format!("this is {what}")),
+                "{line}: {what}: {said}"
+            );
+            assert!(!said.contains("c2VjcmV0") && !said.contains(&secret[20..40]), "{said}");
+        }
+    }
+}

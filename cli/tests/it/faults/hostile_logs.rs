@@ -1,0 +1,44 @@
+//! Logs that are slow to apply or deeply nested. Guards against commands that never end, and against reporting damage
+//! in a log that a server reads.
+
+use std::{path::Path, time::Instant};
+
+use serde_json::Value;
+
+use crate::inspect::facts::{case, etcdsnap, json, text};
+
+fn entries(data: &Path, flags: &[&str]) -> Vec<Value> {
+    let mut args = vec!["wal", text(data), "-w", "json"];
+    args.extend(flags);
+    let output = etcdsnap(&args);
+    let lines = String::from_utf8(output.stdout).unwrap();
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// 1,200 changes of one password in clear text. Hashing each of them took minutes.
+#[test]
+fn a_password_that_changes_often_is_hashed_once() {
+    let dir = case("fuzz-bcrypt-time");
+    let data = dir.path().join("data-dir");
+    let start = Instant::now();
+    let users = json(&["auth", text(&data), "-w", "json"]);
+    assert_eq!(users["users"].as_array().unwrap().len(), 1, "{users}");
+    // One hash takes 50 ms. The limit is higher because the machine may be busy.
+    assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+}
+
+/// A transaction with 60 levels, which etcd 3.5.35 applies. Its revision is then 2.
+#[test]
+fn a_deeply_nested_transaction_is_applied_and_shown() {
+    let dir = case("fuzz-nested-txn");
+    let data = dir.path().join("data-dir");
+    let info = json(&["info", text(&data), "-w", "json"]);
+    assert_eq!(info["revision"], 2, "{info}");
+    let shown = entries(&data, &[]);
+    let txn = shown.iter().find(|one| one.to_string().contains("notShown"));
+    let txn = txn.unwrap_or_else(|| panic!("{shown:?}"));
+    assert!(txn.to_string().contains("nested too deeply"), "{txn}");
+    // The key of the innermost put is found, even if the output does not show it.
+    let key = json(&["keys", text(&data), "-w", "json"])["kvs"][0]["key"].clone();
+    assert!(key.is_string());
+}

@@ -1,0 +1,11 @@
+//! Hostile inputs, limits, and outputs that cannot be written.
+
+pub mod escapes;
+pub mod foreign;
+pub mod hostile;
+pub mod hostile_logs;
+pub mod judged;
+pub mod limits;
+pub mod memory;
+pub mod outputs;
+pub mod places;

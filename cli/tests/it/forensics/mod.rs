@@ -1,0 +1,12 @@
+//! Damaged files, the WAL, and reports.
+
+pub mod looks;
+pub mod past;
+pub mod redacting;
+pub mod report_checks;
+pub mod reporting;
+pub mod salvage;
+pub mod salvage_ends;
+pub mod salvaged_answers;
+pub mod wal;
+pub mod wal_outcomes;

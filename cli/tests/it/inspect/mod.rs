@@ -1,0 +1,11 @@
+//! Reading the data of one member or backup.
+
+pub mod clock;
+pub mod crashed;
+pub mod downgrade;
+pub mod facts;
+pub mod few_records;
+pub mod inside;
+pub mod lent;
+pub mod on_disk;
+pub mod v2_data;

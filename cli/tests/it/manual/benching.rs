@@ -1,0 +1,160 @@
+//! `bench`. Guards against results for jobs that did not run, and against losing hours of measurements to Ctrl-C.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Read as _},
+    os::unix::process::CommandExt as _,
+    process::{Command, Stdio},
+};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::Value;
+
+use crate::inspect::facts::{etcdsnap, json, state, text};
+
+#[test]
+fn bench_measures_a_synthetic_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let made = dir.path().join("made.db");
+    let said = json(&["bench", "--size", "1MiB", "--make", text(&made), "-w", "json"]);
+    assert_eq!(fs::metadata(&made).unwrap().len(), said["bytes"].as_u64().unwrap());
+    assert_eq!(json(&["verify", text(&made), "-w", "json"])["sound"], true);
+    let before = state(&made);
+    let work = dir.path().join("work");
+    fs::create_dir(&work).unwrap();
+    let args = ["bench", text(&made), "--rounds", "2", "--dir", text(&work), "-w", "json"];
+    // The conformance tests measure the other programs.
+    let ran =
+        Command::new(env!("CARGO_BIN_EXE_etcdsnap")).args(args).env("PATH", "").output().unwrap();
+    assert!(ran.status.success(), "{ran:?}");
+    let said: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let warns = String::from_utf8_lossy(&ran.stderr).contains("this build is not optimised");
+    assert_eq!(warns, cfg!(debug_assertions), "{ran:?}");
+    let jobs = said["files"][0]["jobs"].as_array().unwrap();
+    let names: Vec<&str> = jobs.iter().map(|job| job["name"].as_str().unwrap()).collect();
+    let all = [
+        "status",
+        "hashkv",
+        "check",
+        "verify",
+        "top",
+        "carve",
+        "diff",
+        "save",
+        "restore",
+        "restore-all",
+        "compact",
+        "compress",
+    ];
+    assert_eq!(names, all);
+    for job in jobs {
+        assert_eq!(job["seconds"].as_array().unwrap().len(), 2, "{job}");
+        assert!(job["medianSeconds"].as_f64().unwrap() > 0.0, "{job}");
+    }
+    assert_eq!(said["files"][0]["path"], text(&made));
+    assert!(said["machine"]["cores"].as_u64().unwrap() > 0);
+    assert!(before == state(&made), "the input changed");
+    assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "something is left behind");
+    for (args, why) in [
+        (["bench", text(&made), "--job", "nothing"].as_slice(), "no job nothing"),
+        (&["bench", "--size", "1", "--make", text(&made)], "64KiB"),
+        (&["bench", text(&made), "--etcd", text(&work)], "a directory with etcd"),
+        (&["bench", "--compare", text(&made), text(&made)], "the JSON of a benchmark"),
+    ] {
+        let refused = etcdsnap(args);
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert_eq!(refused.status.code(), Some(2), "{args:?}: {said}");
+        assert!(said.contains(why), "{args:?}: {said}");
+    }
+}
+
+#[test]
+fn an_interrupted_bench_prints_the_finished_rounds() {
+    let dir = tempfile::tempdir().unwrap();
+    let (made, work) = (dir.path().join("made.db"), dir.path().join("work"));
+    fs::create_dir(&work).unwrap();
+    json(&["bench", "--size", "1MiB", "--make", text(&made), "-w", "json"]);
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+        .args(["bench", text(&made), "--dir", text(&work), "--rounds", "255", "-w", "json"])
+        .env("PATH", "")
+        .process_group(0)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut said = BufReader::new(bench.stderr.take().unwrap()).lines().map(Result::unwrap);
+    said.find(|line| line.contains("round 3: status by etcdsnap")).unwrap();
+    // A terminal also sends the signal to the command that is being measured.
+    kill_process_group(Pid::from_child(&bench), Signal::INT).unwrap();
+    let said: Vec<String> = said.collect();
+    let mut answer = String::new();
+    bench.stdout.take().unwrap().read_to_string(&mut answer).unwrap();
+    assert_eq!(bench.wait().unwrap().code(), Some(2), "{said:?}");
+    assert!(said.contains(&"error: interrupted".to_owned()), "{said:?}");
+    let answer: Value = serde_json::from_str(&answer).unwrap();
+    let jobs = answer["files"][0]["jobs"].as_array().unwrap();
+    assert_eq!(jobs.len(), 1, "{answer}");
+    let rounds = jobs[0]["seconds"].as_array().unwrap().len();
+    assert!((2..200).contains(&rounds), "{answer}");
+    assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "something is left behind");
+}
+
+/// Five rounds with little noise.
+const STEADY: [f64; 5] = [1.0, 1.001, 1.002, 1.003, 1.004];
+
+/// Returns a result with one job, without the fields that an earlier release may lack.
+fn recorded(seconds: &[f64]) -> Value {
+    let peers = serde_json::json!([{ "who": "cat", "seconds": STEADY }]);
+    let jobs = serde_json::json!([{ "name": "status", "seconds": seconds, "peers": peers }]);
+    serde_json::json!({
+        "machine": { "cores": 2, "memoryBytes": 1_000_000 },
+        "files": [{ "bytes": 4096, "revision": 7, "jobs": jobs }],
+    })
+}
+
+fn compared(a: &Value, b: &Value) -> (Option<i32>, Value, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (dir.path().join("a"), dir.path().join("b"));
+    fs::write(&first, a.to_string()).unwrap();
+    fs::write(&second, b.to_string()).unwrap();
+    let ran = etcdsnap(&["bench", "--compare", text(&first), text(&second), "-w", "json"]);
+    let answer = serde_json::from_slice(&ran.stdout).unwrap_or_default();
+    (ran.status.code(), answer, String::from_utf8(ran.stderr).unwrap())
+}
+
+#[test]
+fn only_a_change_beyond_noise_is_faster_or_slower() {
+    for (seconds, verdict, code) in [
+        (STEADY.as_slice(), "within-noise", 0),
+        (&[1.1; 5], "slower", 1),
+        (&[0.9; 5], "faster", 0),
+        (&[1.04; 5], "within-noise", 0),
+        (&[0.9, 1.3, 1.4, 1.5, 9.0], "within-noise", 0),
+        (&[2.0; 4], "too-few-rounds", 0),
+    ] {
+        let (exit, answer, said) = compared(&recorded(&STEADY), &recorded(seconds));
+        assert_eq!((exit, said.as_str()), (Some(code), ""), "{seconds:?}");
+        assert_eq!(answer["jobs"][0]["verdict"], verdict, "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_comparison_warns_of_other_inputs_and_machines() {
+    let mut a = recorded(&STEADY);
+    a["files"][0]["sha256"] = "aa".into();
+    a["files"][0]["jobs"][0]["cache"] = "warm".into();
+    for (field, value, wanted) in [
+        ("/machine/cores", Value::from(4), "cores is 2 in A, 4 in B"),
+        ("/machine/memoryBytes", 2_000_000.into(), "memoryBytes"),
+        ("/machine/memoryBytes", 1_000_100.into(), ""),
+        ("/files/0/sha256", "\x1b[2J".into(), "the inputs differ"),
+        ("/files/0/jobs/0/peers/0/seconds", vec![2.0; 5].into(), "the time of cat changed"),
+        ("/files/0/jobs/0/cache", "cold".into(), "no job in common"),
+    ] {
+        let mut b = a.clone();
+        *b.pointer_mut(field).unwrap() = value;
+        let (_, _, said) = compared(&a, &b);
+        assert!(said.contains(wanted) && said.is_empty() == wanted.is_empty(), "{field}: {said}");
+        assert!(!said.contains('\x1b'), "{said:?}");
+    }
+}

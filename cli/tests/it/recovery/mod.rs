@@ -1,0 +1,22 @@
+//! `doctor` and `recover`.
+
+pub mod accounted;
+pub mod advice;
+pub mod backup_folders;
+pub mod backup_names;
+pub mod beside;
+pub mod bridged;
+pub mod doctor;
+pub mod health;
+pub mod histories;
+pub mod inventory;
+pub mod joining;
+pub mod mending;
+pub mod node_steps;
+pub mod odd_dirs;
+pub mod pinned;
+pub mod recover;
+pub mod restored_logs;
+pub mod strays;
+pub mod two_ways;
+pub mod voters;

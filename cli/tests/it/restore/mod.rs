@@ -1,0 +1,5 @@
+//! Where and how restored data dirs are written.
+
+pub mod kubeadm;
+pub mod placed;
+pub mod services;

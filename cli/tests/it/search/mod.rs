@@ -1,0 +1,3 @@
+//! Searching values.
+
+pub mod searching;

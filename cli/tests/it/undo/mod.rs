@@ -1,0 +1,6 @@
+//! Points in time, and bringing data back.
+
+pub mod moments;
+pub mod periods;
+pub mod times;
+pub mod undoing;
