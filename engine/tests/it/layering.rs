@@ -153,7 +153,7 @@ fn no_decision_of_a_recovery_reads_the_text_of_a_message() {
 }
 
 /// Modules whose texts may contain flags of other programs, such as etcd.
-const WITH_FLAGS: [&str; 17] = [
+const WITH_FLAGS: [&str; 18] = [
     "backup::node_files::files",
     "backup::node_files::settings",
     "datadir::foreign",
@@ -166,6 +166,7 @@ const WITH_FLAGS: [&str; 17] = [
     "diagnose::cluster::advice::replace_steps",
     "diagnose::cluster::advice::roster",
     "diagnose::cluster::advice::nospace_steps",
+    "diagnose::cluster::tests",
     "recovery::doctor_launch",
     "recovery::node",
     "recovery::restore_nodes",

@@ -5,8 +5,8 @@ use crate::{
     base::ids::{ClusterId, MemberId},
     keyspace::schema::members::Member,
     recovery::diagnose::cluster::{
-        Answer, Conf, Contents, Facts, Gathered, LogFacts, Mark, StateFacts, Survey,
-        advice::build_answer,
+        Answer, Conf, Contents, Facts, Gathered, Kinship, LogFacts, Mark, Position, StateFacts,
+        Survey, judge,
     },
     recovery::diagnose::{Diagnosis, Verdict, Way},
 };
@@ -306,21 +306,21 @@ fn revisions_that_were_overruled_make_no_second_history() {
     }
     let mut later = member(2, &[2; 5], 30, "http");
     if let Some(log) = &mut later.log {
-        log.start = super::Position { term: 2, index: 25 };
+        log.start = Position { term: 2, index: 25 };
         log.first = 26;
     }
     if let Some(state) = &mut later.state {
         (state.applied, state.revision) = (Some(30), 12);
     }
     let facts = [alone, later];
-    assert_eq!(Survey::new(&facts).kinship, super::Kinship::One);
+    assert_eq!(Survey::new(&facts).kinship, Kinship::One);
 }
 
 #[test]
 fn dbs_without_a_log_are_not_compared_across_clusters() {
     let db = |id: u64, voters: &[u64]| {
         let mut one = member(id, &[], 0, "http");
-        let position = super::Position { term: 2, index: 10 + id };
+        let position = Position { term: 2, index: 10 + id };
         let conf = Conf { voters: voters.to_vec(), learners: Vec::new() };
         (one.member, one.cluster) = (None, None);
         one.log = Some(LogFacts::of_db(position, conf));
@@ -340,7 +340,7 @@ fn what_the_db_of_one_member_contains_is_under_every_choice() {
     // entries.
     let mut ahead = member(1, &[1, 1], 8, "http");
     if let Some(log) = &mut ahead.log {
-        (log.db, log.whole) = (super::Position { term: 2, index: 8 }, false);
+        (log.db, log.whole) = (Position { term: 2, index: 8 }, false);
     }
     if let Some(state) = &mut ahead.state {
         (state.applied, state.term) = (Some(8), Some(2));
