@@ -9,7 +9,7 @@ use crate::{
     recovery::recover::{run, said, shown},
 };
 
-const NAMES: [&str; 9] = [
+const NAMES: [&str; 10] = [
     "etcd-20261230.db",
     "etcd-20261230.age",
     "backup-20261230.age",
@@ -17,6 +17,7 @@ const NAMES: [&str; 9] = [
     "snapshot-2026-12-30.db.zst",
     "k8s-2026-12-30.tar.gz",
     "nightly.tar.gz.age",
+    "etcd-with-certs-20261230.tar.gz.age",
     "etcd-2026-12-30.backup",
     "cluster.snapshot",
 ];
@@ -59,7 +60,7 @@ fn an_encrypted_or_ruined_backup_has_the_same_exit_codes_under_any_usual_name() 
         let codes = exit_codes(dir, late, &commands);
         assert!(codes.iter().all(|it| *it == codes[0]), "{late}: {codes:?}");
         assert_eq!(codes[0][0], 1, "{late}");
-        if matches!(late, "encrypted.age" | "openssl" | "headless") {
+        if matches!(late, "encrypted.age" | "openssl") {
             assert_eq!(codes[0][1], 1, "{late} has writes that the copy lacks");
         }
     }

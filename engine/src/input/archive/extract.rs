@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::Read, time::UNIX_EPOCH};
 use super::{
     Error, Spool, Unpacking,
     bounds::{Bounds, db_bytes},
-    names::is_within,
+    names::{has_packed_extension, is_within},
     stream::STEP,
     walk::{Walk, has_layer},
 };
@@ -74,6 +74,12 @@ pub(super) fn is_worth_keeping(name: &str, head: &[u8]) -> bool {
         "0.tmp" | "1.tmp" => is_whole,
         // The tar of macOS stores the attributes of a file under such a name.
         _ if file.starts_with("._") && is_whole => false,
+        // A failed job leaves nothing, or an error message, under the name of its backup.
+        _ if has_packed_extension(file.as_ref())
+            || (file.contains("backup") && !file.contains('.')) =>
+        {
+            true
+        }
         _ => !is_text || ["db", "wal", "snap"].iter().any(|word| file.contains(word)),
     }
 }

@@ -7,11 +7,17 @@ use std::{collections::BTreeSet, path::Path};
 use super::entry::{Entry, EntryKind, Lock, is_server_copy, is_standalone};
 use crate::input::{
     archive::{Holds, Stored},
-    shelf::{NameHint, has_other_extension, is_about_keys, is_node_files, is_unfinished, shape},
+    shelf::{
+        NameHint, has_other_extension, is_about_keys, is_node_files, is_unfinished,
+        may_name_failed_backup, shape,
+    },
 };
 
 /// No database is smaller, because it has at least four pages.
 const SMALLEST_DB: u64 = 16 << 10;
+
+/// The certificates and keys of a node are smaller.
+const LARGEST_KEYS: u64 = 1 << 20;
 
 /// A file whose beginning has been read.
 pub(super) struct ReadFile {
@@ -60,7 +66,7 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let kind = match &file.content {
         _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
         _ if *bytes == 0 => EntryKind::Companion,
-        Ok(content) => kind_by_content(*content, path, hint),
+        Ok(content) => kind_by_content(*content, &file.stored, hint),
         Err(error) if hint >= NameHint::Possible || is_named_as_data(path) => {
             EntryKind::Unread(error.clone())
         }
@@ -78,16 +84,19 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
 }
 
 /// Classifies a file with this `content`. `hint` is what its series or its name promises.
-fn kind_by_content(content: Holds, path: &Path, hint: NameHint) -> EntryKind {
+fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
+    let path = &file.path;
     let is_promised = hint == NameHint::Backup;
     match content {
         Holds::Backup => EntryKind::Backup,
         Holds::Segment => EntryKind::Segment,
         Holds::Delta => EntryKind::Delta,
-        Holds::Secret => kind_of_locked_file(Lock::Key, path, hint),
-        Holds::Foreign => {
-            kind_of_locked_file(Lock::Program { is_unexpected: is_promised }, path, hint)
-        }
+        Holds::Secret => kind_of_locked_file(Lock::Key, file, hint),
+        Holds::Foreign => kind_of_locked_file(
+            Lock::Program { is_unexpected: hint >= NameHint::Likely },
+            file,
+            hint,
+        ),
         Holds::Sqlite if NameHint::of(path) == NameHint::Backup => EntryKind::Foreign,
         Holds::Sqlite if !is_promised => EntryKind::Companion,
         Holds::Sqlite | Holds::Other if is_promised => EntryKind::Ruined,
@@ -99,9 +108,12 @@ fn kind_by_content(content: Holds, path: &Path, hint: NameHint) -> EntryKind {
     }
 }
 
-/// A file that cannot be opened counts as a backup, unless its name says that it is something else.
-fn kind_of_locked_file(lock: Lock, path: &Path, hint: NameHint) -> EntryKind {
-    if hint == NameHint::Backup || (hint > NameHint::Other && !is_about_keys(path)) {
+/// Classifies a `file` that only a key or another program would open. It counts as a backup, unless `hint`, which is what its name
+/// promises, says that it is something else.
+fn kind_of_locked_file(lock: Lock, file: &Stored, hint: NameHint) -> EntryKind {
+    let path = &file.path;
+    let may_have_only_keys = is_about_keys(path) && file.bytes <= LARGEST_KEYS;
+    if hint == NameHint::Backup || (hint > NameHint::Other && !may_have_only_keys) {
         EntryKind::Locked(lock)
     } else if hint >= NameHint::Possible || is_named_as_data(path) {
         // An archive of the certificates may have the db in it too.
@@ -111,10 +123,10 @@ fn kind_of_locked_file(lock: Lock, path: &Path, hint: NameHint) -> EntryKind {
     }
 }
 
-/// Whether an empty file at `path` is a failed backup, and not a marker such as `backup.done`.
+/// Whether an empty or zeroed file at `path` is a failed backup. `hint` is what its name or its series promises.
 fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
-    let is_plain_name = hint == NameHint::Possible && NameHint::is_bare_backup_name(path);
-    hint >= NameHint::Likely || is_plain_name
+    hint >= NameHint::Likely
+        || (hint > NameHint::Other && may_name_failed_backup(path) && !is_server_copy(path))
 }
 
 /// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`.
@@ -189,8 +201,14 @@ mod tests {
             ("monday.tar.gz", Holds::Unknown, 9000, Ruined),
             ("grafana.db", Holds::Sqlite, 9000, Foreign),
             ("db.sqlite3", Holds::Sqlite, 9000, Companion),
-            ("db.bak", Holds::Blank, 1 << 20, Ambiguous(None)),
-            ("db.bak", Holds::Blank, 0, Companion),
+            ("db.bak", Holds::Unknown, 1 << 20, Ambiguous(None)),
+            ("pre-upgrade.snap", Holds::Blank, 0, Empty),
+            ("prod-cp1.bak", Holds::Blank, 9000, Ruined),
+            ("etcd-snapshot-cp1-1798000000", Holds::Unknown, 9000, Ruined),
+            ("etcd-with-certs.tar.age", Holds::Secret, 9000, KEY),
+            ("etcd-pki.tar.age", Holds::Secret, 9 << 20, KEY),
+            ("postgres-2026-12-25.sql.gz.age", Holds::Secret, 9000, Companion),
+            ("etcd-backup-ok", Holds::Blank, 0, Companion),
             ("backup.done", Holds::Blank, 0, Companion),
             ("ballast-1", Holds::Blank, 1 << 30, Companion),
             ("snapshot.db.sha256", Holds::Unknown, 77, Companion),

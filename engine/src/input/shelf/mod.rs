@@ -17,8 +17,8 @@ pub(crate) use chain::{Chain, Link, chains};
 pub use job::Shard;
 pub(crate) use job::job;
 pub(crate) use names::{
-    DateOrder, NameHint, day_in_path, has_other_extension, is_about_keys, is_unfinished, named_day,
-    shape,
+    DateOrder, NameHint, day_in_path, has_other_extension, is_about_keys, is_unfinished,
+    may_name_failed_backup, named_day, shape,
 };
 pub(crate) use own::Name;
 pub use own::Suspect;

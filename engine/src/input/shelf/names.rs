@@ -25,7 +25,15 @@ pub(crate) enum NameHint {
 /// The words that the names of backups often have.
 const BACKUP_WORDS: [&str; 4] = ["snap", "backup", "etcd", "db"];
 
-const OTHER: [&str; 26] = [
+/// The extensions that people give to backups, besides `db`, `snapshot` and those of packed files.
+const BACKUP_EXTENSIONS: [&str; 7] = ["backup", "bak", "dump", "enc", "etcd", "gpg", "snap"];
+
+/// The words in the names of the empty files that a job leaves to show its state.
+const MARKER_WORDS: [&str; 9] =
+    ["complete", "done", "failed", "flag", "last", "ok", "ready", "running", "success"];
+
+/// The extensions of files that hold no backup.
+const OTHER: [&str; 27] = [
     "asc",
     "conf",
     "crt",
@@ -48,6 +56,7 @@ const OTHER: [&str; 26] = [
     "sha256sum",
     "sha512",
     "sig",
+    "sql",
     "tmp",
     "txt",
     "yaml",
@@ -61,8 +70,8 @@ impl NameHint {
         let has_other_content = inner_extension(&name).is_some_and(|inner| OTHER.contains(&inner));
         let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
         let is_dated_backup = has_backup_word(stem)
-            && named_day(path).is_some()
-            && matches!(extension, "" | "backup" | "bak" | "dump" | "etcd" | "snap");
+            && has_date(path)
+            && (extension.is_empty() || BACKUP_EXTENSIONS.contains(&extension));
         if promises_backup(&name) {
             Self::Backup
         } else if has_other_content || name.starts_with('.') {
@@ -78,27 +87,45 @@ impl NameHint {
             Self::Silent
         }
     }
+}
 
-    /// Whether the name of `path` speaks of a backup and has no extension, as `snapshot-monday` does.
-    pub fn is_bare_backup_name(path: &Path) -> bool {
-        let name = lower_name(path);
-        has_backup_word(&name) && !name.contains('.')
-    }
+/// Whether an empty or zeroed file at `path` is a failed backup by its name, and not a marker such as `backup.done`.
+pub(crate) fn may_name_failed_backup(path: &Path) -> bool {
+    let name = lower_name(path);
+    let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    let speaks_of_backup = has_backup_word(&name)
+        || has_date(path)
+        || has_packed_extension(path)
+        || BACKUP_EXTENSIONS.contains(&extension);
+    speaks_of_backup && !words_of(&name).any(|word| MARKER_WORDS.contains(&word))
 }
 
 fn has_backup_word(name: &str) -> bool {
     BACKUP_WORDS.iter().any(|word| name.contains(word))
 }
 
-/// Whether the name of `path` speaks of certificates or secrets, which people keep beside their backups.
+/// Whether the name of `path` has a date with its year first, or a Unix time as k3s writes it.
+fn has_date(path: &Path) -> bool {
+    let name = lower_name(path);
+    let mut numbers = name.split(|letter: char| !letter.is_ascii_digit());
+    named_day(path).is_some() || numbers.any(|number| number.len() == 10)
+}
+
+fn words_of(name: &str) -> impl Iterator<Item = &str> {
+    name.split(|letter: char| !letter.is_ascii_alphabetic())
+}
+
+/// Whether the name of `path` speaks only of certificates or secrets, which people keep beside their backups. `etcd-pki.tar` does,
+/// and `etcd-with-pki.tar` does not.
 pub(crate) fn is_about_keys(path: &Path) -> bool {
     let name = lower_name(path);
-    let mut words = name.split(|letter: char| !letter.is_ascii_alphabetic());
-    words.any(|word| {
+    let names_keys = |word: &str| {
         let singular = word.strip_suffix('s').unwrap_or(word);
         word == "tls"
             || matches!(singular, "pki" | "cert" | "certificate" | "ssl" | "key" | "secret")
-    })
+    };
+    let names_more = |word: &str| matches!(word, "and" | "with" | "db" | "data" | "snapshot");
+    words_of(&name).any(names_keys) && !words_of(&name).any(names_more)
 }
 
 /// Whether `path` has the temporary name under which etcdctl or etcdsnap writes a backup.

@@ -91,7 +91,7 @@ impl BackupFolder {
         let mut entries = member.inventory(progress).ok()?;
         entries.retain(|entry| {
             let is_of_job =
-                NameHint::of(&entry.path) >= NameHint::Possible && !entry.path.ends_with("db");
+                NameHint::of(&entry.path) > NameHint::Other && !entry.path.ends_with("db");
             (entry.is_backup_of_folder() || entry.missing_link_target().is_some())
                 && is_of_job
                 && entry.kind != EntryKind::Unfinished
