@@ -6,6 +6,7 @@ mod all_copies_damaged;
 #[path = "../it/answers.rs"]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 mod answers;
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 mod harness;
 mod nights;
 mod packed;

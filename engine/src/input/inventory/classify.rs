@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::entry::{Entry, EntryKind, Lock, is_server_copy, is_standalone};
+use super::entry::{Entry, EntryKind, Needs, is_server_copy, is_standalone};
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
@@ -34,7 +34,7 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
     };
     let mut backup_series = BTreeSet::new();
     for file in &files {
-        if matches!(kind_of_file(file, false), EntryKind::Backup | EntryKind::Locked(Lock::Key)) {
+        if matches!(kind_of_file(file, false), EntryKind::Backup | EntryKind::Locked(Needs::Key)) {
             backup_series.extend(series_of(file));
         }
     }
@@ -83,7 +83,8 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     if may_be_backup && is_unfinished(path) { EntryKind::Unfinished } else { kind }
 }
 
-/// Classifies a file with this `content`. `hint` is what its series or its name promises.
+/// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from `Other` through `Silent`, `Possible`
+/// and `Likely` up to `Backup`. The less the content shows, the more the name must promise for the file to count as a ruined backup.
 fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
     let is_promised = hint == NameHint::Backup;
@@ -91,12 +92,14 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
         Holds::Backup => EntryKind::Backup,
         Holds::Segment => EntryKind::Segment,
         Holds::Delta => EntryKind::Delta,
-        Holds::Secret => kind_of_locked_file(Lock::Key, file, hint),
+        Holds::Secret => kind_of_locked_file(Needs::Key, file, hint),
+        // A format that only another program unpacks or decrypts.
         Holds::Foreign => kind_of_locked_file(
-            Lock::Program { is_unexpected: hint >= NameHint::Likely },
+            Needs::Program { is_unexpected: hint >= NameHint::Likely },
             file,
             hint,
         ),
+        // SQLite under a name such as `grafana.db` is another program's database. In a series of our backups, it is a ruined one.
         Holds::Sqlite if NameHint::of(path) == NameHint::Backup => EntryKind::Foreign,
         Holds::Sqlite if !is_promised => EntryKind::Companion,
         Holds::Sqlite | Holds::Other if is_promised => EntryKind::Ruined,
@@ -108,16 +111,19 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     }
 }
 
-/// Classifies a `file` that only a key or another program would open. It counts as a backup, unless `hint`, which is what its name
-/// promises, says that it is something else.
-fn kind_of_locked_file(lock: Lock, file: &Stored, hint: NameHint) -> EntryKind {
+/// Classifies a `file` that only a key or another program would open. `hint` is what its name promises, from `Other` through `Silent`,
+/// `Possible` and `Likely` up to `Backup`.
+///
+/// It counts as a backup unless its name says that it is something else. A small file that is named after certificates is only
+/// ambiguous: it raises a doubt unless the WALs are complete.
+fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
     let may_have_only_keys = is_about_keys(path) && file.bytes <= LARGEST_KEYS;
     if hint == NameHint::Backup || (hint > NameHint::Other && !may_have_only_keys) {
-        EntryKind::Locked(lock)
+        EntryKind::Locked(needs)
     } else if hint >= NameHint::Possible || is_named_as_data(path) {
         // An archive of the certificates may have the db in it too.
-        EntryKind::Ambiguous(Some(lock))
+        EntryKind::Ambiguous(Some(needs))
     } else {
         EntryKind::Companion
     }
@@ -129,7 +135,8 @@ fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
         || (hint > NameHint::Other && may_name_failed_backup(path) && !is_server_copy(path))
 }
 
-/// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`.
+/// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`. Hidden files and names such
+/// as `db.sha256` or `db.log` only describe data, and etcd's own temporary copies do not count either.
 fn is_named_as_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
@@ -155,7 +162,7 @@ mod tests {
     use super::{EntryKind::*, *};
     use crate::base::time::Time;
 
-    const KEY: EntryKind = Locked(Lock::Key);
+    const KEY: EntryKind = Locked(Needs::Key);
 
     /// Classifies a file that lies beside the backup `night-20261229`.
     fn kind(name: &str, bytes: u64, content: Result<Holds, String>) -> EntryKind {
@@ -191,7 +198,7 @@ mod tests {
             ("etcd-20261230.age", Holds::Secret, 9000, KEY),
             ("backup-20261230.age", Holds::Secret, 9000, KEY),
             ("cluster", Holds::Secret, 9000, KEY),
-            ("etcd-pki.tar.age", Holds::Secret, 9000, Ambiguous(Some(Lock::Key))),
+            ("etcd-pki.tar.age", Holds::Secret, 9000, Ambiguous(Some(Needs::Key))),
             ("notes.txt.age", Holds::Secret, 9000, Companion),
             ("a.db.zst.age.node.tar.zst.age", Holds::Secret, 40_000, Companion),
             ("night-20261230", Holds::Other, 9000, Ruined),

@@ -22,7 +22,7 @@ pub(crate) enum EntryKind {
     /// A delta of etcd-backup-restore.
     Delta,
     /// A file that should be a backup, and that the caller cannot open.
-    Locked(Lock),
+    Locked(Needs),
     /// A file that should be a backup, and whose bytes are something else.
     Ruined,
     /// A file that should be a backup, and has no bytes.
@@ -32,7 +32,7 @@ pub(crate) enum EntryKind {
     /// A database of another program under the name of a backup.
     Foreign,
     /// A file that may hold data, although nothing shows that it is a backup. `db.notes` and `pki.tar.age` are examples.
-    Ambiguous(Option<Lock>),
+    Ambiguous(Option<Needs>),
     /// A file without etcd's data, such as a checksum or the log of a job.
     Companion,
     /// A file or folder that may hold backups and could not be read, with the error.
@@ -43,7 +43,7 @@ pub(crate) enum EntryKind {
 
 /// What it takes to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lock {
+pub(crate) enum Needs {
     /// The identity or the passphrase with which it was encrypted.
     Key,
     /// Another program that unpacks or decrypts it.
@@ -108,10 +108,11 @@ impl Entry {
         is_unread || matches!(self.kind, EntryKind::Locked(_))
     }
 
-    /// What it takes to open this file, if the caller lacks that.
-    pub fn lock(&self) -> Option<Lock> {
+    /// If this file could not be opened because it is encrypted or packed in a foreign format, returns what that would take: a key, or
+    /// another program. It does not matter whether the file is likely to be a backup.
+    pub fn needs_to_open(&self) -> Option<Needs> {
         match self.kind {
-            EntryKind::Locked(lock) | EntryKind::Ambiguous(Some(lock)) => Some(lock),
+            EntryKind::Locked(needs) | EntryKind::Ambiguous(Some(needs)) => Some(needs),
             _ => None,
         }
     }

@@ -160,7 +160,10 @@ impl<'i> Inventory<'i> {
         (is_of_wal && is_in(&self.wal_dirs)) || (is_of_snap && is_in(&self.snap_dirs))
     }
 
-    /// Adds an entry for `dir` if it is a unit such as a member dir, and notes it for a visit if its files need entries too.
+    /// Adds an entry for `dir` if it is a unit: old data that our own commands have set aside, a run of a continuous archive, or a
+    /// member dir. Notes it for a visit if its files need entries too.
+    ///
+    /// The number of folders is limited, unless the caller has given a `sift` function, which must limit the depth itself.
     fn add_subfolder(&mut self, dir: PathBuf) {
         if !self.visited.insert(real_path(&dir)) {
             return;
@@ -185,6 +188,7 @@ impl<'i> Inventory<'i> {
 
     /// Reads the beginning of a file, and keeps the result. A file that has gone since it was listed is left out.
     fn read_file(&mut self, stored: Stored) {
+        // `save` can put a node's certificates and manifests beside a backup. That file is known by its suffix, and has no keys of etcd.
         let content = if is_node_files(&stored.path) {
             Ok(Holds::Other)
         } else {

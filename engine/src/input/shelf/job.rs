@@ -8,7 +8,7 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{Link, Name, names::is_of_calendar, shape};
+use super::{Link, Name, names::is_month_or_weekday, shape};
 use crate::input::archive::has_packed_extension;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart, unless it is a part of a date.
@@ -53,15 +53,15 @@ fn pattern(mut name: &str) -> String {
     let Some(date) = (0..words.len()).find(begins_date) else { return shape(name.as_ref()) };
     let is_label = |word: String| {
         word.starts_with(char::is_alphabetic)
-            && !is_of_calendar(&word)
+            && !is_month_or_weekday(&word)
             && !["at", "rev"].contains(&word.as_str())
     };
     let label = (date + 1..words.len()).find(|at| is_label(bare(*at))).unwrap_or(words.len());
     let is_short = |word: String| word.len() <= 3 && word.parse::<u16>().is_ok();
-    let head = String::from_iter(
-        (0..date)
-            .map(|at| if is_of_calendar(&bare(at)) { "#".to_owned() } else { text(at, at + 1) }),
-    );
+    let head =
+        String::from_iter((0..date).map(|at| {
+            if is_month_or_weekday(&bare(at)) { "#".to_owned() } else { text(at, at + 1) }
+        }));
     // The number of a week is no part of a word.
     let varying = |from: usize, to: usize| shape(text(from, to).replace("-W", "W").as_ref());
     match (label..words.len()).rfind(|at| is_short(bare(*at))) {
@@ -110,7 +110,7 @@ fn starts_with_date(numbers: &[&str]) -> bool {
 /// Whether the `name` of a folder changes with the day. The month of its year may be the folder `below` it.
 fn is_dated(name: &str, below: &str) -> bool {
     let own = numbers(name);
-    is_of_calendar(name)
+    is_month_or_weekday(name)
         || is_rotated(name)
         || starts_with_date(&[name.trim_start_matches("year="), below.trim_start_matches("month=")])
         || (0..own.len()).any(|at| own.get(at..).is_some_and(starts_with_date))

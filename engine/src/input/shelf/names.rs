@@ -64,7 +64,9 @@ const OTHER: [&str; 27] = [
 ];
 
 impl NameHint {
-    /// What the name of `path` promises about the content, once that is unpacked.
+    /// What the name of `path` promises about the content, once that is unpacked. From the weakest to the strongest, the results are
+    /// `Other`, `Silent`, `Possible`, `Likely` and `Backup`. A name that speaks of certificates or secrets is at most `Possible`,
+    /// unless its extension is that of a db.
     pub fn of(path: &Path) -> Self {
         let name = lower_name(path);
         let has_other_content = inner_extension(&name).is_some_and(|inner| OTHER.contains(&inner));
@@ -143,8 +145,11 @@ fn lower_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
-/// What the paths of a series have in common: `#` takes the place of numbers, months and days, and of the end of a Job's pod.
-/// Numbers before a date stay, as in `cluster-2-20261128`, and so does a short one in a word, as in `node2`.
+/// Replaces the parts of `path` that change from one backup of a job to the next by `#`, so that all its files get the same text:
+/// `etcd-2026-11-28.db` becomes `etcd-#-#-#.db`.
+///
+/// These parts are numbers, and the names of months and days. Numbers that identify the source stay: those before the date, as in
+/// `cluster-2-20261128`, and a short one attached to a word, as in `node2`.
 pub(crate) fn shape(path: &Path) -> String {
     let path = path.to_string_lossy();
     let runs = path.as_bytes().chunk_by(|one, next| class(*one) == class(*next));
@@ -154,16 +159,17 @@ pub(crate) fn shape(path: &Path) -> String {
     let (mut shape, mut at) = (String::new(), 0);
     while let Some(run) = runs.get(at) {
         let before = at.checked_sub(1).and_then(|at| runs.get(at)).copied().unwrap_or_default();
-        // One letter between two numbers is a part of a time.
+        // In `04h30` or `28T04`, the letter after a replaced number is no word, so the next number is replaced too.
         let is_unit = before.len() == 1 && shape.trim_end_matches(before).ends_with('#');
         let is_in_word = run.len() <= 2
             && before.starts_with(char::is_alphabetic)
             && !is_unit
             && !shape.ends_with('#');
         let is_variable =
-            if is_number(run) { at >= date && !is_in_word } else { is_of_calendar(run) };
+            if is_number(run) { at >= date && !is_in_word } else { is_month_or_weekday(run) };
         shape.push_str(if is_variable { "#" } else { run });
         at += 1;
+        // A CronJob numbers its Jobs with eight digits, and the random suffix of the pod follows that number.
         if is_variable && run.len() == 8 {
             at += end_of_pod(runs.get(at..).unwrap_or_default());
         }
@@ -179,7 +185,8 @@ fn is_number(run: &str) -> bool {
     run.starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Whether the runs begin with a count of seconds, or with a year and its month and day.
+/// `runs` are the pieces of a path, each only of digits, of letters, or of other characters. Returns whether they begin with a date:
+/// six or more digits, as in `20261128` or a Unix time, or a year, a month and a day with separators.
 fn begins_date(runs: &[&str]) -> bool {
     match runs {
         [long, ..] if is_number(long) && long.len() >= 6 => true,
@@ -235,7 +242,8 @@ pub(crate) fn day_in_path(path: &Path, order: DateOrder) -> Option<Time> {
     days_in(&path.to_string_lossy(), order).last().copied()
 }
 
-pub(super) fn is_of_calendar(word: &str) -> bool {
+/// Whether `word` is the English name of a month or a weekday, or its first three letters, as dates in file names have them.
+pub(super) fn is_month_or_weekday(word: &str) -> bool {
     const NAMES: &str = "january february march april may june july august september october november december \
                          monday tuesday wednesday thursday friday saturday sunday";
     NAMES.split(' ').any(|name| {
@@ -243,7 +251,8 @@ pub(super) fn is_of_calendar(word: &str) -> bool {
     })
 }
 
-/// How many of the `runs` are the five random characters that follow the name of a Job in that of its pod.
+/// Kubernetes names the pod of a Job after that Job, with a dash and five random characters. If the `runs` of letters, digits and other
+/// characters begin with such a suffix, returns how many runs it has, and otherwise 0.
 fn end_of_pod(runs: &[&str]) -> usize {
     let Some((&"-", rest)) = runs.split_first() else { return 0 };
     let word: Vec<&str> = rest

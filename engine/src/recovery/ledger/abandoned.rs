@@ -10,7 +10,7 @@ use super::{
     db_pair::RECORDS_OF_ONE_CLUSTER,
     folder::FallCause,
     line::{LedgerLine, Part},
-    logs::highest_named,
+    logs::highest_revision_seen_by_clients,
     parts::{DbAndLog, Error, Input},
     proof::Proof,
     reason::Reason,
@@ -25,19 +25,21 @@ use crate::{
 };
 
 impl Ledger {
-    /// Whether the part with the lines from `first_line` on may be from before a restore: some line is open, and none of those shows
-    /// the state's own raft log or a loss in the state.
-    pub(super) fn may_be_abandoned(&self, first_line: usize) -> bool {
+    /// The lines from `first_line` on are the results for one backup or one copy of a member. Returns whether a restore could explain
+    /// them: they report writes that the recovered state may lack, and none of them rules a restore out. A line does that if it shows
+    /// entries of the state's own raft log, or if the WAL shows that the state itself has lost writes.
+    pub(super) fn restore_may_explain(&self, first_line: usize) -> bool {
         let allows_restore = |line: &LedgerLine| {
             !line.cause.is_contradicted_by_entries() && !line.shares_log_entries()
         };
-        self.open_lines_from(first_line).next().is_some()
-            && self.open_lines_from(first_line).all(allows_restore)
+        self.possible_losses_from(first_line).next().is_some()
+            && self.possible_losses_from(first_line).all(allows_restore)
     }
 
-    /// Whether a line from `first_line` on shows writes that the state lacks, and not only a lack of evidence.
+    /// The lines from `first_line` on are the results for one backup or one copy of a member. Returns whether they prove writes that
+    /// the recovered state lacks, and do not only report a lack of evidence.
     pub(super) fn shows_other_writes(&self, first_line: usize) -> bool {
-        self.open_lines_from(first_line).any(|line| {
+        self.possible_losses_from(first_line).any(|line| {
             // The logs before and after any restore differ, so only the fork of a db shows other writes.
             if line.is_forked() { line.kind != Part::Log } else { line.contradicts_state() }
         })
@@ -45,25 +47,30 @@ impl Ledger {
 }
 
 impl Proof<'_, '_> {
-    /// Whether a restore began the state's log, and the member `old` has nothing of that log. This shows a restore that has kept the
-    /// ids and the revision.
+    /// Whether the recovered state's raft log began with a restore, and the member `old` has nothing of that log, so that it is from
+    /// before the restore. This finds a restore that has kept the member ids and the revision.
     fn is_before_restored_log(&self, old: &DbAndLog<'_>) -> Result<bool, Error> {
         let Some(log) = &old.log else { return Ok(false) };
         if self.restore_index().is_none() || self.shared_entries(log).is_some() {
             return Ok(false);
         }
-        if log.has(1) || log.restored.is_some() {
+        // A WAL that still has its beginning would share entries with the state's log if it were a copy of it.
+        if log.has_entry(1) || log.restore_index.is_some() {
             return Ok(true);
         }
-        // Its log may only have been purged of the common entries, so the newest common record decides.
+        // A purged WAL may just have lost the common entries. Then look at the newest record that both dbs share: if the state's log
+        // never put it, it came through the restore, and `old` has nothing from after that.
         let Some(db) = &old.db else { return Ok(false) };
-        let newest_common = Compared::of((db, db.revision), self.state, self.progress)?.newest;
+        let newest_common =
+            Compared::of((db, db.revision), self.state, self.progress)?.newest_shared;
         Ok(db.record(newest_common)?.is_none_or(|record| !self.has_logged_put(&record.kv)))
     }
 
-    /// Whether the records allow that the state left the history of the db `old` by a restore: both have a common past, and `old`
-    /// has nothing that the state's cluster wrote since its last restore.
-    pub fn may_have_left_by_restore(&self, old: &Stored<'_>) -> Result<bool, Error> {
+    /// Whether the records allow that the db `old` is from before a restore, and the recovered state from after it. Both must have a
+    /// common past, and `old` must have nothing that the state's cluster wrote since its last restore.
+    ///
+    /// A revision bump shows where that restore was. Without one, only the state's very last record is sure to be from after it.
+    pub fn records_allow_restore_after(&self, old: &Stored<'_>) -> Result<bool, Error> {
         let (mut is_after_last_bump, mut shares_record_since, mut shares_last_record) =
             (false, false, false);
         for item in self.state.items() {
@@ -71,7 +78,7 @@ impl Proof<'_, '_> {
             // A bump leaves an empty record. It is not that of the last restore if the state's log began at a later revision.
             if item.value.is_empty() {
                 is_after_last_bump =
-                    Record::key_of(&item)?.revision.main >= self.state.least_start();
+                    Record::key_of(&item)?.revision.main >= self.state.lowest_start_revision();
                 (shares_record_since, shares_last_record) = (false, false);
                 continue;
             }
@@ -82,9 +89,10 @@ impl Proof<'_, '_> {
         }
         let compared = Compared::of((old, old.revision), self.state, self.progress)?;
         // A cluster that has started empty creates its first keys at the same revisions again.
-        let differs_only_later = compared.first.is_none_or(|first| first > compared.newest);
-        let has_common_past = compared.records >= RECORDS_OF_ONE_CLUSTER
-            || (compared.records > 0 && differs_only_later);
+        let differs_only_later =
+            compared.first_difference.is_none_or(|first| first > compared.newest_shared);
+        let has_common_past = compared.equal_records >= RECORDS_OF_ONE_CLUSTER
+            || (compared.equal_records > 0 && differs_only_later);
         Ok(has_common_past && !shares_record_since && !shares_last_record)
     }
 }
@@ -102,30 +110,41 @@ struct OldPart {
 }
 
 impl NearbyFiles<'_> {
-    /// If `input` is an old member dir that the caller gave together with its data dir, and a restore has left its history, replaces
-    /// its lines from `first_line` on by a note. Giving one more path must not make the answer worse. The lines stay if they show
-    /// other writes, which the admin may want back.
+    /// The user may give a data dir, and also an old member dir inside it, as `input`. That must not give a worse answer than the data
+    /// dir alone. So if this old dir is from before a deliberate restore, a note replaces its results, which are the lines from
+    /// `first_line` on.
+    ///
+    /// That is only done for a lack of evidence. If the results prove writes that the recovered state lacks, they stay, because a user
+    /// who names this dir may want those writes back.
     pub fn excuse_given_old_dir(
         &self,
         ledger: &mut Ledger,
         input: &Input<'_>,
         first_line: usize,
     ) -> Result<(), Error> {
-        if self.given.iter().any(|other| input.path.parent() == Some(other.path))
-            && self.owner.files().is_some()
-            && ledger.may_be_abandoned(first_line)
-            && !ledger.shows_other_writes(first_line)
-            && self.is_abandoned(input, false)?
+        let has_lacking_writes = ledger.shows_other_writes(first_line);
+        let is_inside_given_dir =
+            self.given.iter().any(|other| input.path.parent() == Some(other.path));
+        let is_state_from_data_dir = self.main_input.files().is_some();
+        if is_inside_given_dir
+            && is_state_from_data_dir
+            && ledger.restore_may_explain(first_line)
+            && !has_lacking_writes
+            && self.is_abandoned(input, has_lacking_writes)?
         {
             ledger.replace_lines(first_line, input.path, Part::File, Reason::AbandonedByRestore);
         }
         Ok(())
     }
 
-    /// Whether a restore has left the history of `input`, a backup or a copy of a member, and the cluster has been backed up since.
-    /// `has_other_writes` says whether it is shown to have writes that the state lacks.
+    /// Whether `input`, a backup or a copy of a member, is from before a restore that the admin has clearly accepted, because the
+    /// cluster has been backed up since. Its later writes are then no loss. `has_other_writes` says whether it is proven to have writes
+    /// that the recovered state lacks.
     pub fn is_abandoned(&self, input: &Input<'_>, has_other_writes: bool) -> Result<bool, Error> {
         let parts = DbAndLog::of(0, input, None)?;
+        // `fall` is set if the next backup in the folder has a lower revision than `input`. If that backup shows a restore, it is the
+        // later backup that is needed here. If the cluster went back for another reason, nobody has accepted that. If the files may
+        // only be in the wrong order, because copying them changed their times, the fall says nothing.
         let has_later_backup = match self.fall {
             Some(FallCause::Restore) => true,
             Some(FallCause::StepBack | FallCause::Unknown) => false,
@@ -134,12 +153,13 @@ impl NearbyFiles<'_> {
             }
         };
         match &parts.db {
-            Some(db) if has_later_backup => self.proof.may_have_left_by_restore(db),
+            Some(db) if has_later_backup => self.proof.records_allow_restore_after(db),
             _ => Ok(has_later_backup),
         }
     }
 
-    /// Whether the state contains a backup that was taken after a restore which followed `input`, whose db and log are `parts`.
+    /// Whether the recovered state contains a backup that was taken after a restore, while `input` is from before that restore. `parts`
+    /// are the db and the WAL of `input`, and `has_other_writes` says whether it is proven to have writes that the state lacks.
     fn has_backup_after_restore(
         &self,
         input: &Input<'_>,
@@ -148,6 +168,8 @@ impl NearbyFiles<'_> {
     ) -> Result<bool, Error> {
         let time = input.opened.ok().and_then(|opened| last_written(opened, self.options));
         let Some(facts) = parts.backup_facts(time) else { return Ok(false) };
+        // A renamed member dir beside the present one, such as `member.old`, is the older one unless its time says otherwise. In a
+        // tar, where its path does not exist on disk, that time may only be the time of the tar.
         let is_set_aside = parts.log.is_some() && self.lies_beside_member(input.path);
         let has_own_time = !is_set_aside || input.path.exists();
         let old = OldPart {
@@ -162,7 +184,8 @@ impl NearbyFiles<'_> {
             let opened = self.given.get(backup.place).and_then(|input| input.opened.ok());
             let (Some(db), Some(opened)) = (&backup.db, opened) else { continue };
             let facts = db.backup_facts(last_written(opened, self.options));
-            // One copy may have given both their times, whatever the name of the backup says.
+            // If both were copied together, both files have the time of that copy, whatever date the name of the backup has. So the
+            // old part only counts as later if it is later than the file of the backup too.
             let file = self.options.unpacking.stored(&opened.located().db).ok().flatten();
             let latest_time = file.map(|file| file.modified).max(facts.time);
             let is_old_part_later =
@@ -180,24 +203,28 @@ impl NearbyFiles<'_> {
         Ok(false)
     }
 
-    /// Whether the backup with this `db` and these `facts` follows a restore, and is later than `old`: by its time, or else by its revision.
+    /// Whether a backup, which has this `db` and these `facts`, was taken after a restore that came later than `old`, another backup or
+    /// a copy of a member.
+    ///
+    /// It is enough if the backup shows a restore and is clearly later by its time. If the times do not confirm that, a higher revision
+    /// can take their place. `old.has_other_writes` means that `old` is proven to have writes that the recovered state lacks.
     fn is_after_restore_of(&self, old: &OldPart, db: &Stored<'_>, facts: &BackupFacts) -> bool {
         if facts.order_to(&old.facts) == BackupOrder::AfterRestore {
             return true;
         }
         let has_higher_revision = match old.facts.revision {
-            // The old db may be the very backup that was restored.
+            // Without writes of its own, the old db may be the very backup that was restored. Otherwise the restore must begin above it.
             Some(revision @ 1..) if old.has_db && !old.has_other_writes => revision < db.revision,
-            Some(revision @ 1..) => revision < db.least_start(),
-            // Without a revision, a member that was set aside is older than a backup with the present members.
+            Some(revision @ 1..) => revision < db.lowest_start_revision(),
+            // Without a revision: a renamed member dir with other ids is older than a backup with the ids of the recovered state.
             _ => {
                 old.is_set_aside
                     && old.facts.members.is_disjoint(&db.members)
                     && self.proof.state.members == db.members
             }
         };
-        // A later restore may have had a lower bump, so revisions alone do not order two histories. A WAL shows the present one.
-        let is_present_history = !old.has_other_writes || self.proof.has_own_log();
+        // A later restore may have had a lower bump, so revisions alone do not order two histories. A member's WAL shows the present one.
+        let is_present_history = !old.has_other_writes || self.proof.has_wal_of_state();
         facts.follows_restore(&[&old.facts]) && has_higher_revision && is_present_history
     }
 
@@ -229,11 +256,11 @@ impl DbAndLog<'_> {
             return Some(db.backup_facts(time));
         }
         let log = self.log.as_ref()?;
-        let revision = highest_named(log);
+        let revision = highest_revision_seen_by_clients(log);
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: (revision > 0).then_some(log.promised),
+            index: (revision > 0).then_some(log.last_known_index),
             members: log.owner.into_iter().collect(),
             ..BackupFacts::default()
         })

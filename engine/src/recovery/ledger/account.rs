@@ -3,14 +3,14 @@
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
+    applied_logs::AppliedLog,
     line::{LedgerLine, Origin, Part},
     log_entries::LogEntries,
-    logs::HIGHEST,
-    member_lines::FirstResults,
+    logs::MAX_PLAUSIBLE_REVISION,
+    member_lines::KnownSoFar,
     parts::{DbAndLog, Error, Input},
     proof::{ContainedLog, Proof},
     reason::Reason,
-    splices::Splice,
     stored::Stored,
     strays::NearbyFiles,
 };
@@ -27,7 +27,7 @@ pub struct State<'s> {
     /// Index of the input whose db it begins with.
     pub base: usize,
     /// The logs of other inputs that were applied, in order.
-    pub splices: &'s [Splice],
+    pub applied_logs: &'s [AppliedLog],
     /// Whether the caller says that the cluster was restored from that db.
     pub is_vouched: bool,
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every input needs evidence.
@@ -41,8 +41,8 @@ pub struct Ledger {
     pub lines: Vec<LedgerLine>,
     /// No revision that can be read anywhere is higher.
     pub highest: i64,
-    /// Whether an input may have had a much higher one.
-    pub is_unbounded: bool,
+    /// Whether an input may have had a much higher revision than `highest`.
+    pub is_top_revision_unknown: bool,
     /// Whether a log was applied to a db of another history. No cluster ever had such a state.
     pub is_misjoined: bool,
 }
@@ -56,7 +56,8 @@ struct ExtraFiles {
 }
 
 impl ExtraFiles {
-    /// Reads them for `input`. Only beside other inputs are the entries needed that an archive has already applied.
+    /// Reads what `input` needs besides its opened state: the entries of a continuous archive, and the unchanged file of a db that has
+    /// lost writes. The entries that an archive has already applied are only read again if there are other inputs to compare them with.
     fn read(input: &Input<'_>, has_other_inputs: bool, options: &Options) -> Result<Self, Error> {
         let mut files = Self { archived_log: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
@@ -72,7 +73,11 @@ impl ExtraFiles {
 }
 
 impl Ledger {
-    /// Compares every part of the `given` inputs with `state`, and returns a line for each. `options` open the files inside the inputs.
+    /// Checks whether the recovered `state` has all writes of the `given` inputs. The result has one line, which is a status with its
+    /// reason, for each db, WAL and other file in them. `options` open the files inside the inputs.
+    ///
+    /// It works in three passes: the WALs that the state has applied, then the intact dbs, then everything else. Each pass can use what
+    /// the earlier ones have proven.
     pub fn of(
         state: &State<'_>,
         given: &[Input<'_>],
@@ -84,31 +89,32 @@ impl Ledger {
             given.iter().map(read_extra).collect::<Result<_, _>>()?;
         let inputs = dbs_and_logs(state, given, &extra_files)?;
         let stored = Stored::of(state.opened)?;
-        let is_from_log = state.opened.report().is_some_and(|report| report.base == Base::Empty)
-            || (state.joined.is_none()
-                && inputs.get(state.base).is_some_and(|base| base.is_from_log));
-        let mut proof = Proof::new(&stored, is_from_log, &inputs, progress);
+        let is_rebuilt_from_wal =
+            state.opened.report().is_some_and(|report| report.base == Base::Empty)
+                || (state.joined.is_none()
+                    && inputs.get(state.base).is_some_and(|base| base.is_rebuilt_from_wal));
+        let mut proof = Proof::new(&stored, is_rebuilt_from_wal, &inputs, progress);
         let mut ledger = Self { highest: stored.revision, ..Self::default() };
 
-        let mut splice_doubts = ledger.check_applied_logs(&mut proof, state, given)?;
+        let mut replay_doubts = ledger.check_applied_logs(&mut proof, state, given)?;
         let mut db_lines = lines_of_intact_dbs(&mut proof, state)?;
         for (parts, input) in inputs.iter().zip(given) {
             let first_line = ledger.lines.len();
-            let results = FirstResults {
+            let results = KnownSoFar {
                 db_line: db_lines.remove(&parts.place),
-                splice_doubt: splice_doubts.remove(&parts.place),
+                replay_doubt: replay_doubts.remove(&parts.place),
                 contained_log: proof.contained_log_of(parts.place),
             };
             let has_all_writes = ledger.add_db_and_log(&proof, parts, results)?;
             match input.opened {
-                Ok(owner) => {
-                    ledger.add_applied_deltas(owner, first_line);
-                    ledger.check_lost_commit(&proof, parts, owner, options)?;
-                    if may_repeat_replay(state, &stored, parts.place, owner) {
-                        ledger.check_double_replay(&proof, parts, owner, options)?;
+                Ok(main_input) => {
+                    ledger.add_applied_deltas(main_input, first_line);
+                    ledger.check_lost_commit(&proof, parts, main_input, options)?;
+                    if may_repeat_replay(state, &stored, parts.place, main_input) {
+                        ledger.check_double_replay(&proof, parts, main_input, options)?;
                     }
                     let nearby =
-                        NearbyFiles::of(&proof, input, owner, has_all_writes, given, options);
+                        NearbyFiles::of(&proof, input, main_input, has_all_writes, given, options);
                     nearby.excuse_given_old_dir(&mut ledger, input, first_line)?;
                     ledger.add_other_parts(&nearby)?;
                 }
@@ -129,18 +135,21 @@ impl Ledger {
 
     /// The lines that forbid calling the state complete.
     pub fn open(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.open_lines_from(0)
+        self.possible_losses_from(0)
     }
 
-    /// The open lines among those from the index `first_line` on.
-    pub(super) fn open_lines_from(&self, first_line: usize) -> impl Iterator<Item = &LedgerLine> {
-        self.lines.iter().skip(first_line).filter(|line| line.is_open())
+    /// The lines from the index `first_line` on that report writes which the state lacks or may lack.
+    pub(super) fn possible_losses_from(
+        &self,
+        first_line: usize,
+    ) -> impl Iterator<Item = &LedgerLine> {
+        self.lines.iter().skip(first_line).filter(|line| line.may_lack_writes())
     }
 
-    /// Adds a line for each delta that was applied to `opened`, unless one of its lines from `first_line` on is open. The line of
-    /// its db then says which revisions the state lacks.
+    /// Reports each delta snapshot that was applied to `opened` as contained in the state. It does nothing if a line of that input,
+    /// from `first_line` on, reports a possible loss, because that line already names the lacking revisions.
     fn add_applied_deltas(&mut self, opened: &Opened, first_line: usize) {
-        if self.open_lines_from(first_line).next().is_some() {
+        if self.possible_losses_from(first_line).next().is_some() {
             return;
         }
         for delta in &opened.deltas {
@@ -174,21 +183,25 @@ impl Ledger {
 
     /// Notes that some input shows `revision`, so that a new cluster begins above it.
     pub(super) fn note_revision(&mut self, revision: i64) {
-        self.highest = self.highest.max(revision.min(HIGHEST));
+        self.highest = self.highest.max(revision.min(MAX_PLAUSIBLE_REVISION));
     }
 
-    /// Adds the line of a `path` that cannot be opened because of `error`. Unless it is an empty directory, it may have any revision.
+    /// Reports that `path` cannot be opened because of `error`. An empty directory is harmless. Anything else may hide any revision, so
+    /// the highest revision of the inputs is then unknown.
     pub(super) fn add_unreadable(&mut self, path: &Path, error: &str) {
         if is_empty_dir(path) {
             self.add_reason(path, Part::File, Reason::EmptyDirectory);
         } else {
-            self.is_unbounded = true;
+            self.is_top_revision_unknown = true;
             self.add_reason(path, Part::File, Reason::Unreadable { error: error.to_owned() });
         }
     }
 }
 
-/// The db and the log of each of the `given` inputs. The entries of a joined `state` follow as the log of one more input.
+/// Splits each of the `given` inputs into its db and its WAL.
+///
+/// If the recovered `state` was joined from the intact parts of several damaged inputs, no single input has its raft log. The entries
+/// that it claims are then appended as the WAL of one more input, so that the real WALs can be compared with them.
 fn dbs_and_logs<'a>(
     state: &State<'a>,
     given: &[Input<'a>],
@@ -209,8 +222,11 @@ fn dbs_and_logs<'a>(
     Ok(inputs)
 }
 
-/// Whether `state`, whose db is `stored`, may have the result of replaying the log of the input at `place`, which is `opened`.
-/// A joined state can have that of any input with its revision.
+/// Whether the recovered `state`, whose db is `stored`, may have got its last writes by replaying the WAL of `opened`, the input at
+/// `place`. A mistake in that replay is then a mistake in the state, so the caller must check it.
+///
+/// That is true of the input that the state begins with. A state that was joined from several damaged inputs may have the replay of any
+/// input that ends at the same revision.
 fn may_repeat_replay(
     state: &State<'_>,
     stored: &Stored<'_>,
@@ -225,13 +241,16 @@ fn may_repeat_replay(
     }
 }
 
-/// Compares each intact db with the state, and returns its line by the index of its input. The newest db comes first, because each
-/// contained one is evidence for older ones. `proof` learns what the comparisons show.
+/// Checks whether the recovered state has the writes of each intact db, and returns these results by the index of the input.
+///
+/// The dbs are compared from the newest to the oldest. Each one that the state contains is recorded in `proof`, together with the WAL
+/// entries that it has applied, and serves as evidence for the older ones.
 fn lines_of_intact_dbs(
     proof: &mut Proof<'_, '_>,
     state: &State<'_>,
 ) -> Result<BTreeMap<usize, LedgerLine>, Error> {
     let inputs = proof.inputs;
+    // First find the WALs in which the state ends. They are copies of its own raft log.
     for input in inputs {
         let known = proof.contained_log_of(input.place);
         if let Some(log) = &input.log
@@ -262,7 +281,10 @@ fn lines_of_intact_dbs(
         if let Some(contained) = contained_log {
             proof.learn_contained_log(input.place, contained);
         }
-        if !line.is_open() && (input.committed.is_none() || has_entries_of_db(contained_log)) {
+        // A db with entries that may not be committed is only evidence if the state has those entries too.
+        if !line.may_lack_writes()
+            && (input.committed.is_none() || has_entries_of_db(contained_log))
+        {
             proof.contained_dbs.push(input);
         }
         lines.insert(input.place, line);

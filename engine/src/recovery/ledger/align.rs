@@ -34,7 +34,7 @@ pub enum Fit {
     /// They cannot have made them.
     No,
     /// Too little is left to tell.
-    Open,
+    Unknown,
 }
 
 /// An entry that can make a revision.
@@ -135,7 +135,7 @@ fn walk(db: &Stored<'_>, (end, is_fixed): (i64, bool), writes: &[Write]) -> Resu
     let is_shown = |(revision, (equal, is_whole)): (i64, (usize, bool))| {
         is_dense(revision, puts) && equal >= if is_whole { 1 } else { SOME }
     };
-    Ok(if ways.into_iter().any(is_shown) { Fit::Yes } else { Fit::Open })
+    Ok(if ways.into_iter().any(is_shown) { Fit::Yes } else { Fit::Unknown })
 }
 
 /// Searches the last writes of `entries` in a db that has gone on since. Returns the last entry that it is shown to have applied,

@@ -10,7 +10,7 @@ use super::{
     parts::DbAndLog,
     proof::{ContainedLog, Proof, remove_changed_by},
     reason::Reason,
-    records::{Compared, source},
+    records::{Compared, restored_revision_for},
     stored::{Point, Stored},
     subjects::{self, Subject},
     vanished::vanished,
@@ -18,7 +18,7 @@ use super::{
 use crate::{
     formats::bolt::salvage::Pages,
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, Record, is_readable},
+    keyspace::mvcc::{Error, Record, is_readable as is_client_key},
     keyspace::schema::bucket,
 };
 
@@ -31,9 +31,9 @@ pub(super) struct DbPair<'p> {
     /// What is known about `new`.
     pub proof: &'p Proof<'p, 'p>,
     pub input: &'p DbAndLog<'p>,
-    /// The db of `input`. It counts up to `point`.
+    /// The db of `input`. It counts up to `old_end`.
     pub old: &'p Stored<'p>,
-    pub point: Point,
+    pub old_end: Point,
     pub new: &'p Stored<'p>,
     /// How far `new` has the log of `input`.
     pub contained_log: Option<ContainedLog>,
@@ -62,46 +62,59 @@ struct Order {
 }
 
 impl DbPair<'_> {
-    /// Whether the new db has every entry that made the old one. Then only damage can make them differ.
-    pub fn has_all_entries(&self) -> bool {
+    /// Whether the new db is known to have applied every WAL entry that made the old db, apart from entries that change nothing. Then
+    /// only damage can make the two differ.
+    pub fn new_has_all_entries_of_old(&self) -> bool {
         self.input.is_replayed
             && self.contained_log.is_some_and(|log| {
-                self.proof.lacks_only_idle_entries(self.input, log, self.point.index)
+                self.proof.lacks_only_idle_entries(self.input, log, self.old_end.index)
             })
     }
 
-    /// The revision of the old db's last write. A restore with a bump ends the db with an empty record, which is no write.
+    /// The revision of the last write that a client made to the old db.
+    ///
+    /// A restore with a revision bump ends a db with an empty record at the bumped revision, which is no write. If the new db has that
+    /// record too, it continues this restore, and the bumped revision can be compared. Otherwise the revision that the backup had
+    /// before the bump counts.
     fn last_write(&self) -> Result<i64, Error> {
-        let revision = self.point.revision;
+        let revision = self.old_end.revision;
         let Some(records) = self.old.space.bucket() else { return Ok(revision) };
         if let [bump, before] = records.last_items(2)?.as_slice()
             && bump.value.is_empty()
             && self.old.space.last_record() == revision
             && self.new.item(bump.key)?.is_none()
         {
-            return Ok(source(Record::key_of(before)?.revision.main, revision));
+            return Ok(restored_revision_for(Record::key_of(before)?.revision.main, revision));
         }
         Ok(revision)
     }
 
-    /// The line that says whether the new db has all writes of the old one.
+    /// Decides whether the new db has all writes of the old one, and returns the result as a line of the ledger.
     ///
-    /// It first looks for a contradiction: in the records, in the revisions, and in the entries between both dbs. Without one, it
-    /// still needs evidence that the old db's last writes are in the new one.
+    /// It first looks for a contradiction: in the records, in the revisions, and in the WAL entries between both dbs. Without one, it
+    /// still needs evidence that the old db's last write is in the new one. At the end it compares the leases, users and roles.
     pub fn line(&self) -> Result<LedgerLine, Error> {
-        let Self { proof, old, new, point, .. } = *self;
+        let Self { proof, old, new, old_end, .. } = *self;
         let last_write = self.last_write()?;
         let records = Compared::of((old, last_write), new, proof.progress)?;
-        let fit = if self.has_all_entries() { Fit::Yes } else { proof.own_log_made(old, point)? };
-        let may_continue =
-            records.source.is_none() && last_write == point.revision && self.may_have_one_log();
+        let fit = if self.new_has_all_entries_of_old() {
+            Fit::Yes
+        } else {
+            proof.own_log_made(old, old_end)?
+        };
+        let may_continue = records.restored_revision.is_none()
+            && last_write == old_end.revision
+            && self.may_have_one_log();
         if let Some(line) = self.line_if_records_contradict(&records, last_write, may_continue)? {
             return Ok(line);
         }
-        let is_outvoted = records.first.is_some();
+        // A difference that remains here is damage in the old db, which other copies have outvoted.
+        let is_outvoted = records.first_difference.is_some();
         let has_conflict = self.has_conflicting_entry();
+        // Both have one raft log if the entries that the new db has applied say so, or else if the numbers allow it and nothing
+        // contradicts.
         let shares_log_entries = match self.contained_log {
-            Some(log) if self.has_all_entries() => log.is_own_log,
+            Some(log) if self.new_has_all_entries_of_old() => log.is_own_log,
             _ => may_continue && (fit != Fit::No || is_outvoted) && !has_conflict,
         };
         let entries_show = if is_outvoted {
@@ -110,13 +123,14 @@ impl DbPair<'_> {
             let fit = if shares_log_entries && !has_conflict { fit } else { Fit::No };
             self.follow_entries(&records, last_write, fit)?
         };
+        // If the new db was restored from the old one, it has begun a new raft log after all.
         let is_source = matches!(entries_show, EntriesShow::Restored);
         let shares_log_entries = shares_log_entries && !is_source;
         let is_shown = match entries_show {
             EntriesShow::Contradiction(line) => return Ok(*line),
             EntriesShow::Continued | EntriesShow::Restored => true,
             EntriesShow::Nothing => {
-                self.has_all_entries()
+                self.new_has_all_entries_of_old()
                     || self.records_show_last_write(&records, last_write)
                     || (shares_log_entries && (fit == Fit::Yes || self.shares_own_record(&records)))
             }
@@ -127,69 +141,58 @@ impl DbPair<'_> {
         {
             return Ok(LedgerLine::new(reason));
         }
+        // Leases and users have no revisions, so their comparison needs what the keys have shown about the order of both dbs.
         let order = Order {
             shares_log_entries: shares_log_entries && is_shown,
             is_old_earlier: is_shown
-                && (self.is_before_restored_backup(&records, last_write) || self.has_all_entries()),
-            is_restored_and_used: records.source == Some(last_write)
-                && records.bumped < Some(new.revision),
+                && (self.is_before_restored_backup(&records, last_write)
+                    || self.new_has_all_entries_of_old()),
+            is_restored_and_used: records.restored_revision == Some(last_write)
+                && records.bumped_revision < Some(new.revision),
         };
         let line = match self.line_if_leases_or_users_differ(order)? {
             Some(line) => line,
             None => LedgerLine::new(reason_for_contained(&records, is_source)),
         };
-        Ok(LedgerLine { history: History::new(order.shares_log_entries, false), ..line })
+        let history = if order.shares_log_entries { History::SameLog } else { History::Unknown };
+        Ok(LedgerLine { history, ..line })
     }
 
-    /// Whether the indexes, terms and members of both dbs allow that one raft log led from the old one to the new one.
+    /// Whether the indexes, terms and members of both dbs allow that one raft log led from the old one to the new one, without a start
+    /// with `--force-new-cluster`, which can drop entries. Such a start removes all voters but one. So if nearly all old voters are
+    /// gone, they must be known to have left by normal removals.
     fn may_have_one_log(&self) -> bool {
-        self.old.may_precede(self.point, self.new)
-            || (self.old.may_lead_to(self.point, self.new)
-                && self.proof.has_replaced_voters(&self.old.voters))
+        self.old.may_lead_unforced_to(self.old_end, self.new)
+            || (self.old.may_lead_to(self.old_end, self.new)
+                && self.proof.has_removed_voters_normally(&self.old.voters))
     }
 
-    /// Whether the old db has applied an entry in whose place the state's own log has another one.
+    /// Whether the old db has applied a WAL entry at whose raft index the new db's own log has a different entry.
     fn has_conflicting_entry(&self) -> bool {
         let (Some(log), true) = (&self.input.log, self.input.is_replayed) else { return false };
         let shared_to = self.contained_log.map_or(0, |log| log.index);
         self.proof
             .first_conflict(log, shared_to)
-            .is_some_and(|entry| entry.index <= self.point.index)
+            .is_some_and(|entry| entry.index <= self.old_end.index)
     }
 
-    /// The open line if the compared `records` show that the new db lacks a write of the old one, up to its `last_write`.
-    /// `may_continue` says whether both may have one raft log, so that a single differing record is damage and no fork.
+    /// Reports the writes of the old db, up to the revision `last_write`, that the new db is shown to lack by the compared `records`.
+    /// That is so if records differ, if the old db is ahead, or if the new db was restored from an earlier revision. Returns `None`
+    /// otherwise. `may_continue` says whether both may come from one raft log.
     fn line_if_records_contradict(
         &self,
         records: &Compared<'_>,
         last_write: i64,
         may_continue: bool,
     ) -> Result<Option<LedgerLine>, Error> {
-        if let Some(revision) = records.first {
-            let differs_in_one_value = !records.is_forked && records.keys.len() == 1;
-            let agrees_later = revision < records.newest;
-            let is_damage = self.has_all_entries()
-                || (may_continue
-                    && differs_in_one_value
-                    && (agrees_later || self.old.index == self.new.index));
-            if is_damage && self.are_new_records_right(&records.disputed)? {
-                // The old db is the damaged one, so the comparison goes on.
-            } else if is_damage || (differs_in_one_value && agrees_later) {
-                return self.line_of_damaged_record(records, revision, is_damage).map(Some);
-            } else {
-                let shared_to =
-                    if records.newest < revision { records.newest.max(1) } else { revision - 1 };
-                let line = self.line_of_writes_after(
-                    shared_to.min(self.old.revision - 1),
-                    Reason::OtherHistory,
-                )?;
-                return Ok(Some(LedgerLine { history: History::Forked, ..line }));
-            }
+        if let Some(line) = self.line_if_records_differ(records, may_continue)? {
+            return Ok(Some(line));
         }
         if last_write > self.new.revision {
             return self.line_of_writes_after(self.new.revision, Reason::NewerThanState).map(Some);
         }
-        if let Some(revision) = records.source.filter(|restored| *restored < last_write) {
+        if let Some(revision) = records.restored_revision.filter(|restored| *restored < last_write)
+        {
             let line =
                 self.line_of_writes_after(revision, Reason::AfterRestoredRevision { revision })?;
             return Ok(Some(LedgerLine { history: History::Forked, ..line }));
@@ -197,75 +200,123 @@ impl DbPair<'_> {
         Ok(None)
     }
 
+    /// If the compared `records` show that the old and the new db differ at a common revision, reports that as damage or as a fork.
+    /// Returns `None` if they do not differ, or if the old db is shown to be the damaged one. `may_continue` says whether both may
+    /// come from one raft log.
+    fn line_if_records_differ(
+        &self,
+        records: &Compared<'_>,
+        may_continue: bool,
+    ) -> Result<Option<LedgerLine>, Error> {
+        let Some(revision) = records.first_difference else { return Ok(None) };
+        // After a fork everything differs. One other value, with equal records after it, is damage.
+        let differs_in_one_value = !records.is_forked && records.differing_keys.len() == 1;
+        let agrees_later = revision < records.newest_shared;
+        let has_one_log = self.new_has_all_entries_of_old()
+            || (may_continue
+                && differs_in_one_value
+                && (agrees_later || self.old.index == self.new.index));
+        if has_one_log && self.are_new_records_right(&records.disputed)? {
+            return Ok(None);
+        }
+        if has_one_log || (differs_in_one_value && agrees_later) {
+            return self.line_of_damaged_record(records, revision, has_one_log).map(Some);
+        }
+        // The histories have forked after the last equal record before the difference. At least the old db's last write is its own.
+        let last_common = if records.newest_shared < revision {
+            records.newest_shared.max(1)
+        } else {
+            revision - 1
+        };
+        let line = self
+            .line_of_writes_after(last_common.min(self.old.revision - 1), Reason::OtherHistory)?;
+        Ok(Some(LedgerLine { history: History::Forked, ..line }))
+    }
+
     /// Whether the compared `records` alone show that the new db has the old one's `last_write`: it has that record, was restored
     /// from that revision, or ends there too.
     fn records_show_last_write(&self, records: &Compared<'_>, last_write: i64) -> bool {
-        records.newest >= last_write
-            || records.source == Some(last_write)
-            || (last_write == self.new.revision && records.records > 0)
+        records.newest_shared >= last_write
+            || records.restored_revision == Some(last_write)
+            || (last_write == self.new.revision && records.equal_records > 0)
     }
 
-    /// Whether both dbs share a record that the old db's own cluster wrote. Two restores of one backup share all older records too.
+    /// Whether the compared `records` include an equal one that the old db's own cluster wrote, after any restore that began it. Older
+    /// records prove nothing, because two separate restores of one backup share them too.
     fn shares_own_record(&self, records: &Compared<'_>) -> bool {
-        records.newest > records.own_bump.unwrap_or(1).max(self.old.least_start())
+        records.newest_shared > records.own_bump.unwrap_or(1).max(self.old.lowest_start_revision())
     }
 
-    /// The reason for an old db whose `last_write` is neither shown nor contradicted by the compared `records`. Returns `None` if
-    /// it never had a write of a key.
+    /// The compared `records` neither show nor contradict that the new db has the old db's `last_write`. Returns the reason to report
+    /// for that, or `None` if the old db never had a key. `shares_log_entries` says whether both have one raft log.
+    ///
+    /// It is only a note if the new db was restored from a later backup of what is clearly the same cluster. Otherwise it is a doubt.
     fn reason_without_evidence(
         &self,
         records: &Compared<'_>,
         last_write: i64,
         shares_log_entries: bool,
     ) -> Option<Reason> {
-        let restored_revision = match (records.source, records.bumped) {
+        // The revision from which the new db's cluster was restored, at least. A bump's record gives it, if the bump was large and
+        // round; otherwise the distance between revision and raft index does.
+        let restored_revision = match (records.restored_revision, records.bumped_revision) {
             // A small bump cannot be told from writes.
             (Some(source), Some(bumped)) => Some(source).filter(|source| *source < bumped),
-            _ => Some(self.new.least_start()),
+            _ => Some(self.new.lowest_start_revision()),
         };
         if restored_revision > Some(last_write)
-            && records.records >= RECORDS_OF_ONE_CLUSTER
+            && records.equal_records >= RECORDS_OF_ONE_CLUSTER
             && self.old.subjects.may_precede(&self.new.subjects)
         {
             Some(Reason::BeforeRestoredBackup)
         } else if last_write <= 1 {
             None
-        } else if shares_log_entries || records.newest == 0 {
+        } else if shares_log_entries || records.newest_shared == 0 {
+            // Nothing suggests a restore. The compaction has just left too little to compare.
             Some(Reason::CompactedWithoutTrace)
         } else {
+            // Common records without a common raft log suggest a restore between the two.
             Some(Reason::CompactedAcrossRestore)
         }
     }
 
-    /// Whether the new db comes from a restore of a backup that the old db's cluster took after its `last_write`.
+    /// Whether the old db is an earlier state of the very cluster whose backup was restored to give the new db: the restored revision
+    /// is above the old db's `last_write`.
+    ///
+    /// That only counts if the old db's own cluster made this write. So either that cluster never came from a restore, or the write is
+    /// above `own_bump`, the revision at which it began after one.
     fn is_before_restored_backup(&self, records: &Compared<'_>, last_write: i64) -> bool {
-        let has_own_writes =
-            records.own_bump.is_some_and(|bump| bump < last_write) || self.old.least_start() == 1;
-        has_own_writes && records.source.unwrap_or(self.new.least_start()) > last_write
+        let has_own_writes = records.own_bump.is_some_and(|bump| bump < last_write)
+            || self.old.lowest_start_revision() == 1;
+        has_own_writes
+            && records.restored_revision.unwrap_or(self.new.lowest_start_revision()) > last_write
     }
 
-    /// Applies the state's entries to the keys that the old db had at its `last_write`, and compares the result with the new db.
-    /// It tries the entries after a restore, and those after the old db's index. `fit` is whether the earlier entries made the old db.
+    /// Applies the new db's WAL entries to the keys that the old db had at its `last_write`, and checks that they lead to the keys of
+    /// the new db. `records` is the comparison of both dbs.
+    ///
+    /// Two starting points are tried: the beginning of a restored log, in case the old db is the restored backup, and the old db's own
+    /// raft index. `fit` is `Yes` if the entries before that index are proven to have made the old db, and `No` if they cannot have.
     fn follow_entries(
         &self,
         records: &Compared<'_>,
         last_write: i64,
         fit: Fit,
     ) -> Result<EntriesShow, Error> {
-        let Self { proof, old, new, point, .. } = *self;
+        let Self { proof, old, new, old_end, .. } = *self;
         if old.compacted > last_write {
             return Ok(EntriesShow::Nothing);
         }
         let may_be_restored_backup = fit != Fit::Yes
             && records
-                .source
-                .map_or(last_write >= new.least_start(), |source| source == last_write);
+                .restored_revision
+                .map_or(last_write >= new.lowest_start_revision(), |source| source == last_write);
         let mut starts = Vec::new();
         if may_be_restored_backup && let Some(index) = proof.restore_index() {
             starts.push((index, EntriesShow::Restored));
         }
         if fit != Fit::No {
-            starts.push((point.index, EntriesShow::Continued));
+            starts.push((old_end.index, EntriesShow::Continued));
         }
         for (index, if_equal) in starts {
             let later = proof.entries_after(index);
@@ -275,7 +326,7 @@ impl DbPair<'_> {
             if later.entries.is_empty() && last_write == new.revision {
                 return Ok(EntriesShow::Nothing);
             }
-            let first_revision = records.bumped.unwrap_or(point.revision);
+            let first_revision = records.bumped_revision.unwrap_or(old_end.revision);
             let Followed { revision, missing, differing, is_certain } = Followed::of(
                 (old, last_write),
                 first_revision,
@@ -289,7 +340,10 @@ impl DbPair<'_> {
             }
             // No write connects the db that a restore made with its log, but its index lies before the first write.
             let is_first_db =
-                index == point.index && fit == Fit::Open && proof.is_before_first_write(index);
+                index == old_end.index && fit == Fit::Unknown && proof.is_before_first_write(index);
+            // A mismatch only contradicts the new db if the result of the entries is certain, and the starting point was the right
+            // one. That is so if it is proven, if everything matches except for missing keys, or if the first db of a restored log
+            // ends up ahead.
             if is_certain
                 && (fit == Fit::Yes || only_lacks_keys || (is_first_db && revision > new.revision))
             {
@@ -305,14 +359,15 @@ impl DbPair<'_> {
         self.find_vanished_keys(last_write, fit)
     }
 
-    /// If the new db has compacted the old one's `last_write`, looks for keys of the old db that it lacks although no entry deletes
-    /// them. `fit` is whether the state's entries made the old db.
+    /// If the new db has compacted the revision of the old one's `last_write`, looks for keys of the old db that it lacks although no
+    /// WAL entry deletes them. `fit` says whether the new db's own raft log is known to have made the old db; only then do its entries
+    /// begin at the old db's index.
     fn find_vanished_keys(&self, last_write: i64, fit: Fit) -> Result<EntriesShow, Error> {
         if self.new.compacted <= last_write {
             return Ok(EntriesShow::Nothing);
         }
         let is_same_log = fit == Fit::Yes;
-        let later = self.proof.entries_after(if is_same_log { self.point.index } else { 0 });
+        let later = self.proof.entries_after(if is_same_log { self.old_end.index } else { 0 });
         let entries = (later.entries.as_slice(), later.is_complete && is_same_log);
         let keys = vanished((self.old, last_write), entries, self.new, self.proof.progress)?;
         if keys.is_empty() {
@@ -323,52 +378,86 @@ impl DbPair<'_> {
         )))
     }
 
-    /// The open line if the new db may lack leases, users or roles of the old one. These have no revisions, so only an entry or
-    /// the `order` of the dbs shows which of two differing ones is the newer.
+    /// Reports the leases, users and roles of the old db that the new db lacks or may lack. Returns `None` if there are none. These
+    /// have no revisions, so only WAL entries, or the `order` that the keys of both dbs have shown, tell which of two differing
+    /// versions is the newer.
     fn line_if_leases_or_users_differ(&self, order: Order) -> Result<Option<LedgerLine>, Error> {
-        let Self { proof, old, new, point, .. } = *self;
-        let mut differing = old.subjects.differing(&new.subjects);
-        // The old db may have applied entries after the point up to which it counts.
-        let own_later = self.input.log.iter().flat_map(|log| log.after(point.index));
-        for entry in own_later.take_while(|entry| entry.index <= old.index) {
-            remove_changed_by(&mut differing, entry);
-        }
-        // An entry may have been refused, so it explains nothing if the revision of authentication shows that the old db is ahead.
-        let may_be_older = point.index < old.index
-            || self.has_all_entries()
-            || old.subjects.may_precede(&new.subjects);
-        let has_gap = may_be_older
-            && !proof.remove_later_changes(&mut differing, self.last_common_index(order));
-        if order.is_restored_and_used && has_gap {
-            // Leases come and go. One that the restore has missed had no key.
-            differing.retain(|it| it.0 != bucket::LEASE && old.subjects.records.contains_key(it));
-        }
-        let may_have_changed_later =
-            if order.shares_log_entries { has_gap } else { order.is_old_earlier && may_be_older };
+        let differing = self.unexplained_differences(order);
+        // If the new db has every entry of the old one, only damage explains a difference, and other copies can show whose it is.
         if differing.is_empty()
-            || may_have_changed_later
-            || (self.has_all_entries() && self.are_new_records_right(&differing)?)
+            || (self.new_has_all_entries_of_old() && self.are_new_records_right(&differing)?)
         {
             return Ok(None);
         }
-        let has_later_entries = old.revision == new.revision
-            && new.index < old.index
-            && new.term.is_some()
-            && new.may_precede(new.end(), old);
-        let reason = if !may_be_older || has_later_entries || self.has_all_entries() {
-            Reason::LeasesOrUsersAreNewer
-        } else {
+        let reason = if self.may_old_leases_and_users_be_older() && !self.is_any_difference_a_loss()
+        {
             Reason::LeasesOrUsersDiffer
+        } else {
+            Reason::LeasesOrUsersAreNewer
         };
         let others = subjects::names(&differing);
         Ok(Some(LedgerLine { others, keys_written: Some(0), ..LedgerLine::new(reason) }))
     }
 
-    /// The index in the state's own log after which its entries may have changed what the old db has.
+    /// The leases, users and roles in which the old and the new db differ, without those that later changes explain or may explain.
+    /// `order` is what their keys have shown about the two dbs.
+    fn unexplained_differences(&self, order: Order) -> BTreeSet<Subject> {
+        let old = self.old;
+        let mut differing = old.subjects.differing(&self.new.subjects);
+        // The old db may have applied uncommitted entries after `old_end`. They are judged with its WAL, and not here.
+        let uncommitted = self.input.log.iter().flat_map(|log| log.after(self.old_end.index));
+        for entry in uncommitted.take_while(|entry| entry.index <= old.index) {
+            remove_changed_by(&mut differing, entry);
+        }
+        // If the old db has seen more changes of users and roles than the new one, no later change explains anything.
+        if !self.may_old_leases_and_users_be_older() {
+            return differing;
+        }
+        let has_all_later_entries =
+            self.proof.remove_later_changes(&mut differing, self.last_common_index(order));
+        if order.is_restored_and_used && !has_all_later_entries {
+            // The new db was restored from the old one and has taken writes, which may have added anything. So only what the old db
+            // has counts. Leases do not: one with keys would have shown as a difference in the keys, and one without holds no data.
+            differing.retain(|it| it.0 != bucket::LEASE && old.subjects.records.contains_key(it));
+        }
+        // Entries that no input has may explain any difference. If both dbs are on one log, those are the gaps in it. If they are not,
+        // and the old db is the earlier one, a restore lies between them, and the entries up to that restore are unknown.
+        let has_unknown_entries =
+            if order.shares_log_entries { !has_all_later_entries } else { order.is_old_earlier };
+        if has_unknown_entries { BTreeSet::new() } else { differing }
+    }
+
+    /// Whether the leases and users of the old db can be an earlier state of those in the new one. etcd counts the changes of users
+    /// and roles, so a higher count in the old db rules that out. The count says nothing if it includes uncommitted entries, or if the
+    /// new db has applied all entries of the old one anyway.
+    fn may_old_leases_and_users_be_older(&self) -> bool {
+        self.old_end.index < self.old.index
+            || self.new_has_all_entries_of_old()
+            || self.old.subjects.may_precede(&self.new.subjects)
+    }
+
+    /// Whether any difference in leases, users or roles is a loss in the new db, because nothing later can have changed them there.
+    ///
+    /// That is so if the new db has applied exactly the entries of the old one. It is also so if it has the same keys, and stopped at
+    /// an earlier entry of the same raft log. etcd 3.4, which stores no term, does not record that entry reliably.
+    fn is_any_difference_a_loss(&self) -> bool {
+        let (old, new) = (self.old, self.new);
+        let has_new_stopped_earlier = old.revision == new.revision
+            && new.index < old.index
+            && new.term.is_some()
+            && new.may_lead_unforced_to(new.end(), old);
+        has_new_stopped_earlier || self.new_has_all_entries_of_old()
+    }
+
+    /// The raft index in the new db's own log after which its entries may have changed the leases and users of the old db.
+    ///
+    /// If both have one raft log, which `order` tells, that is the end of the old db, or the last entry that the new one is known to
+    /// have of it. If a restore began the new log, all of its entries are later, so the index is 0. Otherwise a forced start of a new
+    /// cluster may have replaced the old db's last entries, and the index is not after that start.
     fn last_common_index(&self, order: Order) -> u64 {
         let index = match self.contained_log {
-            Some(log) if self.has_all_entries() => log.index.min(self.point.index),
-            _ => self.point.index,
+            Some(log) if self.new_has_all_entries_of_old() => log.index.min(self.old_end.index),
+            _ => self.old_end.index,
         };
         if order.shares_log_entries {
             index
@@ -383,7 +472,7 @@ impl DbPair<'_> {
     /// put in a log, or by the other members.
     fn are_new_records_right(&self, disputed: &BTreeSet<Subject>) -> Result<bool, Error> {
         // The checksums of the log then cover every value of the new db.
-        if self.proof.is_from_log && self.has_all_entries() {
+        if self.proof.is_rebuilt_from_wal && self.new_has_all_entries_of_old() {
             return Ok(true);
         }
         for subject in disputed {
@@ -410,8 +499,9 @@ impl DbPair<'_> {
         Ok(true)
     }
 
-    /// The line for compared `records` that first differ at `revision` because one db is damaged, and nothing shows which.
-    /// `has_one_log` says whether both dbs may come from one raft log.
+    /// Reports that the compared `records` first differ at `revision` because one of the two dbs is damaged, and nothing proves which.
+    /// `has_one_log` says whether both may come from one raft log. If the old db is an earlier backup and most files agree with the new
+    /// db, that is only a doubt, and otherwise a loss.
     fn line_of_damaged_record(
         &self,
         records: &Compared<'_>,
@@ -419,7 +509,7 @@ impl DbPair<'_> {
         has_one_log: bool,
     ) -> Result<LedgerLine, Error> {
         let is_earlier_backup =
-            self.input.member().is_none() && self.point.revision <= self.new.revision;
+            self.input.member().is_none() && self.old_end.revision <= self.new.revision;
         let mut is_outnumbered = has_one_log && is_earlier_backup;
         for subject in &records.disputed {
             is_outnumbered &=
@@ -430,15 +520,16 @@ impl DbPair<'_> {
         } else {
             Reason::RecordDiffers { revision }
         };
-        Ok(LedgerLine::new(reason).with_keys(&records.keys))
+        Ok(LedgerLine::new(reason).with_keys(&records.differing_keys))
     }
 
-    /// A line with this `reason` that counts and names the writes of the old db after `revision`.
+    /// Reports with this `reason` what the old db wrote after `revision`, and the new db lacks: the number of transactions, their keys,
+    /// and the leases, users and roles that differ. The number is unknown if the old db has compacted some of those revisions.
     fn line_of_writes_after(&self, revision: i64, reason: Reason) -> Result<LedgerLine, Error> {
         let (mut keys, mut writes, mut last_revision) = (BTreeSet::new(), 0, revision);
         for item in self.old.items() {
             let Record { key, kv } = Record::decode(&item?)?;
-            if key.revision.main > revision && is_readable(kv.key) {
+            if key.revision.main > revision && is_client_key(kv.key) {
                 keys.insert(kv.key);
                 // One transaction writes several records with the same revision.
                 if key.revision.main != last_revision {
@@ -449,7 +540,7 @@ impl DbPair<'_> {
         }
         let mut others = self.old.subjects.differing(&self.new.subjects);
         if revision != self.new.revision {
-            // A lease or a user that only the new db has may come from its own writes.
+            // The new db has writes of its own after `revision`, which may have added leases or users. Those are no loss.
             others.retain(|subject| self.old.subjects.records.contains_key(subject));
         }
         Ok(LedgerLine {
@@ -461,15 +552,18 @@ impl DbPair<'_> {
     }
 }
 
-/// The evidence for a db that the state contains, by the compared `records`. `is_source` says whether the state was restored from it.
+/// Names the evidence that the recovered state has all writes of an older db, after the caller has established that. `records` is the
+/// comparison of both, and `is_source` says whether the state's cluster was restored from that db. Records that differ are, at this
+/// point, known to be damage in the older db.
 fn reason_for_contained(records: &Compared<'_>, is_source: bool) -> Reason {
-    if records.first.is_some() {
-        Reason::Outvoted
+    if records.first_difference.is_some() {
+        Reason::DiffersOnlyByDamage
     } else if is_source {
         Reason::SourceOfRestore
-    } else if records.records == 0 && records.creations == 0 {
+    } else if records.equal_records == 0 && records.creations == 0 {
+        // Both dbs share no record and no key with one `create_revision`, so only the WAL entries can have been the evidence.
         Reason::MadeByEntriesOfState
     } else {
-        Reason::SharesRecords { records: records.records, creations: records.creations }
+        Reason::SharesRecords { records: records.equal_records, creations: records.creations }
     }
 }

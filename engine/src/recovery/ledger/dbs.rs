@@ -11,8 +11,8 @@ use super::{
 use crate::keyspace::mvcc::Error;
 
 impl Proof<'_, '_> {
-    /// Compares `db`, the intact db of `input`, with the state. If the state contains it, it also has the entries that made it, so
-    /// this extends `contained_log`.
+    /// Checks whether the recovered state has the writes of `db`, the intact db of `input`. If it has, it also has the WAL entries that
+    /// this db applied, so `contained_log`, which says how far the state has that WAL, is extended to them.
     pub fn line_of_db(
         &self,
         input: &DbAndLog<'_>,
@@ -21,22 +21,26 @@ impl Proof<'_, '_> {
     ) -> Result<LedgerLine, Error> {
         let mut point = db.end();
         let mut line = self.line_of_db_at(input, db, point, *contained_log)?;
-        // The line of the log accounts for the entries that may not be committed.
-        if line.is_open()
+        // We have replayed the whole WAL onto `db`, also last entries that may not be committed. Those are reported with the WAL, so
+        // try again without them.
+        if line.may_lack_writes()
             && let Some(committed) = input.committed
         {
             let mut without_them = self.line_of_db_at(input, db, committed, *contained_log)?;
-            if !without_them.is_open() {
+            if !without_them.may_lack_writes() {
+                // The check of the WAL needs to know that these last entries made other revisions than the state has.
                 if line.is_forked() {
                     without_them.mark_as_forked();
                 }
                 (point, line) = (committed, without_them);
             }
         }
+        // Evidence from the WAL itself is stronger than that from its db. So it stays if the db adds only entries that change nothing.
         let shows_more_entries = contained_log.is_none_or(|log| {
             log.index < point.index && !self.lacks_only_idle_entries(input, log, point.index)
         });
-        if input.is_replayed && !line.is_open() && !db.is_blank() && shows_more_entries {
+        // The db only speaks for a WAL that was replayed onto it, and a db without any write speaks for nothing.
+        if input.is_replayed && !line.may_lack_writes() && !db.is_blank() && shows_more_entries {
             *contained_log = Some(ContainedLog {
                 index: point.index,
                 is_own_log: line.shares_log_entries(),
@@ -46,8 +50,11 @@ impl Proof<'_, '_> {
         Ok(line)
     }
 
-    /// Compares `db` with the state, as far as it went at `point`. If the state has compacted the revisions that would decide, the
-    /// next newer db gives a second opinion.
+    /// Checks whether the recovered state has the writes that `db`, the db of `input`, had at `point`. `contained_log` is how far the
+    /// state has the WAL of that input.
+    ///
+    /// The state may have compacted the revisions that would decide this. Then `db` is also compared with the next newer db that the
+    /// state is known to contain.
     fn line_of_db_at(
         &self,
         input: &DbAndLog<'_>,
@@ -58,30 +65,33 @@ impl Proof<'_, '_> {
         if db.is_blank() {
             return Ok(LedgerLine::new(Reason::HasNoWrites));
         }
-        let pair = DbPair { proof: self, input, old: db, point, new: self.state, contained_log };
-        // After a forced start has overridden entries, the log alone need not give the db that its member had.
-        let has_forced_start = input.log.as_ref().is_some_and(|log| !log.dropped.is_empty());
-        if input.is_from_log && has_forced_start && pair.has_all_entries() {
+        let pair =
+            DbPair { proof: self, input, old: db, old_end: point, new: self.state, contained_log };
+        // A db that was rebuilt from a WAL in which a forced start overrode entries may differ from the db that the member really had.
+        // Comparing its records would raise a false alarm, so it is enough that the state has applied the same entries.
+        let has_forced_start = input.log.as_ref().is_some_and(|log| !log.overridden.is_empty());
+        if input.is_rebuilt_from_wal && has_forced_start && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(Reason::MadeByEntriesOfState));
         }
         let line = pair.line()?;
-        let needs_second_opinion = if line.is_open() {
+        let needs_second_opinion = if line.may_lack_writes() {
             line.status == LedgerStatus::Unknown && !line.cause.is_contradicted_by_entries()
         } else {
-            self.state.compacted > point.revision && !pair.has_all_entries()
+            self.state.compacted > point.revision && !pair.new_has_all_entries_of_old()
         };
         if needs_second_opinion
             && let Some(next @ DbAndLog { db: Some(next_db), .. }) = self.next_contained_db(point)
         {
-            let proof = &Proof::new(next_db, false, self.inputs, self.progress);
+            let is_rebuilt_from_wal = false;
+            let proof = &Proof::new(next_db, is_rebuilt_from_wal, self.inputs, self.progress);
             let second = DbPair { proof, new: next_db, contained_log: None, ..pair }.line()?;
             return Ok(with_second_opinion(line, second, next.path.display().to_string()));
         }
         Ok(line)
     }
 
-    /// Of the inputs whose dbs the state contains, the oldest one that has at least the revision of `point`. A copy of the state
-    /// itself does not count.
+    /// Of the inputs whose dbs the recovered state is known to contain, the oldest one that has at least the revision of `point`. A
+    /// copy of the state itself does not count.
     fn next_contained_db(&self, point: Point) -> Option<&DbAndLog<'_>> {
         let with_end =
             self.contained_dbs.iter().filter_map(|it| Some((*it, it.db.as_ref()?.end())));
@@ -91,16 +101,19 @@ impl Proof<'_, '_> {
     }
 }
 
-/// Combines the `line` from comparing a db with the state, and the `second` one from comparing it with `later_db`, which the state
-/// contains. That db can show that the state has its writes too, or that it has another history.
+/// Combines two results for one old db: `line` from comparing it with the recovered state, and `second` from comparing it with
+/// `later_db`, a newer db that the state contains.
+///
+/// If that newer db has the old one's writes, the state has them too. If it shows a fork that the state's compaction has hidden, that
+/// raises a doubt. A result that only `deserves_note` is plausible but unproven, so a proven one replaces it.
 fn with_second_opinion(line: LedgerLine, second: LedgerLine, later_db: String) -> LedgerLine {
-    if second.is_open() {
-        let shows_new_fork = !line.is_open() && second.is_forked();
+    if second.may_lack_writes() {
+        let shows_new_fork = !line.may_lack_writes() && second.is_forked();
         return if shows_new_fork { LedgerLine::new(Reason::ForksFrom { later_db }) } else { line };
     }
     if second.cause.deserves_note() {
-        if line.is_open() { second } else { line }
-    } else if line.is_open() || line.cause.deserves_note() {
+        if line.may_lack_writes() { second } else { line }
+    } else if line.may_lack_writes() || line.cause.deserves_note() {
         LedgerLine::new(Reason::ContainedThrough { later_db })
     } else {
         line

@@ -8,10 +8,10 @@ use std::{
 use super::{
     align::{Fit, fit},
     log_entries::{LogEntries, request},
-    logs::{HIGHEST, highest_named},
+    logs::{MAX_PLAUSIBLE_REVISION, highest_revision_seen_by_clients},
     proof::{ContainedLog, Proof, compared},
     reason::LogEvidence,
-    records::source,
+    records::restored_revision_for,
     subjects,
 };
 use crate::{
@@ -21,23 +21,27 @@ use crate::{
 };
 
 impl Proof<'_, '_> {
-    /// If the state's cluster has removed the member of `log` and gone on, returns that the state has the whole log. Raft has kept
-    /// each acknowledged entry of that member then.
+    /// The WAL `log` has no db. If the recovered state's cluster has removed that member in an orderly way and gone on, raft has kept
+    /// each of its acknowledged entries. The result then says that the state has this whole WAL.
     pub fn removed_member_log(&self, log: &LogEntries<'_>) -> Option<ContainedLog> {
         let (state, last, member) = (self.state, log.entries.last()?, log.owner?);
         // A restore forgets the removed members, but one with the old token gives their ids again.
-        let named_revision = highest_named(log);
-        let is_same_log = state.least_start() <= named_revision.max(1)
+        let named_revision = highest_revision_seen_by_clients(log);
+        let is_same_log = state.lowest_start_revision() <= named_revision.max(1)
             && named_revision <= state.revision
             && state.term.is_none_or(|term| last.term <= term);
-        let has_state_passed = log.promised < state.index && self.first_conflict(log, 0).is_none();
-        let has_kept_quorum = log.voters.intersection(&state.voters).count() > 1
-            || (!log.voters.is_empty() && self.has_replaced_voters(&log.voters));
-        (state.removed.contains(&member) && is_same_log && has_state_passed && has_kept_quorum)
-            .then(|| ContainedLog::own(log.promised, LogEvidence::MemberRemoved))
+        let has_state_passed =
+            log.last_known_index < state.index && self.first_conflict(log, 0).is_none();
+        // A forced start of a new cluster keeps only one voter, and can drop entries. Two common voters rule that out, and so do
+        // ordinary removals.
+        let has_no_forced_start = log.voters.intersection(&state.voters).count() > 1
+            || (!log.voters.is_empty() && self.has_removed_voters_normally(&log.voters));
+        (state.removed.contains(&member) && is_same_log && has_state_passed && has_no_forced_start)
+            .then(|| ContainedLog::own(log.last_known_index, LogEvidence::MemberRemoved))
     }
 
-    /// If a restore in the state's past began at the revision at which `log` ends, returns that the state has the whole log.
+    /// The WAL `log` has no db. If a restore in the recovered state's past began at the very revision at which this WAL ends, it kept
+    /// all of its writes. The result then says that the state has this whole WAL.
     pub fn restored_from_end_of(
         &self,
         log: &LogEntries<'_>,
@@ -64,18 +68,27 @@ impl Proof<'_, '_> {
         Ok(None)
     }
 
-    /// Whether the restore that left a `gap` in the state's revisions, which ends at its bumped revision, began at the end of `log`.
-    /// A round bump keeps the last digits of the restored revision.
+    /// A restore with a revision bump has left a `gap` in the recovered state's revisions, from the last older record to the bumped
+    /// revision. Returns whether the restored backup had exactly the writes of the WAL `log`.
+    ///
+    /// People choose round bumps, so the last digits of the bumped revision give the restored one. The WAL's last writes must not
+    /// contradict the state's records up to that revision. The revisions that clients named in their requests may also give a range for
+    /// the WAL's last revision. The restored one must then not lie above it. Without such a range, the last writes must match.
     fn has_bumped_end_of(&self, log: &LogEntries<'_>, gap: Range<i64>) -> Result<bool, Error> {
         let estimate = last_revision_of(log);
-        let restored = source(estimate.as_ref().map_or(gap.start, |range| *range.start()), gap.end);
+        let restored = restored_revision_for(
+            estimate.as_ref().map_or(gap.start, |range| *range.start()),
+            gap.end,
+        );
+        // A state without any write after the bump is refused too, because nothing then shows that the restored cluster was ever used.
         if !gap.contains(&restored) || gap.end >= self.state.revision {
             return Ok(false);
         }
         Ok(match (fit(self.state, restored, &log.entries)?, estimate) {
             (Fit::No, _) => false,
-            // Beside a mere backup, this may be the present log, which has reached that revision by chance.
-            (Fit::Open, _) if !self.has_own_log() => false,
+            // If no input has the state's own WAL, `log` may be a later WAL of the same cluster, whose revision ends in the same
+            // digits by chance.
+            (Fit::Unknown, _) if !self.has_wal_of_state() => false,
             (_, Some(range)) => restored <= *range.end(),
             (fit, None) => fit == Fit::Yes,
         })
@@ -101,7 +114,7 @@ fn last_revision_of(log: &LogEntries<'_>) -> Option<RangeInclusive<i64>> {
         writes += i64::from(request.writes().next().is_some());
         revokes += i64::from(request.lease_revoke.is_some());
         for (revision, key) in compared(&request) {
-            if (1..HIGHEST).contains(&revision) {
+            if (1..MAX_PLAUSIBLE_REVISION).contains(&revision) {
                 named_revisions.insert(key.to_vec(), revision);
             }
         }

@@ -23,38 +23,45 @@ use crate::{
 };
 
 impl Ledger {
-    /// Adds the lines of all that the owner of `nearby` holds outside its state: stray files, the other backups of its folder, the
-    /// other runs of its archive, and the parts that were not applied. What another input accounts for is left out.
+    /// Reports on everything that an input holds outside the data that was read from it: stray files in its data dir, the other backups
+    /// of its folder, and deltas that were not applied. A continuous archive has one run for each history of the cluster, and the runs
+    /// that were not read are reported too. `nearby` names the input. What another given input accounts for is left out.
     pub(super) fn add_other_parts(&mut self, nearby: &NearbyFiles<'_>) -> Result<(), Error> {
-        let NearbyFiles { proof, owner, given, .. } = *nearby;
+        let NearbyFiles { proof, main_input, given, .. } = *nearby;
         nearby.add_lines(self)?;
         let first_line = self.lines.len();
-        if let Some(archived) = &owner.archived {
+        if let Some(archived) = &main_input.archived {
             self.note_revision(archived.highest);
-            for run in owner.other_runs() {
-                if run.path == owner.located().db || given.iter().any(|it| it.path == run.path) {
+            for run in main_input.other_runs() {
+                if run.path == main_input.located().db || given.iter().any(|it| it.path == run.path)
+                {
                     continue;
                 }
                 match archived.moment {
+                    // The user has asked for a point in time, and so has chosen the run.
                     Some(_) => self.add_reason(&run.path, Part::History, Reason::OtherRunChosen),
                     None => self.add_other_run(nearby, run)?,
                 }
             }
         }
-        for part in &owner.unapplied {
-            if !given.iter().any(|input| has_read_part(input, &part.path, owner)) {
+        for part in &main_input.unapplied {
+            if !given.iter().any(|input| has_read_part(input, &part.path, main_input)) {
                 self.add_unapplied_part(part, proof.state.revision);
             }
         }
+        // Other runs and deltas are parts of the input itself that were not applied, unlike the files near it.
         for line in &mut self.lines[first_line..] {
             line.origin = Origin::Unapplied;
         }
         Ok(())
     }
 
-    /// Adds the lines of a `run` of the continuous archive that `nearby` belongs to. The archive's own state comes from another run.
+    /// A continuous archive has one run for each time that its writer started. This checks whether the recovered state has the writes
+    /// of `run`, which is not the run that was read from the archive in `nearby`, and reports the result.
+    ///
+    /// A run from before a deliberate restore is only noted. A run after which the revision falls without a restore raises a doubt.
     fn add_other_run(&mut self, nearby: &NearbyFiles<'_>, run: &Run) -> Result<(), Error> {
-        let NearbyFiles { proof, owner: archive, options, .. } = *nearby;
+        let NearbyFiles { proof, main_input: archive, options, .. } = *nearby;
         let first_line = self.lines.len();
         let (end, log) = RunLog::with_end(run, options, proof.progress)?;
         let input = Input {
@@ -63,25 +70,27 @@ impl Ledger {
             is_sound: true,
             siblings: &[],
         };
-        let has_all_writes = self.add_unnamed_input(proof, &input, Some(&log), options)?;
+        let has_all_writes = self.add_nearby_input(proof, &input, Some(&log), options)?;
+        // `end` is the state at the end of the run. Without it, none of the snapshots in the run can be read.
         let Some(end) = end else {
-            // Each history numbers its own entries, so they cannot show that this run is the later one.
+            // That is a doubt if the run had a snapshot, or if it has entries and belongs to a later history. Raft indexes cannot
+            // order two histories, because each counts from 1.
             let is_later = archive.own_run().is_some_and(|own| own.history < run.history);
             if !has_all_writes && (log.has_base || (is_later && log.promised > 0)) {
                 self.add_reason(&run.path, Part::History, Reason::NoBaseReadable);
             }
             return Ok(());
         };
-        if self.may_be_abandoned(first_line)
+        if self.restore_may_explain(first_line)
             && archive.is_restored_after(run, options)
-            && proof.may_have_left_by_restore(&Stored::of(&end)?)?
+            && proof.records_allow_restore_after(&Stored::of(&end)?)?
         {
             self.replace_lines(first_line, &run.path, Part::History, Reason::AbandonedByRestore);
         }
         // A compaction can erase each trace of a step back from the state, but not from the archive.
         if let Some((from, _)) = end.known_revisions()
             && from < proof.state.compacted
-            && self.open_lines_from(first_line).next().is_none()
+            && self.possible_losses_from(first_line).next().is_none()
             && let Some(to) = archive.revision_after(run, options)
             && to < from
             && !archive.is_restored_after(run, options)
@@ -92,7 +101,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Adds the line of a `part` that the reader of an input has not applied, for a state that ends at `revision`.
+    /// Reports `part`, a delta or another file that was found in an input but not applied to it, for a recovered state that ends at
+    /// `revision`. It is a loss if its name promises later revisions, and otherwise a doubt, unless the user has chosen another file
+    /// instead.
     fn add_unapplied_part(&mut self, part: &Unapplied, revision: i64) {
         let cause = part.why.clone();
         let line = match part.last_revision {
@@ -107,13 +118,14 @@ impl Ledger {
             self.note_revision(last);
             self.add_line(&part.path, Part::Delta, line);
         } else {
-            self.is_unbounded |= line.is_open();
+            self.is_top_revision_unknown |= line.may_lack_writes();
             self.add_line(&part.path, Part::File, line);
         }
     }
 
-    /// Adds a line if the db of `opened` has lost the meta page of its last commit, and that commit has writes that neither its log nor
-    /// the state has. A member goes on from the older meta page, so only the free pages show these writes.
+    /// Reports a possible loss if the db of `opened` has lost the bbolt meta page of its last commit, and that commit has writes which
+    /// neither the WAL of `input` nor the recovered state has. etcd goes on from the older meta page, so only a scan of all pages finds
+    /// these writes.
     pub(super) fn check_lost_commit(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -121,7 +133,7 @@ impl Ledger {
         opened: &Opened,
         options: &Options,
     ) -> Result<(), Error> {
-        if input.damaged_db.is_some() || opened.report().is_none() || input.is_from_log {
+        if input.damaged_db.is_some() || opened.report().is_none() || input.is_rebuilt_from_wal {
             return Ok(());
         }
         let has_lost_meta_page = opened.file_findings().iter().any(|it| it.code == Code::TornMeta)
@@ -142,10 +154,10 @@ impl Ledger {
         Ok(file.check().map_err(|source| opened.moved(source))?)
     }
 
-    /// Adds a line if the replay of the log of `opened` may have applied entries that its db already had.
+    /// Reports a doubt if replaying the WAL of `input`, which was `opened`, may have applied entries that its db already had.
     ///
-    /// A stale root page can point to the newest keys, but hold an old consistent index. The writes before that index would reveal
-    /// the mismatch, but the log of a restored member may have none.
+    /// After a lost write, the db's root page can point to the newest keys, but hold an old consistent index. Usually the writes before
+    /// that index reveal the mismatch, but the WAL of a restored member may have none.
     pub(super) fn check_double_replay(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -158,20 +170,25 @@ impl Ledger {
             return Ok(());
         };
         let index = report.consistent_index;
+        // The sign is that the revisions which the db had before the replay match entries after its consistent index.
         if report.applied == 0
             || !proof.is_before_first_write(index)
             || !later_entries_made(proof.state, report.revision_before, log, index)?
         {
             return Ok(());
         }
-        // A client can repeat the last writes of the backup, so the previous commit of the db decides, if it can be read.
+        // A client can repeat the last writes of a backup, which looks the same. So the previous commit of the db decides, if it can
+        // be read: with the same members and a higher index, it shows that the index has fallen back.
         let file = opened.db_file(options.access)?;
         let db = Db::from_bytes(file.bytes(), Limits::default()).ok();
         let previous = db.and_then(|db| Stored::read(db.before_last_commit()?).ok());
         let may_have_been_further = previous.is_none_or(|db| {
-            db.index > index && db.index <= log.promised && db.members == proof.state.members
+            db.index > index
+                && db.index <= log.last_known_index
+                && db.members == proof.state.members
         });
         file.check().map_err(|source| opened.moved(source))?;
+        // A raft snapshot that is ahead of the db, on which etcd would refuse to start, shows that too.
         if may_have_been_further || report.refused_at.is_some() {
             self.add_reason(&input.path, Part::Log, Reason::MayBeAppliedTwice);
         }
@@ -179,7 +196,8 @@ impl Ledger {
     }
 }
 
-/// Whether the revisions of `db` up to `revision` were made by entries of `log` that end after `index`.
+/// Whether the revisions of `db` up to `revision` match the writes of the WAL `log` up to some entry after the raft `index`. The db
+/// then had applied more than that index says.
 fn later_entries_made(
     db: &Stored<'_>,
     revision: i64,
@@ -189,18 +207,19 @@ fn later_entries_made(
     /// How many of the last entries are tried as the true end of the db.
     const TRIED: usize = 256;
     for end in log.after(index).iter().rev().take(TRIED) {
-        if fit(db, revision, log.to(end.index))? == Fit::Yes {
+        if fit(db, revision, log.up_to(end.index))? == Fit::Yes {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Whether `input` is another one than `owner`, and has read the part at `path`: as itself, as a delta, or in a run of its archive.
-fn has_read_part(input: &Input<'_>, path: &Path, owner: &Opened) -> bool {
+/// Whether the file or folder at `path`, which lies in `main_input`, was read by the other `input`: as that input itself, as one of its
+/// deltas, or within a run of its continuous archive.
+fn has_read_part(input: &Input<'_>, path: &Path, main_input: &Opened) -> bool {
     let Ok(other) = input.opened else { return false };
     let mut runs = other.archived.iter().flat_map(|archived| archived.runs.iter());
-    !std::ptr::eq(other, owner)
+    !std::ptr::eq(other, main_input)
         && (input.path == path
             || other.deltas.iter().any(|delta| delta == path)
             || runs.any(|run| path.starts_with(&run.path)))

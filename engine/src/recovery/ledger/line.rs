@@ -11,7 +11,7 @@ use super::{
 use crate::keyspace::mvcc::KeyName;
 
 /// Maximum number of keys to list.
-pub(super) const NAMED: usize = 20;
+pub(super) const MAX_LISTED: usize = 20;
 
 /// The kinds of parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,7 +126,8 @@ pub struct LedgerLine {
 }
 
 impl LedgerLine {
-    /// A line with the status and the explanation that follow from `cause`. If the state has all writes, none is counted as lacking.
+    /// A line of the ledger whose status and explanation follow from `cause`. If the recovered state has all writes of the file, or
+    /// that file has none, the counts of lacking writes and keys are 0. Otherwise they are unknown so far.
     pub(super) fn new(cause: Reason) -> Self {
         let mut line = Self::default();
         line.set_cause(cause);
@@ -145,12 +146,17 @@ impl LedgerLine {
 
     /// The same line with the number of the affected `keys`, and with the first of them.
     pub(super) fn with_keys(self, keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
-        let first = keys.iter().take(NAMED).map(|key| key.as_ref().into()).collect();
+        let first = keys.iter().take(MAX_LISTED).map(|key| key.as_ref().into()).collect();
         Self { keys_written: Some(keys.len() as u64), keys: first, ..self }
     }
 
     /// Whether the state lacks, or may lack, an acknowledged write of this part against the caller's wish.
     pub fn is_open(&self) -> bool {
+        self.may_lack_writes()
+    }
+
+    /// What [`LedgerLine::is_open`] means.
+    pub(super) fn may_lack_writes(&self) -> bool {
         matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
     }
 

@@ -20,13 +20,13 @@ pub struct LogEntries<'a> {
     /// Ascending, each index at most once.
     pub entries: Vec<EntryRef<'a>>,
     /// The entries that each forced start overrode. No election overruled them, so a client may have seen them succeed.
-    pub dropped: Vec<Vec<EntryRef<'a>>>,
+    pub overridden: Vec<Vec<EntryRef<'a>>>,
     /// The last entry that the files show to have existed.
-    pub promised: u64,
+    pub last_known_index: u64,
     /// The last entry that they show to be committed.
-    pub committed: u64,
+    pub commit_index: u64,
     /// The last entry that a restore wrote, if one began the log.
-    pub restored: Option<u64>,
+    pub restore_index: Option<u64>,
     pub owner: Option<MemberId>,
     /// The voters in its last snapfile, if it has one.
     pub voters: BTreeSet<MemberId>,
@@ -63,20 +63,20 @@ impl<'a> LogEntries<'a> {
         let owner = log.metadata.or(behind.and_then(|it| it.metadata));
         Self {
             entries,
-            dropped,
-            promised: last.saturating_add(hidden).max(state.commit()),
-            committed: state.commit().max(if is_alone { last } else { 0 }),
-            restored: log.restored(),
+            overridden: dropped,
+            last_known_index: last.saturating_add(hidden).max(state.commit()),
+            commit_index: state.commit().max(if is_alone { last } else { 0 }),
+            restore_index: log.restored(),
             voters: BTreeSet::new(),
             owner: owner.map(|owner| MemberId(owner.node_id())),
         }
     }
 
     /// Assumes a forced start in the damaged part of `log`. It overrode the entries that were not committed before the damage.
-    pub fn force_in_gap(&mut self, log: &Log<'_>) {
+    pub fn drop_uncommitted_before_gap(&mut self, log: &Log<'_>) {
         let last = log.last_index().unwrap_or_default();
-        let open = self.to(log.hard_state.commit().min(last)).len()..self.to(last).len();
-        self.dropped.extend((!open.is_empty()).then(|| self.entries.drain(open).collect()));
+        let open = self.up_to(log.hard_state.commit().min(last)).len()..self.up_to(last).len();
+        self.overridden.extend((!open.is_empty()).then(|| self.entries.drain(open).collect()));
     }
 
     /// Whether no client has written to this log, and it ends with its last entry or within a db that has the entries up to `db_index`.
@@ -91,16 +91,16 @@ impl<'a> LogEntries<'a> {
             })
         };
         let last = self.entries.last().map_or(0, |last| last.index);
-        self.has(1)
+        self.has_entry(1)
             && self.entries.len() as u64 == last
-            && self.restored.is_none()
-            && self.dropped.is_empty()
-            && self.promised <= last.max(db_index)
+            && self.restore_index.is_none()
+            && self.overridden.is_empty()
+            && self.last_known_index <= last.max(db_index)
             && !self.entries.iter().any(is_client_write)
     }
 
     /// The entries up to `index`.
-    pub fn to(&self, index: u64) -> &[EntryRef<'a>] {
+    pub fn up_to(&self, index: u64) -> &[EntryRef<'a>] {
         split(&self.entries, index).0
     }
 
@@ -108,7 +108,7 @@ impl<'a> LogEntries<'a> {
         split(&self.entries, index).1
     }
 
-    pub fn has(&self, index: u64) -> bool {
+    pub fn has_entry(&self, index: u64) -> bool {
         at(&self.entries, index).is_some()
     }
 
@@ -118,7 +118,7 @@ impl<'a> LogEntries<'a> {
         let (first, last) = (other.first()?.index, other.last()?.index);
         let is_equal =
             |entry: &EntryRef<'_>| at(other, entry.index).is_some_and(|it| are_equal(it, entry));
-        let mut both = self.to(last).iter().rev().take_while(|entry| entry.index >= first);
+        let mut both = self.up_to(last).iter().rev().take_while(|entry| entry.index >= first);
         let request = both.find(|it| is_normal(it) && !it.data.is_empty() && is_equal(it))?;
         let later = self.after(request.index).iter().take_while(|it| is_equal(it));
         Some(later.last().unwrap_or(request).index)

@@ -17,15 +17,15 @@ use crate::{
 };
 
 /// A higher number is no revision that a client has seen. A million writes a second take 280 years to reach it.
-pub const HIGHEST: i64 = 1 << 53;
+pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 
-/// The highest revision that a client has named in `log`, in a compare or a compaction. It is 0 if there is none.
-pub fn highest_named(log: &LogEntries<'_>) -> i64 {
+/// The highest revision that a client has named in the WAL `log`, in a compare or a compaction. It is 0 if there is none.
+pub fn highest_revision_seen_by_clients(log: &LogEntries<'_>) -> i64 {
     let mut highest = None;
     for request in log.entries.iter().filter_map(request) {
         let compacted = request.compaction.as_ref().map(|compaction| compaction.revision);
         let named = compared(&request).map(|(revision, _)| revision).chain(compacted);
-        highest = highest.max(named.filter(|revision| *revision < HIGHEST).max());
+        highest = highest.max(named.filter(|revision| *revision < MAX_PLAUSIBLE_REVISION).max());
     }
     highest.unwrap_or_default()
 }
@@ -70,7 +70,8 @@ impl Proof<'_, '_> {
         })
     }
 
-    /// Whether the log of `input` has every entry after the `contained` ones up to `index`, and none of them would change the state.
+    /// The recovered state has the WAL of `input` as far as `contained` says. Returns whether that WAL also has every later entry up to
+    /// the raft `index`, and none of these would change the state.
     pub fn lacks_only_idle_entries(
         &self,
         input: &DbAndLog<'_>,
@@ -83,46 +84,49 @@ impl Proof<'_, '_> {
             && self.are_entries_idle(lacking)
     }
 
-    /// Whether `log` can be the state's own raft log up to the entry `index`: no entry conflicts, the state lists its member, and
-    /// its term is not later than the state's.
+    /// Whether the WAL `log` can be a copy of the recovered state's own raft log up to the entry `index`: no entry conflicts, the state
+    /// lists its member, and its term is not later than the state's.
     fn may_be_own_log(&self, log: &LogEntries<'_>, index: u64) -> bool {
-        let term = log.to(index).last().map(|last| last.term);
+        let term = log.up_to(index).last().map(|last| last.term);
         self.first_conflict(log, 0).is_none_or(|conflict| conflict.index > index)
             && log.owner.is_none_or(|owner| self.state.members.contains(&owner))
             && term.zip(self.state.term).is_none_or(|(of_log, of_state)| of_log <= of_state)
     }
 
-    /// Checks whether the state's last entry is in `log`, because the writes up to there are the state's last revisions. If so,
-    /// returns that the state has the log up to that entry.
+    /// Checks whether the recovered state's last entry is an entry of the WAL `log`. It is if the WAL has that raft index with the same
+    /// term, and its writes up to there match the state's last revisions. The result then says that the state has this WAL up to that
+    /// entry.
     pub fn state_ends_in(&self, log: &LogEntries<'_>) -> Result<Option<ContainedLog>, Error> {
         let index = self.state.index;
         let Some(entry) = log_entries::at(&log.entries, index) else { return Ok(None) };
         let ends_there = self.state.term.is_none_or(|term| term == entry.term)
             && self.may_be_own_log(log, index)
-            && fit(self.state, self.state.revision, log.to(index))? == Fit::Yes;
+            && fit(self.state, self.state.revision, log.up_to(index))? == Fit::Yes;
         Ok(ends_there.then(|| ContainedLog::own(index, LogEvidence::WritesAreRevisions)))
     }
 
-    /// Searches the last writes of `log`, which has no intact db, among the state's revisions. Returns how far they show that the
-    /// state has that log.
+    /// Looks for the last writes of the WAL `log`, whose db is lost, among the revisions of the recovered state. If they are there in
+    /// the same order, the state has applied that WAL, and the result says up to which entry.
     fn search_writes(&self, log: &LogEntries<'_>) -> Result<Option<ContainedLog>, Error> {
-        let entries = log.to(self.state.index);
+        let entries = log.up_to(self.state.index);
         // A client can repeat the values of the backup, so the log of a restored cluster needs a state from after a restore.
-        if log.restored.is_some() && self.state.least_start() == 1 {
+        if log.restore_index.is_some() && self.state.lowest_start_revision() == 1 {
             return Ok(None);
         }
         let Some(last) = entries.last() else { return Ok(None) };
         let Some((found_index, revision)) = locate(self.state, entries)? else { return Ok(None) };
-        // Clients may compare with any number, so that outweighs only revisions of which a compaction has removed some.
+        // A match among partly compacted revisions is weak. Reject it if clients of this WAL named a higher revision than the state
+        // has.
         if revision <= self.state.compacted
-            && log.promised <= self.state.index
-            && highest_named(log) > self.state.revision
+            && log.last_known_index <= self.state.index
+            && highest_revision_seen_by_clients(log) > self.state.revision
         {
             return Ok(None);
         }
         // The later entries may have made no revision, or a compaction may have removed it.
         let (_, later) = log_entries::split(entries, found_index);
-        let may_be_overridden = !self.state.removed.is_empty() && last.index > log.committed;
+        // Removed members may mean a forced start of a new cluster, which drops the entries that were not committed.
+        let may_be_overridden = !self.state.removed.is_empty() && last.index > log.commit_index;
         let has_later_entries = self.may_have_applied(later, revision)?
             && !may_be_overridden
             && self.may_be_own_log(log, last.index);
@@ -131,8 +135,11 @@ impl Proof<'_, '_> {
         Ok(Some(ContainedLog { index, is_own_log, evidence: LogEvidence::WritesAreRevisions }))
     }
 
-    /// The line of the `log` of `input`, whose db has `db_line`. If the line would be open and no intact db has applied that log,
-    /// this looks for more evidence, and extends `contained`.
+    /// Checks whether the recovered state has the writes in `log`, the WAL of `input`. `contained` says how far the state is known to
+    /// have that WAL, and `db_line` is the result for the db of the same input.
+    ///
+    /// If writes seem to be lacking and no intact db can speak for this WAL, it searches for more evidence, extends `contained`, and
+    /// checks again.
     pub fn best_line_of_log(
         &self,
         input: &DbAndLog<'_>,
@@ -140,9 +147,10 @@ impl Proof<'_, '_> {
         db_line: Option<&LedgerLine>,
         contained: &mut Option<ContainedLog>,
     ) -> Result<LedgerLine, Error> {
-        let has_other_revisions = db_line.is_some_and(|line| line.is_forked() && !line.is_open());
+        let has_other_revisions =
+            db_line.is_some_and(|line| line.is_forked() && !line.may_lack_writes());
         let line = self.line_of_log(log, *contained, has_other_revisions)?;
-        if !line.is_open() || input.replayed_db().is_some() {
+        if !line.may_lack_writes() || input.replayed_db().is_some() {
             return Ok(line);
         }
         let evidence = [
@@ -154,8 +162,12 @@ impl Proof<'_, '_> {
         self.line_of_log(log, *contained, has_other_revisions)
     }
 
-    /// The line of `log`, of which the state has the `contained` entries. `has_other_revisions` says whether the state has other
-    /// revisions than the remaining entries would give.
+    /// Checks whether the recovered state has the writes in the WAL `log`, and returns the result as a line of the ledger. `contained`
+    /// says up to which entry that is already proven, so only the rest is in question.
+    ///
+    /// The rest is harmless if it changes nothing. It is also harmless if a later leader has replaced it with entries that are known to
+    /// be committed; if they are not, the rest may still have been acknowledged. `has_other_revisions` is evidence for such a leader:
+    /// the state has other revisions than the rest would have made.
     fn line_of_log(
         &self,
         log: &LogEntries<'_>,
@@ -165,16 +177,17 @@ impl Proof<'_, '_> {
         let before_first = log.entries.first().map_or(0, |first| first.index.saturating_sub(1));
         let after = match contained {
             Some(contained) => contained.index,
-            None => before_first.max(log.restored.unwrap_or_default()),
+            None => before_first.max(log.restore_index.unwrap_or_default()),
         };
         let tail = self.tail_of(log, after, contained.is_some_and(|it| it.is_own_log));
         let changes_nothing = match contained {
             Some(_) => self.are_entries_idle(tail.entries),
             None => !has_write(tail.entries),
         };
+        // Even a WAL without writes shows that entries are missing if it begins after the state ends.
         if changes_nothing
             && contained.is_none()
-            && log.restored.is_none()
+            && log.restore_index.is_none()
             && before_first > self.state.index
         {
             let entries = Some((self.state.index + 1, before_first));
@@ -184,7 +197,7 @@ impl Proof<'_, '_> {
         let has_state_passed = tail.shares_log_entries
             && !tail.follows_forced_start
             && tail.conflict.is_none()
-            && log.promised <= self.state.index;
+            && log.last_known_index <= self.state.index;
         if changes_nothing && (tail.is_readable || has_state_passed) {
             let reason =
                 contained.map_or(Reason::HasNoWrites, |it| Reason::EntriesContained(it.evidence));
@@ -203,7 +216,7 @@ impl Proof<'_, '_> {
             Reason::MissedByLaterLeader
         };
         let mut line = self.line_with_writes(reason, tail.entries)?;
-        line.entries = Some((after.saturating_add(1), log.promised));
+        line.entries = Some((after.saturating_add(1), log.last_known_index));
         line.history =
             History::new(tail.shares_log_entries, tail.conflict.is_some() && !has_lost_election);
         if !tail.is_readable {
@@ -212,7 +225,8 @@ impl Proof<'_, '_> {
         Ok(line)
     }
 
-    /// Describes the entries of `log` that follow the index `after`. `shares_log_entries` says whether the earlier ones are the state's own.
+    /// Describes the entries of the WAL `log` that follow the raft index `after`, and how they relate to the recovered state's own raft
+    /// log. `shares_log_entries` says whether the earlier entries are a part of that log.
     fn tail_of<'t>(
         &'t self,
         log: &'t LogEntries<'t>,
@@ -222,7 +236,7 @@ impl Proof<'_, '_> {
         let (entries, conflict) = (log.after(after), self.first_conflict(log, after));
         let follows_forced_start = self.forced_start_index().is_some_and(|index| index > after)
             || conflict.as_ref().is_some_and(is_forced);
-        let is_readable = entries.len() as u64 >= log.promised.saturating_sub(after);
+        let is_readable = entries.len() as u64 >= log.last_known_index.saturating_sub(after);
         LogTail {
             log,
             after,
@@ -234,26 +248,35 @@ impl Proof<'_, '_> {
         }
     }
 
-    /// Whether the entries of `tail` were never known to be committed, and the state comes from a leader of a later term that lacked
-    /// them. A db of etcd 3.4 has no term, so there it is enough that the state `has_other_revisions` than these entries would give.
+    /// Whether the entries of `tail`, the end of a member's WAL, were never known to be committed, and the recovered state comes from a
+    /// leader of a later term that lacked them. A db of etcd 3.4 stores no term, so there it is enough that the state
+    /// `has_other_revisions` than these entries would have made.
     fn has_lost_election(&self, tail: &LogTail<'_>, has_other_revisions: bool) -> bool {
         let logged_terms = self.own_log().filter_map(|part| Some(part.last()?.term));
         let own_term = logged_terms.chain(self.state.term).max();
+        // If the state's own entry at that index is known, as a `conflict`, its term has already been counted.
         let has_later_term = tail.entries.last().is_some_and(|last| own_term > Some(last.term))
             || (has_other_revisions && tail.conflict.is_none() && self.state.term.is_none());
+        // A state with a single voter may come from a forced start, whose higher term proves no election.
         tail.shares_log_entries
             && has_later_term
-            && tail.first_differing_index() > tail.log.committed
+            && tail.first_differing_index() > tail.log.commit_index
             && !tail.follows_forced_start
             && self.state.voters.len() > 1
     }
 
-    /// Why the state lacks, or may lack, the entries of `tail`, if no election explains that.
+    /// Why the recovered state lacks, or may lack, the entries of `tail`, the end of some member's WAL, if no election explains that.
+    ///
+    /// The state's own raft log may have other entries at the same indexes, which is a `conflict`. Or the WAL goes on after the state
+    /// ends. Or only the revisions that its clients named show that it is ahead.
     fn reason_for_lacking(&self, tail: &LogTail<'_>) -> Reason {
         let state = self.state;
         if tail.conflict.is_some() {
+            // A state whose raft log began above revision 1 comes from a restore. If the WAL's clients only saw lower revisions,
+            // the WAL may simply be from before that restore.
             let is_before_restore = !tail.shares_log_entries
-                && (1..state.least_start()).contains(&highest_named(tail.log));
+                && (1..state.lowest_start_revision())
+                    .contains(&highest_revision_seen_by_clients(tail.log));
             return if is_before_restore {
                 Reason::FollowedByRestore
             } else {
@@ -261,18 +284,19 @@ impl Proof<'_, '_> {
             };
         }
         // Raft indexes can only be compared if no restore has begun to count them anew.
-        let has_same_indexes = tail.shares_log_entries || state.least_start() == 1;
-        if has_same_indexes && tail.log.promised > state.index {
+        let has_same_indexes = tail.shares_log_entries || state.lowest_start_revision() == 1;
+        if has_same_indexes && tail.log.last_known_index > state.index {
             if tail.is_readable { Reason::EntriesNotApplicable } else { Reason::EntriesDamaged }
-        } else if highest_named(tail.log) > state.revision {
+        } else if highest_revision_seen_by_clients(tail.log) > state.revision {
             Reason::ClientsSawHigherRevisions
         } else {
             Reason::EntriesNotFound
         }
     }
 
-    /// The line of the entries that a forced start has `overridden` in `log`, or `None` if they change nothing. The db may have
-    /// applied some of them before that start.
+    /// Checks whether the recovered state has the writes of the entries that were `overridden` in the WAL `log` when its member was
+    /// started as a new cluster by force. Returns `None` if they change nothing. Clients may have seen them succeed, and the db may
+    /// have applied some of them before that start.
     pub fn line_of_overridden_entries(
         &self,
         log: &LogEntries<'_>,
@@ -285,8 +309,10 @@ impl Proof<'_, '_> {
             return Ok(None);
         }
         let before = first.index.saturating_sub(1);
-        let old_log =
-            LogEntries { entries: [log.to(before), overridden].concat(), ..LogEntries::default() };
+        let old_log = LogEntries {
+            entries: [log.up_to(before), overridden].concat(),
+            ..LogEntries::default()
+        };
         let shared_to = self.shared_entries(&old_log).map(|shared| shared.index);
         let located = locate(self.state, &old_log.entries)?;
         let applied_to =
@@ -300,7 +326,9 @@ impl Proof<'_, '_> {
         if self.are_entries_idle(&lacking) {
             return Ok(Some(LedgerLine::new(Reason::OverriddenButContained)));
         }
-        let would_show_them = self.is_from_log
+        // That the state lacks them is only proven if it would show them otherwise: it was rebuilt from a WAL alone, it has not
+        // compacted their revisions, or it was never compacted, which is stored as -1.
+        let would_show_them = self.is_rebuilt_from_wal
             || located.is_some_and(|(_, revision)| revision >= self.state.compacted)
             || self.state.compacted < 0;
         let reason = if would_show_them {
@@ -312,7 +340,8 @@ impl Proof<'_, '_> {
         Ok(Some(LedgerLine { entries, ..self.line_with_writes(reason, &lacking)? }))
     }
 
-    /// A line with this `reason` that counts the writes in `entries`, and names the keys, leases and users that they would change in the state.
+    /// A line of the ledger with this `reason`, for WAL `entries` that the recovered state lacks. It counts their writes, and names the
+    /// keys, leases and users that they would change in the state.
     fn line_with_writes(
         &self,
         reason: Reason,

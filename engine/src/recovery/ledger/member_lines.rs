@@ -4,7 +4,7 @@ use super::{
     account::Ledger,
     line::{History, LedgerLine, Part},
     log_entries::LogEntries,
-    logs::highest_named,
+    logs::highest_revision_seen_by_clients,
     parts::{DbAndLog, Error, Input},
     proof::{ContainedLog, Proof},
     reason::LedgerStatus,
@@ -14,66 +14,103 @@ use crate::input::member::{Options, RunLog};
 
 /// What is known about a db and its log before their lines are written.
 #[derive(Default)]
-pub(super) struct FirstResults {
+pub(super) struct KnownSoFar {
     /// The line of the db, if that is intact.
     pub db_line: Option<LedgerLine>,
     /// The doubt whether the log continues the db that it was applied to.
-    pub splice_doubt: Option<LedgerLine>,
+    pub replay_doubt: Option<LedgerLine>,
     pub contained_log: Option<ContainedLog>,
 }
 
 impl Ledger {
-    /// Adds the lines of the db and the log of `input`. Returns whether the state has all that their member ever applied.
+    /// Reports whether the recovered state has the writes in the db and in the WAL of `input`, the db first. `known` has the results of
+    /// the earlier passes about this input. Returns whether the state has all that this member ever applied.
     pub(super) fn add_db_and_log(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,
-        results: FirstResults,
+        mut known: KnownSoFar,
     ) -> Result<bool, Error> {
-        let FirstResults { mut db_line, splice_doubt, mut contained_log } = results;
-        let mut log_lines = Vec::from_iter(splice_doubt);
-        let mut has_all_writes = false;
-        if let Some(log) = &input.log {
-            let line = proof.best_line_of_log(input, log, db_line.as_ref(), &mut contained_log)?;
-            has_all_writes = !line.is_open() && contained_log.is_some();
-            self.note_revisions_of_log(proof, input, log, &line, contained_log.is_some());
-            let is_all_in_db = input.replayed_db().is_some_and(|db| log.promised <= db.index);
-            match &mut db_line {
-                Some(db_line) if is_all_in_db && db_line.is_open() && line.is_open() => {
-                    merge_into_db_line(db_line, line, contained_log.is_some());
-                }
-                _ if line.is_open() || log_lines.is_empty() => log_lines.push(line),
-                _ => {}
-            }
-            for overridden in &log.dropped {
-                log_lines.extend(proof.line_of_overridden_entries(log, overridden)?);
-            }
-        }
-        self.note_revision(input.db.as_ref().map_or(0, |db| db.revision));
-        if let Some(bytes) = input.damaged_db {
-            let line = self.judge_damaged_db(proof, bytes, contained_log, has_all_writes)?;
-            if !db_line.as_ref().is_some_and(LedgerLine::is_open) {
-                db_line = Some(line);
-            } else if line.is_open() {
-                self.add_line(&input.path, Part::Db, line);
-            }
-        } else if input.is_from_log {
-            // Such a db is no file of the input, so only a loss is worth a line.
-            db_line = db_line.filter(LedgerLine::is_open);
-        }
-        if let Some(line) = db_line {
-            let kind = if input.is_archived { Part::History } else { line.kind };
-            self.add_line(&input.path, kind, line);
-        }
+        let mut log_lines = Vec::from_iter(known.replay_doubt.take());
+        let has_all_writes = match &input.log {
+            Some(log) => self.judge_log(proof, input, log, &mut known, &mut log_lines)?,
+            None => false,
+        };
+        self.add_db_lines(proof, input, known, has_all_writes)?;
         for line in log_lines {
             self.add_line(&input.path, Part::Log, line);
         }
         Ok(has_all_writes)
     }
 
-    /// Adds the lines of a member or a backup that the caller did not name. It is no evidence for other inputs. Returns whether the
-    /// state has all that its member ever applied.
-    pub(super) fn add_unnamed_input(
+    /// Checks whether the recovered state has the writes in `log`, the WAL of `input`, and appends the results to `log_lines`. Returns
+    /// whether the state is proven to have the whole WAL.
+    ///
+    /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It then goes into the db's line in `known`.
+    fn judge_log(
+        &mut self,
+        proof: &Proof<'_, '_>,
+        input: &DbAndLog<'_>,
+        log: &LogEntries<'_>,
+        known: &mut KnownSoFar,
+        log_lines: &mut Vec<LedgerLine>,
+    ) -> Result<bool, Error> {
+        let line =
+            proof.best_line_of_log(input, log, known.db_line.as_ref(), &mut known.contained_log)?;
+        let has_common_entries = known.contained_log.is_some();
+        let has_whole_log = has_common_entries && !line.may_lack_writes();
+        self.note_revisions_of_log(proof, input, log, &line, has_common_entries);
+        let has_db_applied_all =
+            input.replayed_db().is_some_and(|db| log.last_known_index <= db.index);
+        match &mut known.db_line {
+            Some(db_line)
+                if has_db_applied_all && db_line.may_lack_writes() && line.may_lack_writes() =>
+            {
+                merge_into_db_line(db_line, line, has_common_entries);
+            }
+            // An earlier line has raised a doubt about this WAL, and a second one must not call it contained.
+            _ if !line.may_lack_writes() && !log_lines.is_empty() => {}
+            _ => log_lines.push(line),
+        }
+        for overridden in &log.overridden {
+            log_lines.extend(proof.line_of_overridden_entries(log, overridden)?);
+        }
+        Ok(has_whole_log)
+    }
+
+    /// Reports whether the recovered state has the writes in the db of `input`. The line of an intact db is already `known`. A damaged
+    /// db file is scanned here; `has_whole_log` says whether the state has the whole WAL of the same member.
+    fn add_db_lines(
+        &mut self,
+        proof: &Proof<'_, '_>,
+        input: &DbAndLog<'_>,
+        known: KnownSoFar,
+        has_whole_log: bool,
+    ) -> Result<(), Error> {
+        self.note_revision(input.db.as_ref().map_or(0, |db| db.revision));
+        let mut db_line = known.db_line;
+        if let Some(bytes) = input.damaged_db {
+            let line = self.judge_damaged_db(proof, bytes, known.contained_log, has_whole_log)?;
+            // The input may also have data that was rebuilt from its WAL. A possible loss in that must stay in the ledger.
+            if !db_line.as_ref().is_some_and(LedgerLine::may_lack_writes) {
+                db_line = Some(line);
+            } else if line.may_lack_writes() {
+                self.add_line(&input.path, Part::Db, line);
+            }
+        } else if input.is_rebuilt_from_wal {
+            // This db was rebuilt from the WAL and is no file of the input, so only a possible loss is worth a line.
+            db_line = db_line.filter(LedgerLine::may_lack_writes);
+        }
+        if let Some(line) = db_line {
+            let kind = if input.is_archived { Part::History } else { line.kind };
+            self.add_line(&input.path, kind, line);
+        }
+        Ok(())
+    }
+
+    /// Reports whether the recovered state has the writes of `input`, a member or a backup that was found near the paths that the user
+    /// gave. Unlike those, it is no evidence for other inputs. Returns whether the state has all that its member ever applied.
+    pub(super) fn add_nearby_input(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &Input<'_>,
@@ -82,7 +119,7 @@ impl Ledger {
     ) -> Result<bool, Error> {
         let has_all_writes = DbAndLog::of(0, input, archived_log).and_then(|parts| {
             let contained_log = parts.log.as_ref().and_then(|log| proof.shared_entries(log));
-            let mut results = FirstResults { contained_log, ..FirstResults::default() };
+            let mut results = KnownSoFar { contained_log, ..KnownSoFar::default() };
             if let Some(db) = &parts.db {
                 results.db_line = Some(proof.line_of_db(&parts, db, &mut results.contained_log)?);
             }
@@ -98,8 +135,9 @@ impl Ledger {
         has_all_writes
     }
 
-    /// Notes how high the revisions of the member of `input` may have been, given the `line` of its `log`. `is_located` says whether
-    /// the state is shown to have a part of that log.
+    /// Estimates the highest revision that the member of `input` may have served, so that a new cluster can begin above it. `line` is
+    /// the result of comparing its WAL `log` with the recovered state, and `is_located` says whether the state has some of those
+    /// entries.
     fn note_revisions_of_log(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -108,7 +146,7 @@ impl Ledger {
         line: &LedgerLine,
         is_located: bool,
     ) {
-        if line.is_open() {
+        if line.may_lack_writes() {
             // Each lacking entry has made at most one revision.
             let (first, last) = line.entries.unwrap_or_default();
             let (index, revision) = match input.replayed_db() {
@@ -116,16 +154,20 @@ impl Ledger {
                 None => (first.saturating_sub(1), proof.state.revision),
             };
             self.note_revision(revision.saturating_add_unsigned(last.saturating_sub(index)));
-            self.note_revision(highest_named(log));
+            self.note_revision(highest_revision_seen_by_clients(log));
         }
         // Without a db or a place in the state's history, nothing shows at which revision the log began.
         if input.replayed_db().is_none() && !is_located {
-            self.is_unbounded |= line.is_open() || log.restored.is_some();
+            self.is_top_revision_unknown |= line.may_lack_writes() || log.restore_index.is_some();
         }
     }
 
-    /// Returns the line of the damaged db file `bytes`, and notes its revisions. `contained_log` is how far the state has the log of
-    /// its member, and `has_whole_log` whether that is all of it.
+    /// Scans the damaged db file `bytes` for writes that the recovered state lacks, and returns the result as a line of the ledger. It
+    /// also notes the highest revision in the file, which a revision bump must exceed.
+    ///
+    /// The unreadable pages may hide further writes. That is ruled out if the state has the whole WAL of the same member
+    /// (`has_whole_log`), and the db has not applied more than that WAL. `contained_log` is the index up to which the state has that
+    /// WAL.
     fn judge_damaged_db(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -134,18 +176,24 @@ impl Ledger {
         has_whole_log: bool,
     ) -> Result<LedgerLine, Error> {
         let remains = Remains::read(proof, bytes)?;
-        let is_within_log = remains.last_index().zip(contained_log).is_none_or(|(index, log)| {
-            index <= log.index || (log.is_own_log && index <= proof.state.index)
-        });
-        let line = remains.line(proof, has_whole_log && is_within_log)?;
+        // A db may be ahead of its WAL. If that WAL is the state's own log, the state has every entry up to its own index anyway.
+        let is_ahead_of_log =
+            remains.last_index().zip(contained_log).is_some_and(|(index, log)| {
+                index > log.index && !(log.is_own_log && index <= proof.state.index)
+            });
+        let has_all_its_entries = has_whole_log && !is_ahead_of_log;
+        let line = remains.line(proof, has_all_its_entries)?;
         self.note_revision(remains.highest_revision.unwrap_or_default());
-        self.is_unbounded |= line.is_open();
+        self.is_top_revision_unknown |= line.may_lack_writes();
         Ok(line)
     }
 }
 
-/// Makes one line of the open lines of a db and of the log that it has applied, because both tell the same loss. The `log_line` wins
-/// if it proves the loss and the log `is_located` in the state's history, because it can count the writes.
+/// A db and the WAL that it has applied both report that the recovered state may lack their writes. That is one loss, so this makes one
+/// line of them, in `db_line`.
+///
+/// `log_line` can count the lost writes, so it wins if it proves the loss and its entries are comparable with the state's: they are in
+/// the same raft log, or the WAL `is_located` in the state's history while the db's line proves nothing.
 fn merge_into_db_line(db_line: &mut LedgerLine, log_line: LedgerLine, is_located: bool) {
     if log_line.is_forked() {
         db_line.mark_as_forked();

@@ -11,13 +11,14 @@
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `forward`, `vanished` |
 //! | the state lists its member as removed, or a bump follows its last revision | that an old log has nothing more | `ended` |
 //!
-//! Start at [`Ledger::of`]. `parts` reads the inputs, `splices` checks the logs that were applied, and `proof` collects what the state is
+//! Start at [`Ledger::of`]. `parts` reads the inputs, `applied_logs` checks the logs that were applied, and `proof` collects what the state is
 //! known to have. `dbs`, `remains`, `logs`, `inside`, `strays` and `siblings` give each part a `Reason`, from which its status follows.
 //! `abandoned` finds the histories that a restore has left on purpose. Only `sentences` has text for users.
 
 mod abandoned;
 mod account;
 mod align;
+mod applied_logs;
 mod db_pair;
 mod dbs;
 mod ended;
@@ -36,7 +37,6 @@ mod records;
 mod remains;
 mod sentences;
 mod siblings;
-mod splices;
 mod stored;
 mod strays;
 mod subjects;
@@ -46,10 +46,10 @@ mod unapplied;
 mod vanished;
 
 pub use account::{Ledger, State};
+pub use applied_logs::AppliedLog;
 pub use folder::{FallCause, Sibling, SiblingRole, SkipCause};
 pub use line::LedgerLine;
 pub(crate) use line::{Origin, Part};
 pub use parts::{Error, Input};
 pub use reason::LedgerStatus;
 pub(crate) use reason::Reason;
-pub use splices::Splice;

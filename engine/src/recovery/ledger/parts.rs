@@ -56,13 +56,14 @@ pub struct DbAndLog<'a> {
     /// A db file that may have more than `db`, or takes its place.
     pub damaged_db: Option<&'a [u8]>,
     /// Whether `db` comes from the log alone, whose checksums cover every value.
-    pub is_from_log: bool,
+    pub is_rebuilt_from_wal: bool,
     pub is_archived: bool,
     pub log: Option<LogEntries<'a>>,
 }
 
 impl<'a> DbAndLog<'a> {
-    /// Takes apart `input`, which has the index `place`. If it is a continuous archive, `archived_log` has the entries of its run.
+    /// Splits `input`, which is the one at the index `place`, into its db and its WAL. If it is a continuous archive, the entries in
+    /// `archived_log` take the place of a WAL.
     pub fn of(
         place: usize,
         input: &Input<'a>,
@@ -73,8 +74,8 @@ impl<'a> DbAndLog<'a> {
             let (entries, promised) = (run.entries(), run.promised);
             parts.log = Some(LogEntries {
                 entries,
-                promised,
-                committed: promised,
+                last_known_index: promised,
+                commit_index: promised,
                 ..LogEntries::default()
             });
             parts.is_archived = true;
@@ -82,18 +83,20 @@ impl<'a> DbAndLog<'a> {
         if let Ok(opened) = input.opened {
             parts.read_db(opened, input.is_sound)?;
             if let Some(mut log) = parts.read_wal(opened) {
-                log.promised = log.promised.max(archived_log.map_or(0, |run| run.promised));
+                log.last_known_index =
+                    log.last_known_index.max(archived_log.map_or(0, |run| run.promised));
                 parts.log = Some(log);
             }
         }
         Ok(parts)
     }
 
-    /// Fills in all about the db of `opened`. It counts as a db only if it `is_intact`, and otherwise as a damaged file.
+    /// Fills in all about the db of `opened`. If that `is_intact`, its records can be compared. Otherwise only its bytes are kept, to
+    /// be scanned page by page. A db that has lost a bbolt meta page gets both treatments.
     fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), Error> {
         self.is_replayed = opened.entries_applied().is_some();
         if let Some(report) = opened.report() {
-            self.is_from_log = report.base == Base::Empty;
+            self.is_rebuilt_from_wal = report.base == Base::Empty;
             if report.entries_uncommitted() > 0 {
                 let (index, revision) = (report.target.known, report.revision_committed);
                 self.committed = Some(Point { index, revision });
@@ -102,6 +105,9 @@ impl<'a> DbAndLog<'a> {
         let mut may_hide_writes = true;
         if is_intact && let Ok(db) = opened.database() {
             let stored = Stored::of(opened)?;
+            // Keep the raw pages of a member's db, to tell later whether a differing value was overwritten by another page. That is
+            // needless for a snapshot, which has a checksum, and impossible if the keys are inline in the root page, or only an
+            // outline was read.
             let root = stored.space.bucket().map(|keys| keys.root());
             let has_own_pages =
                 matches!(root, Some(bolt::bucket::Root::Page(_))) && opened.outline().is_none();
@@ -119,7 +125,8 @@ impl<'a> DbAndLog<'a> {
         Ok(())
     }
 
-    /// The entries in the WAL of `opened`, with all that its snapfiles and its db add about them. Returns `None` if it has no WAL.
+    /// Collects the entries in the WAL of `opened`, or returns `None` if it has no WAL. Its snapfiles and its db add what the WAL alone
+    /// does not show: the voters, entries that existed but are lost, and how many are committed.
     fn read_wal(&self, opened: &'a Opened) -> Option<LogEntries<'a>> {
         let (raft, report) = (opened.raft_files()?, opened.report());
         let (wal, snapfiles) = (raft.as_log(), raft.snapfiles());
@@ -128,32 +135,36 @@ impl<'a> DbAndLog<'a> {
         }
         let is_only_voter = report.is_some_and(|report| report.target.alone);
         let mut log = LogEntries::of(wal, is_only_voter);
-        // The db has lost its other voters by entries that the log no longer has, as by a forced start.
+        // If the db has removed all other voters by entries that the WAL no longer has, a forced start of a new cluster may lie in the
+        // lost part. It would have overridden the entries that were not committed.
         let has_lost_voters = self.db.as_ref().is_some_and(|db| {
             db.voters.len() == 1 && !db.removed.is_empty() && Some(db.index) > wal.last_index()
         });
         if has_lost_voters && !is_only_voter {
-            log.force_in_gap(wal);
+            log.drop_uncommitted_before_gap(wal);
         }
         let conf = snapfiles
             .iter()
             .find_map(|file| file.content.as_ref().ok()?.metadata.as_ref()?.conf_state.as_ref());
         log.voters = conf.iter().flat_map(|conf| &conf.voters).copied().map(MemberId).collect();
         for snapfile in snapfiles.iter().filter(|snapfile| snapfile.shows_lost_end(wal)) {
-            log.promised = log.promised.max(snapfile.name.index);
+            log.last_known_index = log.last_known_index.max(snapfile.name.index);
         }
-        log.committed = log.committed.max(report.map_or(0, |report| report.target.known));
-        // If etcd began this WAL beside the db, the snapfiles belong to the lost WAL, and only the entries after the db count.
+        let proven_committed = report.map_or(0, |report| report.target.known);
+        log.commit_index = log.commit_index.max(proven_committed);
+        // etcd may have lost its WAL, and begun this one beside the old db. The times of the files show that. So does a WAL that could
+        // not be replayed onto the db and has no write of a client. The snapfiles then belong to the lost WAL, and only the entries
+        // after the db count.
         if let Some(db) = &self.db
             && !opened.has_damaged_wal()
             && (opened.wal().is_some_and(|wal| wal.began_beside_db)
                 || (!self.is_replayed && log.is_unused_beside(db.index)))
         {
             let entries = log.after(db.index).to_vec();
-            let promised = entries.last().map_or(0, |last| last.index);
+            let last_known_index = entries.last().map_or(0, |last| last.index);
             return Some(LogEntries {
                 entries,
-                promised,
+                last_known_index,
                 owner: log.owner,
                 ..LogEntries::default()
             });

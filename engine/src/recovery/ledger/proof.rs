@@ -52,7 +52,7 @@ pub struct LaterEntries<'a> {
 pub struct Proof<'p, 'a> {
     pub state: &'p Stored<'a>,
     /// Whether the state comes from logs alone.
-    pub is_from_log: bool,
+    pub is_rebuilt_from_wal: bool,
     pub inputs: &'p [DbAndLog<'a>],
     /// For each input, how far the state has its log.
     contained_logs: Vec<Option<ContainedLog>>,
@@ -65,12 +65,19 @@ impl<'p, 'a> Proof<'p, 'a> {
     /// A proof about `state` that knows nothing of the `inputs` yet.
     pub fn new(
         state: &'p Stored<'a>,
-        is_from_log: bool,
+        is_rebuilt_from_wal: bool,
         inputs: &'p [DbAndLog<'a>],
         progress: &'p dyn Progress,
     ) -> Self {
         let contained_logs = vec![None; inputs.len()];
-        Self { state, is_from_log, inputs, contained_logs, contained_dbs: Vec::new(), progress }
+        Self {
+            state,
+            is_rebuilt_from_wal,
+            inputs,
+            contained_logs,
+            contained_dbs: Vec::new(),
+            progress,
+        }
     }
 
     /// How far the state is known to have the log of the input at `place`.
@@ -78,8 +85,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.contained_logs.get(place).copied().flatten()
     }
 
-    /// Notes how far the state has the log of the input at `place`. That may show more of each log that shares these entries, and
-    /// so on, until nothing new follows.
+    /// Records that the recovered state has the WAL of the input at `place`, as far as `contained` says. Other WALs that have the same
+    /// entries are then contained too, so this goes on until nothing new follows.
     pub fn learn_contained_log(&mut self, place: usize, contained: ContainedLog) {
         let mut pending = vec![(place, contained)];
         while let Some((place, contained)) = pending.pop() {
@@ -109,20 +116,21 @@ impl<'p, 'a> Proof<'p, 'a> {
 
     /// The parts of the state's own raft log that the inputs have. They may overlap.
     pub fn own_log(&self) -> impl Iterator<Item = &'p [EntryRef<'a>]> {
-        self.copies_of_own_log().map(|(log, contained)| log.to(contained.index))
+        self.copies_of_own_log().map(|(log, contained)| log.up_to(contained.index))
     }
 
     /// Whether any input has a part of the state's own raft log.
-    pub fn has_own_log(&self) -> bool {
+    pub fn has_wal_of_state(&self) -> bool {
         self.own_log().next().is_some()
     }
 
     /// If a restore is known to have begun the state's own log: the last entry that it wrote.
     pub fn restore_index(&self) -> Option<u64> {
-        self.copies_of_own_log().find_map(|(log, _)| log.restored)
+        self.copies_of_own_log().find_map(|(log, _)| log.restore_index)
     }
 
-    /// Whether a restore began the state's own log, and no client wrote to it up to the entry `index`.
+    /// Whether the recovered state's raft log began with a restore, and no client wrote anything between that restore and the entry
+    /// `index`.
     pub fn is_before_first_write(&self, index: u64) -> bool {
         let Some(restored) = self.restore_index().filter(|restored| *restored <= index) else {
             return false;
@@ -131,7 +139,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         later.is_complete && !subjects::has_write(log_entries::split(&later.entries, index).0)
     }
 
-    /// Collects the state's entries after `index` from all inputs that have some.
+    /// Collects the entries of the recovered state's own raft log after `index`, from all inputs that have some of them. The result is
+    /// complete if it has every entry up to the state's last one, and no forced start of a new cluster has overridden any.
     pub fn entries_after(&self, index: u64) -> LaterEntries<'a> {
         let is_next = |entry: &EntryRef<'_>, next: &EntryRef<'_>| entry.index == next.index - 1;
         let mut runs = Vec::from_iter(self.own_log().flat_map(|part| part.chunk_by(is_next)));
@@ -143,17 +152,19 @@ impl<'p, 'a> Proof<'p, 'a> {
             entries.extend_from_slice(log_entries::split(applied, collected_to).1);
         }
         // The db may have applied entries that a forced start then overrode.
-        let mut overridden = self.logs_in_state().flat_map(|(log, _)| log.dropped.iter().flatten());
+        let mut overridden =
+            self.logs_in_state().flat_map(|(log, _)| log.overridden.iter().flatten());
         let has_forced_start =
             overridden.any(|it| it.index > index) || entries.iter().any(is_forced);
         let has_no_gap = self.state.index.checked_sub(index) == Some(entries.len() as u64);
         LaterEntries { entries, is_complete: has_no_gap && !has_forced_start }
     }
 
-    /// How far `log` has the same entries as a log that the state has.
+    /// If the WAL `log` has entries in common with a WAL that the recovered state is known to have, returns up to which raft index the
+    /// state therefore has `log` too.
     pub fn shared_entries(&self, log: &LogEntries<'_>) -> Option<ContainedLog> {
         let shared_with = |(other, contained): (&LogEntries<'_>, ContainedLog)| {
-            let index = log.shared(other.to(contained.index))?;
+            let index = log.shared(other.up_to(contained.index))?;
             Some(ContainedLog { index, evidence: LogEvidence::SameEntries, ..contained })
         };
         self.logs_in_state().filter_map(shared_with).max()
@@ -173,17 +184,17 @@ impl<'p, 'a> Proof<'p, 'a> {
 
     /// The number of the state's voters whose logs are among the inputs up to their very end.
     fn voters_with_whole_log(&self) -> usize {
-        let whole = self.copies_of_own_log().filter(|(log, _)| log.has(log.promised));
+        let whole = self.copies_of_own_log().filter(|(log, _)| log.has_entry(log.last_known_index));
         let owners = BTreeSet::from_iter(whole.filter_map(|(log, _)| log.owner));
         owners.intersection(&self.state.voters).count()
     }
 
-    /// Whether no election can replace the state's entry at `index`: a log or a db shows that it is committed, or every majority of
-    /// the voters has a whole log here.
+    /// Whether no election can replace the recovered state's entry at the raft `index`. That is so if a WAL or a db shows that it is
+    /// committed, or if the inputs have whole WALs of at least half of the voters, because every majority then includes one of them.
     pub fn is_entry_final(&self, index: u64) -> bool {
         let is_committed_in_log = self
             .copies_of_own_log()
-            .any(|(log, contained)| log.committed.min(contained.index) >= index);
+            .any(|(log, contained)| log.commit_index.min(contained.index) >= index);
         let committed_in_newest_db = self.contained_dbs.first().and_then(|input| {
             input.committed.map(|point| point.index).or(input.db.as_ref().map(|db| db.index))
         });
@@ -197,27 +208,31 @@ impl<'p, 'a> Proof<'p, 'a> {
         2 * self.voters_with_whole_log() >= self.state.voters.len().max(1)
     }
 
-    /// Whether these `voters` have left the state's cluster one by one. A forced start removes all but one at once, and that one may
-    /// have lagged.
-    pub fn has_replaced_voters(&self, voters: &BTreeSet<MemberId>) -> bool {
+    /// Whether the recovered state's cluster got rid of these old `voters` in an orderly way, which loses no write.
+    ///
+    /// A forced start of a new cluster removes all voters but one at once, and that one may have lagged. It is ruled out if the state's
+    /// log shows none, and either every old voter was removed, or one of them was removed by an ordinary request.
+    pub fn has_removed_voters_normally(&self, voters: &BTreeSet<MemberId>) -> bool {
         let mut removals = self.own_log().flatten().filter_map(removal);
         self.forced_start_index().is_none()
             && (voters.is_subset(&self.state.removed)
                 || removals.any(|(member, is_forced)| !is_forced && voters.contains(&member)))
     }
 
-    /// Whether the entries of the state's own log made the revisions that `db` has at `point`.
+    /// Whether the recovered state's own raft log made the revisions that `db` has at `point`. It compares the writes before that point
+    /// with the db's last revisions, and is unknown if no input has those entries.
     pub fn own_log_made(&self, db: &Stored<'_>, point: Point) -> Result<Fit, Error> {
         let covering = self.own_log().filter(|part| log_entries::at(part, point.index).is_some());
         let up_to_point = covering.map(|part| log_entries::split(part, point.index).0);
         match up_to_point.max_by_key(|entries| entries.len()) {
             Some(entries) => fit(db, point.revision, entries),
-            None => Ok(Fit::Open),
+            None => Ok(Fit::Unknown),
         }
     }
 
-    /// Removes from `differing` the leases, users and roles that the state's entries after `index` write. Returns whether the inputs
-    /// have all entries that this needed.
+    /// `differing` has the leases, users and roles in which an older db differs from the recovered state. Removes those that the
+    /// state's own entries after the raft `index` change, because that explains their difference. Returns `false` if some of these
+    /// entries are in no input, so that the rest may have an explanation too.
     pub fn remove_later_changes(&self, differing: &mut BTreeSet<Subject>, mut index: u64) -> bool {
         let mut has_no_gap = true;
         while index < self.state.index && !differing.is_empty() {
@@ -240,12 +255,14 @@ impl<'p, 'a> Proof<'p, 'a> {
         };
         // Searching the bytes is much faster than decoding each entry.
         let finder = memchr::memmem::Finder::new(kv.key);
-        let entries = self.logs_in_state().flat_map(|(log, contained)| log.to(contained.index));
+        let entries = self.logs_in_state().flat_map(|(log, contained)| log.up_to(contained.index));
         let with_key = entries.filter(|entry| finder.find(entry.data).is_some());
         with_key.filter_map(request).any(|request| request.writes().any(is_that_put))
     }
 
-    /// Whether at least two members have the state's copy of the record `subject`, and fewer have the `other` copy.
+    /// Lets the members vote on a record, `subject`, of which the recovered state and some db have different copies. Returns whether at
+    /// least two members have the state's copy, and fewer have the `other` one. The readable pages of a damaged db count too. A backup
+    /// has no vote.
     pub fn members_confirm_record(
         &self,
         subject: &Subject,

@@ -75,7 +75,7 @@ pub enum Reason {
     },
     SourceOfRestore,
     /// It differs only in records that a log or most other copies show to be damaged.
-    Outvoted,
+    DiffersOnlyByDamage,
     BeforeRestoredBackup,
     NewerThanState,
     AfterRestoredRevision {
@@ -191,7 +191,7 @@ impl Reason {
             | ContainedThrough { .. }
             | SharesRecords { .. }
             | SourceOfRestore
-            | Outvoted
+            | DiffersOnlyByDamage
             | DamagedButCoveredByLog
             | DamagedButEndsWithState
             | DamagedButEarlier
@@ -310,6 +310,7 @@ impl Reason {
             | Self::BeforeRestoredBackup
             | Self::UnusableButLogsComplete
             | Self::Skipped(SkipCause::OtherProgram | SkipCause::LinkToListedFile) => true,
+            // `inner` is why its comparison was inconclusive. That is normal for an old backup, unless the backup is damaged.
             Self::OlderByRevision(inner) => inner.is_lack_of_readable_data(),
             _ => false,
         }

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use rayon::prelude::*;
 
-use super::{line::NAMED, stored::Stored, subjects::Subject};
+use super::{line::MAX_LISTED, stored::Stored, subjects::Subject};
 use crate::{
     base::progress::Progress,
     formats::{
         bolt::{self, Item},
         pb::wire::KeyValueRef,
     },
-    keyspace::mvcc::{Error, KeyIndex, Record, is_readable},
+    keyspace::mvcc::{Error, KeyIndex, Record, is_readable as is_client_key},
     keyspace::schema::bucket,
 };
 
@@ -22,29 +22,29 @@ const ROUND: i64 = 1_000_000;
 #[derive(Default)]
 pub struct Compared<'a> {
     /// Number of equal records.
-    pub records: u64,
+    pub equal_records: u64,
     /// Number of other keys with the same `create_revision`.
     pub creations: u64,
     /// The newest revision among both.
-    pub newest: i64,
+    pub newest_shared: i64,
     /// The last revision that a bump gave the earlier db.
     pub own_bump: Option<i64>,
     /// If a bump lies between them, the revision of the restored backup, as far as a round bump shows it.
-    pub source: Option<i64>,
+    pub restored_revision: Option<i64>,
     /// The revision that this bump gave.
-    pub bumped: Option<i64>,
+    pub bumped_revision: Option<i64>,
     /// The keys that contradict.
-    pub keys: BTreeSet<&'a [u8]>,
+    pub differing_keys: BTreeSet<&'a [u8]>,
     /// The first records that contradict.
     pub disputed: BTreeSet<Subject>,
     /// The lowest revision that contradicts.
-    pub first: Option<i64>,
+    pub first_difference: Option<i64>,
     /// Whether more differs than the value of a record.
     pub is_forked: bool,
 }
 
 /// The first revision from `last` on to which a round bump fits that gave `bumped`.
-pub fn source(last: i64, bumped: i64) -> i64 {
+pub fn restored_revision_for(last: i64, bumped: i64) -> i64 {
     last + (bumped - last) % ROUND
 }
 
@@ -61,17 +61,17 @@ impl<'a> Compared<'a> {
         {
             found.live_keys((old, to), new, progress)?;
         }
-        found.keys.retain(|key| is_readable(key));
+        found.differing_keys.retain(|key| is_client_key(key));
         Ok(found)
     }
 
     fn dispute(&mut self, record: &Record<'a>, other: Option<KeyValueRef<'_>>) {
         let main = record.key.revision.main;
-        self.keys.insert(record.kv.key);
-        self.first = Some(self.first.map_or(main, |first| first.min(main)));
+        self.differing_keys.insert(record.kv.key);
+        self.first_difference = Some(self.first_difference.map_or(main, |first| first.min(main)));
         self.is_forked |=
             other.is_none_or(|other| KeyValueRef { value: other.value, ..record.kv } != other);
-        if self.disputed.len() < NAMED {
+        if self.disputed.len() < MAX_LISTED {
             self.disputed.insert((bucket::KEY, record.key.encode()));
         }
     }
@@ -95,12 +95,13 @@ impl<'a> Compared<'a> {
             match pair {
                 _ if revision > to.min(new.revision).max(new.compacted) => break,
                 (None, Some(_)) if revision > to && is_bump => {
-                    (self.source, self.bumped) = (Some(source(last, revision)), Some(revision));
+                    (self.restored_revision, self.bumped_revision) =
+                        (Some(restored_revision_for(last, revision)), Some(revision));
                     break;
                 }
                 _ if revision > to => {}
                 _ if is_equal => {
-                    (self.records, self.newest) = (self.records + 1, revision);
+                    (self.equal_records, self.newest_shared) = (self.equal_records + 1, revision);
                 }
                 (Some(one), Some(other)) => {
                     self.dispute(&Record::decode(&one)?, Some(Record::decode(&other)?.kv))
@@ -143,8 +144,8 @@ impl<'a> Compared<'a> {
                     && it.version < kv.version
             };
             if earlier.is_some_and(leads_here) {
-                (self.creations, self.newest) =
-                    (self.creations + 1, self.newest.max(kv.create_revision));
+                (self.creations, self.newest_shared) =
+                    (self.creations + 1, self.newest_shared.max(kv.create_revision));
             } else if earlier.map(|it| old.space.form().comparable(it))
                 != Some(new.space.form().comparable(kv))
             {
@@ -152,7 +153,8 @@ impl<'a> Compared<'a> {
             }
             Ok(())
         })?;
-        let is_at_bump = self.source == Some(to) && source(to, new.compacted) == to;
+        let is_at_bump =
+            self.restored_revision == Some(to) && restored_revision_for(to, new.compacted) == to;
         if new.compacted > to
             && !(is_at_bump
                 && now.get(b"")?.is_some_and(|it| it.key.revision.main == new.compacted))
@@ -202,7 +204,7 @@ pub fn each_live<'a>(
 ) -> Result<(), Error> {
     let mut result = Ok(());
     index.for_each_live(|record| {
-        if result.is_ok() && is_readable(record.kv.key) {
+        if result.is_ok() && is_client_key(record.kv.key) {
             result = visit(record);
         }
     })?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     leaves::{index_in, is_overwritten},
-    line::{LedgerLine, NAMED},
+    line::{LedgerLine, MAX_LISTED},
     proof::Proof,
     reason::Reason,
     stored::Stored,
@@ -17,7 +17,7 @@ use crate::{
         salvage::{Pages, scan},
     },
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, Record, is_readable},
+    keyspace::mvcc::{Error, Record, is_readable as is_client_key},
     keyspace::schema::{MetaRecords, Store, bucket},
     keyspace::snapshot::Image,
 };
@@ -58,7 +58,8 @@ struct DisputedRecord<'a> {
 }
 
 impl<'a> Remains<'a> {
-    /// Scans every page of the damaged db file `bytes`, and compares each record on it with the state of `proof`.
+    /// Scans every page of the damaged db file `bytes`, whether its tree reaches that page or not. It notes the highest revision and
+    /// consistent index that it finds, and compares each plausible record with the recovered state, which `proof` has.
     pub fn read(proof: &Proof<'_, 'a>, bytes: &'a [u8]) -> Result<Self, Error> {
         let pages = Pages::open(bytes);
         let mut remains = Self::of_tree(bytes);
@@ -102,7 +103,8 @@ impl<'a> Remains<'a> {
         remains
     }
 
-    /// Notes whether `state` lacks, shares or contradicts `record`, which was decoded from `item` on the damaged `pages`.
+    /// Notes whether the recovered `state` lacks, shares or contradicts `record`, which was decoded from `item` on the damaged `pages`.
+    /// Of the contradicting records, only the first few are kept for a vote among the members; a tombstone has no value to vote on.
     fn compare_record(
         &mut self,
         state: &Stored<'a>,
@@ -114,7 +116,7 @@ impl<'a> Remains<'a> {
         if revision > state.revision {
             let (first, last) = self.later_revisions.unwrap_or((revision, revision));
             self.later_revisions = Some((first.min(revision), last.max(revision)));
-            if is_readable(kv.key) {
+            if is_client_key(kv.key) {
                 self.later_keys.insert(kv.key);
             }
             return Ok(());
@@ -132,13 +134,14 @@ impl<'a> Remains<'a> {
             && state.space.form().value(in_state.value).is(kv.value)
         {
             self.newest_shared = self.newest_shared.max(revision);
-        } else if self.disputed.len() < NAMED && !record.key.tombstone {
+        } else if self.disputed.len() < MAX_LISTED && !record.key.tombstone {
             self.disputed.insert(item.key, DisputedRecord { in_file: item.value, in_state });
         }
         Ok(())
     }
 
-    /// The line of this damaged db. `is_covered` says whether the state has all entries that its server can have written to it.
+    /// Decides whether the recovered state has all writes of this damaged db, and returns the result as a line of the ledger.
+    /// `is_covered` says whether the state has all WAL entries that its server can have written to it.
     pub fn line(&self, proof: &Proof<'_, '_>, is_covered: bool) -> Result<LedgerLine, Error> {
         if self.later_revisions.is_some() {
             let line = LedgerLine::new(Reason::DamagedAndNewer).with_keys(&self.later_keys);
@@ -166,7 +169,7 @@ impl<'a> Remains<'a> {
     fn unsettled_keys(&self, proof: &Proof<'_, '_>) -> Result<BTreeSet<&'a [u8]>, Error> {
         let mut keys = BTreeSet::new();
         // The checksums of the log then cover every value of the state.
-        if proof.is_from_log {
+        if proof.is_rebuilt_from_wal {
             return Ok(keys);
         }
         for (key, DisputedRecord { in_file, in_state }) in &self.disputed {
@@ -179,7 +182,8 @@ impl<'a> Remains<'a> {
         Ok(keys)
     }
 
-    /// Whether this file is shown to end with the same raft entry as `state`, and to have no other keys, leases or users.
+    /// Whether this damaged db is shown to end with the same raft entry as the recovered `state`, and to have no other keys, leases or
+    /// users. Then it has no write of its own.
     fn ends_with_same_entry(&self, state: &Stored<'_>) -> bool {
         // etcd 3.4, which stores no term, changes its leases without a new index.
         let has_same_leases_and_users = match &self.tree {
@@ -190,7 +194,9 @@ impl<'a> Remains<'a> {
             None => state.term.is_some(),
         };
         // A free root page with a higher index shows that the active root is stale, unless a restore has reset the index.
-        let has_stale_root = self.highest_index > Some(state.index) && state.least_start() == 1;
+        let has_stale_root =
+            self.highest_index > Some(state.index) && state.lowest_start_revision() == 1;
+        // At least one equal record must show that both have one history.
         self.has_both_metas
             && !has_stale_root
             && has_same_leases_and_users
@@ -205,10 +211,11 @@ impl<'a> Remains<'a> {
         self.highest_revision == Some(tree.revision)
             && self.newest_shared == tree.revision
             && tree.revision < state.revision
-            && tree.may_precede(tree.end(), state)
+            && tree.may_lead_unforced_to(tree.end(), state)
     }
 
-    /// Whether this file has records of the state after `revision`, and no others. Then its member numbered them as the state does.
+    /// Whether this damaged file has records that equal those of the recovered state after `revision`, and no other keys or later
+    /// revisions. Then its member numbered its writes as the state does. A few records with other values are put down to the damage.
     pub fn confirms_records_after(&self, revision: i64) -> bool {
         self.newest_shared > revision
             && self.with_other_key.is_empty()

@@ -33,7 +33,9 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         }
         SharesRecords { records, creations } => &shared_records(*records, *creations),
         SourceOfRestore => "the entries since the restore lead from its keys to those of the state",
-        Outvoted => "it differs only in records that a log or most other copies show to be damaged",
+        DiffersOnlyByDamage => {
+            "it differs only in records that a log or most other copies show to be damaged"
+        }
         BeforeRestoredBackup => {
             "the state comes from a restore of a later backup, and no key contradicts it"
         }

@@ -15,25 +15,32 @@ use crate::input::{
 };
 
 impl NearbyFiles<'_> {
-    /// Adds to `ledger` the lines of `sibling`, a file of the owner's folder that was not taken.
+    /// Checks whether the recovered state has the writes of `sibling`, a file in a folder of backups from which another one was taken,
+    /// and reports the result in `ledger`.
+    ///
+    /// Two things then change that result. An unreadable file is only noted if the members' WALs have every write anyway. And if the
+    /// revision falls beside this backup, that fall is reported in place of a possible loss. After a step back of one member, it is
+    /// reported even without a loss.
     pub fn add_sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
-        let (first_line, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
+        let (first_line, was_top_revision_unknown) =
+            (ledger.lines.len(), ledger.is_top_revision_unknown);
         self.add_by_role(ledger, sibling)?;
-        let open = Vec::from_iter(ledger.open_lines_from(first_line));
+        let open = Vec::from_iter(ledger.possible_losses_from(first_line));
         let is_only_unreadable =
             !open.is_empty() && open.iter().all(|line| line.cause.is_lack_of_readable_data());
         if is_only_unreadable && self.is_covered_by_logs(sibling) {
             let path = &sibling.entry.path;
             ledger.replace_lines(first_line, path, Part::File, Reason::UnusableButLogsComplete);
-            ledger.is_unbounded = was_unbounded;
+            ledger.is_top_revision_unknown = was_top_revision_unknown;
         }
         for line in &mut ledger.lines[first_line..] {
             line.origin = Origin::Sibling;
             if let SiblingRole::Fall { from, to, cause } = sibling.role {
-                // Only a member that has gone on shows that the cluster did not step back to this backup.
-                let may_be_present =
+                // After a step back, this lower backup may be what the cluster has today. Only a state beyond the revision before the
+                // fall rules that out.
+                let may_be_current_state =
                     cause == FallCause::StepBack && self.proof.state.revision <= from;
-                if line.is_open() || may_be_present {
+                if line.may_lack_writes() || may_be_current_state {
                     line.set_cause(Reason::RevisionFallsInFolder { from, to });
                 }
             }
@@ -41,7 +48,8 @@ impl NearbyFiles<'_> {
         Ok(())
     }
 
-    /// Adds the lines of `sibling`, after comparing as much of it with the state as its role requires.
+    /// Reports in `ledger` on `sibling`, a backup that was not taken from its folder. Its role says why, and so how much of it must be
+    /// compared with the recovered state: nothing, a sample, or all of it.
     fn add_by_role(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
         let Sibling { entry, role } = sibling;
         let line = match role {
@@ -49,16 +57,18 @@ impl NearbyFiles<'_> {
             SiblingRole::Unusable(facts) if self.has_state_passed(facts) => {
                 Some(LedgerLine::new(Reason::UnusableButPassed))
             }
-            // An empty file still shows that the cluster ran on. Only a log can have the writes of that time.
+            // An empty file still shows that the cluster ran on. That is a doubt if its name gives a revision that the state has
+            // not reached, or if no WAL covers that time.
             SiblingRole::Unusable(facts)
                 if entry.kind == EntryKind::Empty
-                    && (facts.revision.is_some() || !self.proof.has_own_log()) =>
+                    && (facts.revision.is_some() || !self.proof.has_wal_of_state()) =>
             {
                 ledger.note_revision(facts.revision.unwrap_or_default());
                 Some(LedgerLine::new(Reason::UnusableAndLater))
             }
             SiblingRole::Earlier { own, next } => self.line_of_earlier_backup(entry, own, next)?,
             SiblingRole::Unordered(facts) => self.line_of_unordered_backup(entry, facts)?,
+            // The revision falls between this backup and its neighbour, so it may have another history.
             SiblingRole::Fall { cause, .. } => {
                 return self.beside_fall(*cause).add_entry(ledger, entry);
             }
@@ -70,10 +80,10 @@ impl NearbyFiles<'_> {
         Ok(())
     }
 
-    /// The line of the backup `entry`, which has the facts `own` and was taken before `next`.
+    /// The result for the backup `entry`, which has the facts `own`, and was taken before the backup `next`.
     ///
-    /// Reading every backup would lengthen the outage. So it is only compared in full if a sample suggests that the state's history
-    /// begins with `next`.
+    /// Reading every backup would lengthen the outage, so only a sample of its records is compared with the recovered state. If the
+    /// sample differs while that of `next` does not, the history changed between the two, and the backup is compared in full.
     fn line_of_earlier_backup(
         &self,
         entry: &Entry,
@@ -88,8 +98,8 @@ impl NearbyFiles<'_> {
         Ok(Some(LedgerLine::new(Reason::EarlierBackup { is_sampled: agrees.is_some() })))
     }
 
-    /// Whether `backup` has the state's last few puts up to its own revision. Returns `None` if the state has none left, or the
-    /// backup would have to be unpacked.
+    /// Whether `backup` has the last few puts that the recovered state has up to that backup's revision, as a backup of the same
+    /// history must. Returns `None` if the state has compacted them all, or the backup would have to be unpacked.
     fn has_sample_of_state(&self, backup: &BackupFacts) -> Result<Option<bool>, Error> {
         let puts = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
         if puts.is_empty() {
@@ -98,14 +108,17 @@ impl NearbyFiles<'_> {
         Ok(backup.has_writes(&puts, self.options, self.proof.progress))
     }
 
-    /// The line of the backup `entry`, whose `facts` show a lower revision than the state's, but not which of both is the later.
+    /// The result for the backup `entry`, whose `facts` give a lower revision than the recovered state has, while the times of the
+    /// files do not show which of the two is the later one.
+    ///
+    /// Usually it is just an older backup. But the cluster may have been restored to an earlier revision, and then this backup is the
+    /// newest. If its raft index suggests that, it raises a doubt, unless its records prove that the state contains it.
     fn line_of_unordered_backup(
         &self,
         entry: &Entry,
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, Error> {
         let line = self.line_of_lower_backup(entry, Reason::UnorderedWithOtherHistory)?;
-        // Entries that write nothing also hide an old restore from the state, so the numbers count only if the records show nothing.
         let is_contained = line.as_ref().is_some_and(|line| line.status == LedgerStatus::Contained);
         if !is_contained && self.may_follow_hidden_restore(facts) {
             return Ok(Some(LedgerLine::new(Reason::UnorderedAfterRestore)));
@@ -113,9 +126,10 @@ impl NearbyFiles<'_> {
         Ok(line)
     }
 
-    /// Compares the backup `entry`, which has a lower revision than the state, and sums the result up in one line.
+    /// Compares the backup `entry`, which has a lower revision than the recovered state, in full, and sums the results up in one line
+    /// of the ledger. Returns `None` if it has nothing to compare.
     ///
-    /// A contradiction raises a doubt, with the reason `if_forked` if it shows another history. A lack of evidence raises none,
+    /// A contradiction raises a doubt, with the reason `if_forked` if it shows another history. A mere lack of evidence raises none,
     /// because compaction leaves little of any old backup.
     fn line_of_lower_backup(
         &self,
@@ -125,62 +139,80 @@ impl NearbyFiles<'_> {
         let mut comparison = Ledger::default();
         self.add_entry(&mut comparison, entry)?;
         let worst = comparison.lines.into_iter().rev().max_by_key(|line| {
-            (line.is_open(), line.is_forked(), line.contradicts_state(), line.cause.deserves_note())
+            (
+                line.may_lack_writes(),
+                line.is_forked(),
+                line.contradicts_state(),
+                line.cause.deserves_note(),
+            )
         });
         let Some(line) = worst else { return Ok(None) };
-        if line.is_open() && (line.is_forked() || line.cause == Reason::DamagedWithOtherKeys) {
+        if line.may_lack_writes()
+            && (line.is_forked() || line.cause == Reason::DamagedWithOtherKeys)
+        {
             return Ok(Some(LedgerLine::new(if_forked)));
         }
-        if line.is_open() && !line.contradicts_state() {
+        if line.may_lack_writes() && !line.contradicts_state() {
             return Ok(Some(LedgerLine::new(Reason::OlderByRevision(Box::new(line.cause)))));
         }
         Ok(Some(line))
     }
 
-    /// Whether the cluster may have been restored to an earlier revision after the state, with `lower` as a backup from after that.
-    /// Only `lower` shows a restore then, and the state has compacted the records that would show the fork.
+    /// Whether the backup `lower` may be newer than the recovered state in spite of its lower revision, because the cluster was
+    /// restored to an earlier revision in between.
+    ///
+    /// Its revision is too high for its raft index, which shows a restore, while the state's is not. And the state has neither the old
+    /// records nor a WAL that could show whether both have one history.
     fn may_follow_hidden_restore(&self, lower: &BackupFacts) -> bool {
         let state = self.proof.state;
         lower.follows_restore(&[])
-            && state.least_start() == 1
+            && state.lowest_start_revision() == 1
             && lower.revision <= Some(state.compacted)
-            && !self.proof.has_own_log()
+            && !self.proof.has_wal_of_state()
     }
 
-    /// Whether an unusable `backup` lies between the one that was taken in its place and the state, by the revision and the index
-    /// that its name or its manifest gives.
+    /// Whether a damaged `backup` can have no write that the recovered state lacks. By its name or its manifest, it lies between the
+    /// backup that was taken in its place and the end of the state, so the WALs that were applied cover it.
     fn has_state_passed(&self, backup: &BackupFacts) -> bool {
         let state = self.proof.state;
         let Some(revision) = backup.revision else { return false };
-        let taken = self.owner.known_revisions().map(|(revision, _)| revision);
+        let taken = self.main_input.known_revisions().map(|(revision, _)| revision);
         let is_behind =
             backup.index.map_or(revision < state.revision, |index| index <= state.index);
         taken <= Some(revision) && revision <= state.revision && is_behind
     }
 
-    /// Whether an unreadable `sibling` cannot hold writes that the state lacks, because the members' logs are complete. That does
-    /// not hold if it suggests that these logs are old copies, or if a key or a permission would open it.
+    /// Whether `sibling`, an unreadable file in a folder of backups, cannot hold writes that the recovered state lacks, because the
+    /// state has the complete WALs of the members. That does not hold if the file suggests that these WALs are old copies, or if a
+    /// decryption key or a permission would open it.
     fn is_covered_by_logs(&self, sibling: &Sibling) -> bool {
         let Sibling { entry, role } = sibling;
         let may_be_newer_than_logs = match role {
+            // A damaged backup with a known revision only gets here if the state has not passed that revision.
             SiblingRole::Unusable(facts) => {
                 facts.revision.is_some()
                     || (entry.kind == EntryKind::Backup && self.is_later_than_logs(facts))
             }
-            // A folder that cannot be listed may have any backup in it.
-            SiblingRole::Later => entry.bytes.is_none() && entry.missing_link_target().is_none(),
+            // Nothing is known about it, so it may be later. A single file or a broken link is taken for debris, but a folder that
+            // cannot be listed may have any backup in it.
+            SiblingRole::Later => {
+                let is_file = entry.bytes.is_some();
+                !is_file && entry.missing_link_target().is_none()
+            }
+            // In any other role, its revision has shown that it matters.
             _ => true,
         };
         self.proof.has_complete_logs() && !may_be_newer_than_logs && !entry.is_inaccessible_backup()
     }
 
-    /// Whether `backup` was written clearly after the last write to the WAL of any given member.
+    /// Whether `backup` was written clearly after the last write to the WAL of any member that the user gave. Returns `false` if the
+    /// times cannot be trusted: if the main input, which is the backup that these WALs continue, looks later than they are too, then a
+    /// copy has set the times.
     fn is_later_than_logs(&self, backup: &BackupFacts) -> bool {
         let members =
             self.given.iter().flat_map(|input| input.opened).filter(|it| it.files().is_some());
         let last_write = members.filter_map(|member| last_written(member, self.options)).max();
-        // If even the backup that the logs continue looks later than they are, a copy has set the times.
-        let taken = self.options.unpacking.stored(&self.owner.located().path).ok().flatten();
+        let taken = self.options.unpacking.stored(&self.main_input.located().path).ok().flatten();
         let is_copied = is_clearly_later(taken.map(|file| file.modified), last_write);
         !is_copied && is_clearly_later(backup.time, last_write)
     }

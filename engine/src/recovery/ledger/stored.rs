@@ -7,7 +7,7 @@ use crate::{
     base::ids::MemberId,
     formats::bolt::{self, Bucket, Db, Item},
     input::member::Opened,
-    keyspace::mvcc::{Error, KeySpace, Record, is_readable},
+    keyspace::mvcc::{Error, KeySpace, Record, is_readable as is_client_key},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
 };
 
@@ -39,13 +39,16 @@ pub struct Stored<'a> {
 }
 
 impl<'a> Stored<'a> {
-    /// The name of an archive's base has the index that a db of 3.4 may lack.
+    /// Reads the db of `opened`. For a snapshot in a continuous archive, the raft index comes from the name of its file, because a db
+    /// of etcd 3.4 may store an older one.
     pub fn of(opened: &'a Opened) -> Result<Self, Error> {
         let stored = Self::read(opened.database()?)?;
+        // If a WAL was replayed on it, the index in the name is outdated.
         let named = opened.archived.as_ref().filter(|_| opened.report().is_none());
         Ok(Self { index: named.map_or(stored.index, |it| it.index), ..stored })
     }
 
+    /// Reads the revision, the raft index, the members, the leases and the users of `db`.
     pub fn read(db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(db);
         let (space, (meta, _)) = (KeySpace::open(&store)?, MetaRecords::read(&store)?);
@@ -76,11 +79,12 @@ impl<'a> Stored<'a> {
     }
 
     /// Its log began at this revision or later, because an entry makes at most one. More than 1 shows a restore.
-    pub fn least_start(&self) -> i64 {
+    pub fn lowest_start_revision(&self) -> i64 {
         self.revision.saturating_sub_unsigned(self.index).max(1)
     }
 
-    /// Whether the numbers and the members allow that one log led from this db, at `point`, to `later`.
+    /// Whether one raft log can have led from this db, at `point`, to the `later` one. Each entry makes at most one revision, terms
+    /// never fall, and the later db must know one of the members, at least as a removed one.
     pub fn may_lead_to(&self, point: Point, later: &Self) -> bool {
         let entries = later.index.checked_sub(point.index);
         // A restore forgets the removed members.
@@ -91,7 +95,7 @@ impl<'a> Stored<'a> {
     }
 
     /// Whether one raft log may have led from this db, at `point`, to `later` without a forced start, which removes all other members at once.
-    pub fn may_precede(&self, point: Point, later: &Self) -> bool {
+    pub fn may_lead_unforced_to(&self, point: Point, later: &Self) -> bool {
         self.may_lead_to(point, later)
             && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)
     }
@@ -116,7 +120,8 @@ impl<'a> Stored<'a> {
         Ok(None)
     }
 
-    /// The keys of its last puts up to `revision`. A db of the same history at that revision has them all, whatever either has compacted.
+    /// The last few keys that were put up to `revision` and still existed then, each with the revision of its put. Any db of the same
+    /// history at that revision has them all, whatever either has compacted.
     pub fn last_puts(&self, revision: i64) -> Result<BTreeMap<&'a [u8], Revision>, Error> {
         /// Two histories may write one busy key at the same revision.
         const PUTS: usize = 3;
@@ -129,7 +134,7 @@ impl<'a> Stored<'a> {
         let (mut seen, mut puts) = (BTreeSet::new(), BTreeMap::new());
         for item in items.iter().flatten() {
             let Record { key, kv } = Record::decode(item)?;
-            if is_readable(kv.key) && seen.insert(kv.key) && !key.tombstone {
+            if is_client_key(kv.key) && seen.insert(kv.key) && !key.tombstone {
                 puts.insert(kv.key, key.revision);
             }
             if puts.len() == PUTS {
@@ -139,7 +144,8 @@ impl<'a> Stored<'a> {
         Ok(puts)
     }
 
-    /// The comparable bytes of a record in any bucket.
+    /// The bytes by which the record `subject`, which is a bucket and a key in it, is compared with that of another db. Returns `None`
+    /// if this db lacks it.
     pub fn value(&self, subject: &Subject) -> Result<Option<&[u8]>, bolt::Error> {
         match subject {
             (bucket::KEY, key) => Ok(self.item(key)?.map(|item| item.value)),

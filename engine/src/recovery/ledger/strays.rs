@@ -7,7 +7,7 @@ use super::{
     folder::{FallCause, Sibling},
     line::{Origin, Part},
     log_entries::LogEntries,
-    member_lines::FirstResults,
+    member_lines::KnownSoFar,
     parts::{DbAndLog, Error, Input},
     proof::{ContainedLog, Proof},
     reason::{LogEvidence, Reason},
@@ -18,7 +18,7 @@ use crate::{
     formats::wal::{Log, LogEnd, Segment, SegmentName},
     input::archive::real_path,
     input::datadir,
-    input::inventory::{Entry, EntryKind, Lock, is_server_copy},
+    input::inventory::{Entry, EntryKind, Needs, is_server_copy},
     input::member::{self, Opened, Options},
     keyspace::{mvcc, snapshot::verify},
 };
@@ -26,40 +26,40 @@ use crate::{
 /// How many archives may lie in each other. One can contain itself.
 const DEEPEST: usize = 2;
 
-/// Judges the files that lie in or beside one input, its owner.
+/// Judges the files that lie in or beside one input, its main input.
 #[derive(Clone, Copy)]
 pub(super) struct NearbyFiles<'s> {
     pub proof: &'s Proof<'s, 's>,
-    pub owner: &'s Opened,
-    /// If the owner was taken from a folder: the other files there.
+    pub main_input: &'s Opened,
+    /// If the main input was taken from a folder: the other files there.
     siblings: &'s [Sibling],
-    /// Whether the state has all that the member of `owner` ever applied.
-    has_all_writes_of_owner: bool,
+    /// Whether the state has all that the member of `main_input` ever applied.
+    has_all_writes_of_main_input: bool,
     /// The inputs that the caller gave.
     pub given: &'s [Input<'s>],
     pub options: &'s Options,
-    /// In how many archives the owner lies.
+    /// In how many archives the main input lies.
     depth: usize,
     /// Set while it judges a backup beside a fall of the revision.
     pub fall: Option<FallCause>,
 }
 
 impl<'s> NearbyFiles<'s> {
-    /// The files near `input`, which is one of the `given` ones and was opened as `owner`.
+    /// Prepares to judge the files near `input`, which is one of the inputs that the user has `given`, and was opened as `main_input`.
     pub fn of(
         proof: &'s Proof<'s, 's>,
         input: &Input<'s>,
-        owner: &'s Opened,
-        has_all_writes_of_owner: bool,
+        main_input: &'s Opened,
+        has_all_writes_of_main_input: bool,
         given: &'s [Input<'s>],
         options: &'s Options,
     ) -> Self {
         let siblings = input.siblings;
         Self {
             proof,
-            owner,
+            main_input,
             siblings,
-            has_all_writes_of_owner,
+            has_all_writes_of_main_input,
             given,
             options,
             depth: 0,
@@ -72,9 +72,11 @@ impl<'s> NearbyFiles<'s> {
         Self { fall: Some(cause), ..*self }
     }
 
-    /// Adds to `ledger` the lines of every stray file in the owner's data dir, and of every other file in its folder of backups.
+    /// Checks whether the recovered state has the writes of each file near the main input, and reports the results in `ledger`. These
+    /// are the stray files in its data dir, and, if it was taken from a folder of backups, the other files there. Files that another
+    /// input accounts for are left out.
     pub fn add_lines(&self, ledger: &mut Ledger) -> Result<(), Error> {
-        let strays = self.owner.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
+        let strays = self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
         for entry in &strays {
             if self.is_in_other_input(&entry.path) || self.is_sibling_of_inner_input(&entry.path) {
                 continue;
@@ -84,7 +86,8 @@ impl<'s> NearbyFiles<'s> {
                 Some(sibling) => self.add_sibling(ledger, sibling)?,
                 None => self.add_entry(ledger, entry)?,
             }
-            let is_unread = entry.read_error().is_some() || entry.lock() == Some(Lock::Key);
+            let is_unread =
+                entry.read_error().is_some() || entry.needs_to_open() == Some(Needs::Key);
             for line in &mut ledger.lines[first_line..] {
                 line.origin = if is_unread { Origin::Unread } else { Origin::Stray };
             }
@@ -98,9 +101,9 @@ impl<'s> NearbyFiles<'s> {
         Ok(())
     }
 
-    /// The given inputs, except the owner and those that it lies in.
+    /// The given inputs, except the main input and those that it lies in.
     fn other_inputs(&self) -> impl Iterator<Item = &Input<'_>> {
-        let own = real_path(&self.owner.located().path);
+        let own = real_path(&self.main_input.located().path);
         self.given.iter().filter(move |input| !own.starts_with(real_path(input.path)))
     }
 
@@ -110,17 +113,18 @@ impl<'s> NearbyFiles<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether a backup inside the owner was taken as an input, and has `path` among the other files of its folder. That input
-    /// accounts for it then.
+    /// Whether another input accounts for the stray file at `path`. That is so if a backup inside the main input's data dir was taken
+    /// as an input of its own, and `path` is one of the other files in that backup's folder.
     fn is_sibling_of_inner_input(&self, path: &Path) -> bool {
-        let own = real_path(&self.owner.located().path);
+        let own = real_path(&self.main_input.located().path);
         let inner = self.other_inputs().filter(|input| real_path(input.path).starts_with(&own));
         inner.flat_map(|input| input.siblings).any(|Sibling { entry, .. }| {
             entry.path.file_name() == path.file_name() && real_path(&entry.path) == real_path(path)
         })
     }
 
-    /// Compares the file or folder `entry` with the state, and adds its lines to `ledger`.
+    /// Checks whether the recovered state has the writes in the file or folder `entry`, and reports the result in `ledger`. A member
+    /// dir or a run of an archive is opened and compared as a whole. Something that cannot be read raises a doubt if it may hold data.
     pub fn add_entry(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
@@ -140,7 +144,8 @@ impl<'s> NearbyFiles<'s> {
         Ok(())
     }
 
-    /// Adds the lines of the file `entry`. It is compared as a backup if it opens as an intact or a packed one, and otherwise by its bytes.
+    /// Checks whether the recovered state has the writes in the file `entry`, and reports the result in `ledger`. If the file opens as
+    /// an intact backup, or as a packed one, it is compared as a backup. Otherwise its raw bytes are searched.
     fn add_file(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let path = &entry.path;
         // A defragmentation that was interrupted leaves a db that looks intact, but lacks records.
@@ -169,8 +174,9 @@ impl<'s> NearbyFiles<'s> {
         self.add_bytes(ledger, entry, should_have_data)
     }
 
-    /// Adds the lines of the file `entry`, which is no intact backup: as a WAL segment, or by the records that its pages still have.
-    /// A file without any raises a doubt only if it `should_have_data`.
+    /// Searches the file `entry`, which is no intact backup, for writes that the recovered state lacks, and reports the result in
+    /// `ledger`. It is read as a WAL segment, or else scanned for bbolt pages with records. A file without any records raises a doubt
+    /// only if it `should_have_data`.
     fn add_bytes(
         &self,
         ledger: &mut Ledger,
@@ -178,8 +184,8 @@ impl<'s> NearbyFiles<'s> {
         should_have_data: bool,
     ) -> Result<(), Error> {
         let (path, access) = (&entry.path, self.options.access);
-        // An owner that was rebuilt in memory has no files beside it.
-        let source = self.owner.open_beside(path, access);
+        // A main input that was rebuilt in memory has no files beside it.
+        let source = self.main_input.open_beside(path, access);
         let source = match source.or_else(|_| self.options.unpacking.source(path, access)) {
             Ok(source) => source,
             Err(error) => {
@@ -191,14 +197,14 @@ impl<'s> NearbyFiles<'s> {
             self.add_segment(ledger, path, source.bytes())?;
         } else {
             let remains = Remains::read(self.proof, source.bytes())?;
-            let is_covered = self.has_all_writes_of_owner && self.is_copy_of_owners_db(entry);
+            let is_covered = self.has_all_writes_of_main_input && self.is_copy_of_main_db(entry);
             if let Some(revision) = remains.highest_revision {
                 let line = remains.line(self.proof, is_covered)?;
                 ledger.note_revision(revision);
-                ledger.is_unbounded |= line.is_open();
+                ledger.is_top_revision_unknown |= line.may_lack_writes();
                 ledger.add_line(path, Part::File, line);
             } else if should_have_data && !is_covered {
-                ledger.is_unbounded = true;
+                ledger.is_top_revision_unknown = true;
                 ledger.add_reason(path, Part::File, reason_without_records(entry));
             } else {
                 // This may be a server's text log, which grows meanwhile. So a change of it is no error.
@@ -209,48 +215,57 @@ impl<'s> NearbyFiles<'s> {
         Ok(source.check().map_err(|source| member::Error::Moved { path: path.clone(), source })?)
     }
 
-    /// Whether the file `entry` can only be a copy of the owner's own db: etcd or our printed steps left it beside that db, or an
-    /// interrupted `etcdctl snapshot save` left it in the data dir.
-    fn is_copy_of_owners_db(&self, entry: &Entry) -> bool {
-        let Some(files) = self.owner.files() else { return false };
+    /// Whether the file `entry` can only be a copy of the main input's own db, and so has no writes of its own. etcd and our printed
+    /// steps leave such copies beside the db, and an interrupted `etcdctl snapshot save` leaves one in the data dir.
+    fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
+        let Some(files) = self.main_input.files() else { return false };
         let path = &entry.path;
         let has_name_of_copy = is_server_copy(path) || path.ends_with("snap/db.aside");
         entry.kind == EntryKind::Unfinished
             || (has_name_of_copy && path.parent() == files.db.parent())
     }
 
-    /// Adds the lines of the WAL segment `bytes`, which lies at `path`, where no server reads it.
+    /// Checks whether the recovered state has the writes in the WAL segment `bytes`, and reports the result in `ledger`. The segment
+    /// lies at `path`, where etcd does not read it. If it shows writes that the state's db should have but lacks, that db may be
+    /// damaged.
     fn add_segment(&self, ledger: &mut Ledger, path: &Path, bytes: &[u8]) -> Result<(), Error> {
         let log = Log::read(&[Segment { name: SegmentName { sequence: 0, index: 0 }, bytes }]);
+        // If this is the copy that a server made before it repaired the segment, the entries that it kept count as contained.
         let kept = self.entries_kept_by_repair(path, &log);
+        // Also use the entries after a damaged record.
         let log = log.rejoined();
-        let entries = LogEntries::of(&log, false);
+        // One segment does not show the members, so assume that there were several.
+        let is_only_voter = false;
+        let entries = LogEntries::of(&log, is_only_voter);
         let mut contained_log = self.proof.shared_entries(&entries);
-        if contained_log.is_none() && self.proof.first_conflict(&entries, 0).is_none() {
+        let from_index = 0;
+        if contained_log.is_none() && self.proof.first_conflict(&entries, from_index).is_none() {
             contained_log = kept;
         }
         let input = DbAndLog { path: path.to_owned(), log: Some(entries), ..DbAndLog::default() };
         let first_line = ledger.lines.len();
-        let results = FirstResults { contained_log, ..FirstResults::default() };
-        let has_all_writes = ledger.add_db_and_log(self.proof, &input, results)?;
-        // Without a common entry, only the segment's last writes were compared so far. The diagnosis of a member skips stray segments.
-        if has_all_writes
+        let results = KnownSoFar { contained_log, ..KnownSoFar::default() };
+        let seems_contained = ledger.add_db_and_log(self.proof, &input, results)?;
+        // Without a common entry, only the segment's last writes were compared so far. So also check that the db has its earlier ones:
+        // first as `verify` compares a db with its WAL, and then for a db that has gone on since the segment ended.
+        if seems_contained
             && contained_log.is_none()
             && let Some(entries) = &input.log
             && (member::lacks_writes(self.proof.state.db, self.proof.state.index, &log)?
-                || self.proof.lacks_writes_of(entries)?)
+                || self.proof.lacks_earlier_write_of(entries)?)
         {
             ledger.replace_lines(first_line, path, Part::Log, Reason::SegmentContradictsDb);
         }
         Ok(())
     }
 
-    /// If `log`, at `path`, is a segment that the owner's server has repaired and purged since: how far it has kept the entries.
-    ///
-    /// A server that finds a torn record copies the segment to `*.broken`, cuts the original there, and goes on. It purges the
+    /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original there, and goes on. It purges the
     /// original later, but never the copy.
+    ///
+    /// If `log`, at `path`, is such a copy of the main input's own member, and the recovered state has all writes of that member, then
+    /// it has the entries of the copy too. The result says up to which one.
     fn entries_kept_by_repair(&self, path: &Path, log: &Log<'_>) -> Option<ContainedLog> {
-        let (files, own_wal) = (self.owner.files()?, self.owner.wal()?);
+        let (files, own_wal) = (self.main_input.files()?, self.main_input.wal()?);
         let name = SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
         let last = log.entries.last()?.entry;
         let is_repaired = path.parent() == Some(&files.wal_dir)
@@ -260,7 +275,7 @@ impl<'s> NearbyFiles<'s> {
         let is_purged = name.sequence < first_segment.sequence
             && last.index < first_segment.index
             && Some(last.term) <= own_wal.term;
-        (self.has_all_writes_of_owner && is_repaired && is_purged)
+        (self.has_all_writes_of_main_input && is_repaired && is_purged)
             .then(|| ContainedLog::own(last.index, LogEvidence::SegmentRepaired))
     }
 
@@ -273,8 +288,9 @@ impl<'s> NearbyFiles<'s> {
         Ok(opened)
     }
 
-    /// Adds the lines of a stray member or backup that was `opened`, and of the other files in it if it is an archive. If a restore
-    /// has left its history on purpose, one note replaces its own lines.
+    /// Checks whether the recovered state has the writes of `opened`, a member or a backup that was found near the main input, and
+    /// reports the result in `ledger`. If it is from before a deliberate restore, its writes are no loss, and one note replaces that
+    /// result. If it is a tar or zip archive, the other files in it are checked too.
     fn add_opened(
         &self,
         ledger: &mut Ledger,
@@ -282,23 +298,26 @@ impl<'s> NearbyFiles<'s> {
         is_intact: bool,
     ) -> Result<(), Error> {
         let path = &opened.located().path;
-        let archived_log = opened.run_log(true, self.options)?;
+        // If it is a continuous archive, read all its WAL entries, also those that were applied.
+        let with_applied = true;
+        let archived_log = opened.run_log(with_applied, self.options)?;
         let input = Input { path, opened: Ok(opened), is_sound: is_intact, siblings: &[] };
-        let (first_line, was_unbounded) = (ledger.lines.len(), ledger.is_unbounded);
+        let (first_line, was_top_revision_unknown) =
+            (ledger.lines.len(), ledger.is_top_revision_unknown);
         let has_all_writes =
-            ledger.add_unnamed_input(self.proof, &input, archived_log.as_ref(), self.options)?;
-        if ledger.may_be_abandoned(first_line)
+            ledger.add_nearby_input(self.proof, &input, archived_log.as_ref(), self.options)?;
+        if ledger.restore_may_explain(first_line)
             && self.is_abandoned(&input, ledger.shows_other_writes(first_line))?
         {
             ledger.replace_lines(first_line, path, Part::File, Reason::AbandonedByRestore);
-            ledger.is_unbounded = was_unbounded;
+            ledger.is_top_revision_unknown = was_top_revision_unknown;
         }
-        // The inventory has listed the files of a member dir already, but not those in an archive.
+        // The inventory has listed the files of a member dir already, but not those in a tar or zip file.
         if opened.unpacked().is_none() {
             return Ok(());
         }
         if self.depth >= DEEPEST {
-            ledger.is_unbounded = true;
+            ledger.is_top_revision_unknown = true;
             ledger.add_reason(path, Part::File, Reason::NestedTooDeeply);
             return Ok(());
         }
@@ -315,9 +334,12 @@ impl<'s> NearbyFiles<'s> {
     }
 }
 
-/// The reason for a file `entry` that should have data, and in whose bytes no record was found.
+/// The reason to report for a file `entry` that should have data, but in whose raw bytes no record and no WAL entry was found. If it is
+/// known to be a WAL segment, it must be a compressed one, because a plain one would have been read.
 fn reason_without_records(entry: &Entry) -> Reason {
-    if entry.kind == EntryKind::Segment || matches!(entry.lock(), Some(Lock::Program { .. })) {
+    if entry.kind == EntryKind::Segment
+        || matches!(entry.needs_to_open(), Some(Needs::Program { .. }))
+    {
         Reason::NeedsUnpacking
     } else if entry.kind == EntryKind::Delta {
         Reason::DeltaWithoutSnapshot

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 
-use super::{line::NAMED, log_entries};
+use super::{line::MAX_LISTED, log_entries};
 use crate::{
     formats::bolt::{self, Bucket},
     formats::pb::{
@@ -72,7 +72,7 @@ pub fn names(subjects: &BTreeSet<Subject>) -> Vec<String> {
         (bucket::AUTH_ROLES, _) => format!("role {}", key.escape_ascii()),
         _ => "the switch of authentication".to_owned(),
     };
-    subjects.iter().take(NAMED).map(name).collect()
+    subjects.iter().take(MAX_LISTED).map(name).collect()
 }
 
 /// All subjects of a db.

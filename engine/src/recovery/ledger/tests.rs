@@ -36,10 +36,10 @@ fn a_log_fits_a_db_whose_revisions_are_its_writes_in_order() {
         ("a=1 b=1", "a=1 b=1 c=1?9", Fit::Yes),
         ("a=1 b=1 alarm", "a=1 b=1 c=1", Fit::Yes),
         ("a=1~7 -a", "a=1~7 -lease:7", Fit::Yes),
-        ("a=1 -a", "-a", Fit::Open),
+        ("a=1 -a", "-a", Fit::Unknown),
         ("a=1 b=1", "x=1 gap b=1", Fit::Yes),
-        ("a=1 b=1", "a=1 b=1 force", Fit::Open),
-        ("(a=1) (a=2) a=3 compact:4", "a=1 a=2 a=3", Fit::Open),
+        ("a=1 b=1", "a=1 b=1 force", Fit::Unknown),
+        ("(a=1) (a=2) a=3 compact:4", "a=1 a=2 a=3", Fit::Unknown),
     ] {
         let own = stored(db);
         assert_eq!(fit(&own, own.revision, &entries(5, log)).unwrap(), expected, "{db} | {log}");
@@ -77,7 +77,13 @@ fn two_dbs_share_records_or_contradict_each_other() {
     ] {
         let it = Compared::of((&stored("a=1 b=1"), 3), &stored(new), &Silent).unwrap();
         assert_eq!(
-            (it.records, it.creations, &*words(&it.keys), it.is_forked, it.source),
+            (
+                it.equal_records,
+                it.creations,
+                &*words(&it.differing_keys),
+                it.is_forked,
+                it.restored_revision
+            ),
             expected,
             "{new}"
         );
@@ -211,7 +217,8 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
         ("(a=1) b=1 c=1 compact:4 index:2", 1, ". c=1?0", Unknown, "a"),
     ] {
         let new = stored(&format!("{state} member:1"));
-        let own = LogEntries { restored: (first == 1).then_some(1), ..log_entries(first, log) };
+        let own =
+            LogEntries { restore_index: (first == 1).then_some(1), ..log_entries(first, log) };
         let inputs = [DbAndLog { log: Some(own), ..DbAndLog::default() }];
         let mut proof = Proof::new(&new, false, &inputs, &Silent);
         proof.learn_contained_log(0, ContainedLog::own(new.index, LogEvidence::Applied));

@@ -60,9 +60,9 @@ impl Proof<'_, '_> {
     }
 
     /// Whether the state has the last writes of `log`, and an older value in place of an earlier one.
-    pub fn lacks_writes_of(&self, log: &LogEntries<'_>) -> Result<bool, Error> {
-        let located = locate(self.state, log.to(self.state.index))?;
-        located.map_or(Ok(false), |(index, revision)| self.has_missed(log.to(index), revision))
+    pub fn lacks_earlier_write_of(&self, log: &LogEntries<'_>) -> Result<bool, Error> {
+        let located = locate(self.state, log.up_to(self.state.index))?;
+        located.map_or(Ok(false), |(index, revision)| self.has_missed(log.up_to(index), revision))
     }
 
     /// Whether a key has not changed after `revision`, and lacks a write among `entries` that cannot have failed.

@@ -1,7 +1,6 @@
 //! Draws files from recorded lives, damages some, and judges `recover` by the clients' record.
 //!
 //! It uses the engine's readers of pages and messages, and nothing of `replay` or `diagnose`. Start at [`run()`].
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 pub mod draw;
 mod judge;

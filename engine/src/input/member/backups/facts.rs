@@ -39,7 +39,7 @@ pub(crate) struct BackupFacts {
     /// Whether its db has been opened, also in vain.
     pub is_db_read: bool,
     /// Whether that db belongs to another program.
-    pub is_foreign: bool,
+    pub is_of_other_program: bool,
     pub revision: Option<i64>,
     /// The consistent index of its db.
     pub index: Option<u64>,
@@ -129,7 +129,7 @@ impl BackupFacts {
     pub fn read_db(&mut self, options: &Options, progress: &dyn Progress) {
         let opened = open(&self.path, &options.outlined(Wanted::default()), progress);
         self.is_db_read = true;
-        self.is_foreign = matches!(opened, Err(Error::NotEtcd { .. }));
+        self.is_of_other_program = matches!(opened, Err(Error::NotEtcd { .. }));
         let Ok(opened) = opened else { return };
         let mut with_db = self.clone();
         if opened.database().is_ok_and(|db| with_db.add_db(db).is_ok()) && opened.check().is_ok() {
@@ -142,8 +142,10 @@ impl BackupFacts {
         Archive::open(&self.path, &options.unpacking, &Silent).ok()??.container().ok()?
     }
 
-    /// Whether the backup has each key of `writes` at the given revision. Returns `None` if it cannot be read, or if that would
-    /// mean unpacking it for the first time.
+    /// Whether the backup has each key of `writes` at the given revision. Returns `None` if that cannot be found out cheaply.
+    ///
+    /// A backup whose db was read before is opened again, which is cheap or was worth it then. For any other, only our own compressed
+    /// format can answer, from its index of live keys and without being unpacked.
     pub fn has_writes(
         &self,
         writes: &BTreeMap<&[u8], Revision>,

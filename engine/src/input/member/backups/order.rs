@@ -74,11 +74,15 @@ impl BackupFacts {
         Some(self.revision?.saturating_sub_unsigned(self.index?))
     }
 
-    /// Whether a restore began the raft log of this backup, and none of the `earlier` backups has that log.
+    /// Whether this is the first backup after a restore, which begins a new raft log. `earlier` are the backups that were taken before
+    /// it.
     ///
-    /// An empty start begins at revision 1, and a machine that is set back returns to a log that it had. Neither is a restore.
+    /// Each raft entry makes at most one revision. So a log began at no less than its revision minus its index, which is
+    /// `lowest_start_revision`. A new cluster starts at 1, so a higher start shows that there was a restore at some time. It was a new
+    /// one only if the start is clearly above that of every earlier backup of this cluster.
     pub fn follows_restore(&self, earlier: &[&Self]) -> bool {
         let Some(own_start @ 2..) = self.lowest_start_revision() else { return false };
+        // A log that began above the revision of this backup cannot be the log of this backup.
         let may_share_log = |backup: &&Self| {
             backup.revision.is_some()
                 && backup.has_cluster_of(self) != Some(false)
@@ -88,9 +92,11 @@ impl BackupFacts {
         let Some(closest) = candidates.max_by_key(|backup| backup.lowest_start_revision()) else {
             return true;
         };
-        // A restore can keep the ids. It raises the start by most of the old index, and a step back only by entries that wrote nothing.
+        // A restore keeps the revision and sets the index back to 1, so it raises the start by about the old index. Without a restore,
+        // the start moves only by the entries that made no revision, which are taken to be fewer than half of all.
         match (closest.lowest_start_revision(), closest.index) {
             (Some(start), Some(index)) => own_start > start.saturating_add_unsigned(index / 2),
+            // Without the numbers of the earlier backup, no restore is shown.
             _ => false,
         }
     }

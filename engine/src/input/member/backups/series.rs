@@ -53,7 +53,8 @@ pub(crate) fn group_into_series(backups: &[&BackupFacts], grouping: Grouping) ->
 }
 
 impl Series {
-    /// Whether `backup` may join this series, whose positions refer to `backups`.
+    /// Whether `backup` may join this series under the rule `grouping`. The series names its own backups by their positions in
+    /// `backups`. Two backups are of the same `job` if their paths differ only in dates and numbers.
     fn accepts(&self, backup: &BackupFacts, backups: &[&BackupFacts], grouping: Grouping) -> bool {
         let mut own = self.positions.iter().map(|position| backups[*position]);
         match grouping {
@@ -71,7 +72,8 @@ impl Series {
         }
     }
 
-    /// Appends `backup`, which is at `position`.
+    /// Adds `backup`, which is at `position` in the list that is being grouped, to this series. The series remembers all member ids of
+    /// its backups, and the first member that a copied WAL names, so that the next backup is compared with all of them at once.
     fn add(&mut self, position: usize, backup: &BackupFacts) {
         self.positions.push(position);
         self.together.members.extend(&backup.members);
@@ -80,8 +82,9 @@ impl Series {
 }
 
 impl BackupFacts {
-    /// Whether nothing speaks against keeping this backup in place of `other`. Copies of data dirs must come from the same member,
-    /// because each can have writes that the others lack.
+    /// Whether this backup and `other` may have the same origin, so that `prune` may delete the older one because the newer one stays.
+    /// The caller compares their ages. Copies of data dirs must come from the same member, because each can have writes that the others
+    /// lack.
     pub fn may_replace(&self, other: &Self) -> bool {
         let owners = self.wal_owner.zip(other.wal_owner);
         may_share_members(&self.members, &other.members)

@@ -15,7 +15,8 @@ use crate::{
 /// A larger file is not unpacked only to learn its cluster.
 const SMALL_BYTES: u64 = 32 << 20;
 
-/// Describes each of the `items`, as far as that costs little. After an interruption, the result lacks the last ones.
+/// Describes each of the `items` by its manifest, its name, or its db if that opens quickly. `bombs` counts the files that unpack to an
+/// excessive size; after a few of them, no more files are unpacked. After an interruption, the result lacks the last items.
 pub(in crate::jobs) fn describe_items<'i>(
     items: impl Iterator<Item = &'i Item>,
     reading: &member::Options,
@@ -36,7 +37,8 @@ pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     positions
 }
 
-/// Describes `item` by its manifest, or else by its db if that opens quickly, or else by its name.
+/// Describes `item` by its manifest, or else by its db if that opens quickly, or else by its name. `bombs` counts the decompression
+/// bombs in this folder. Each wastes time, so no more dbs are opened once there have been too many.
 fn describe_item(item: &Item, reading: &member::Options, bombs: &mut Bombs) -> BackupFacts {
     let path = &item.file.path;
     let mut facts = facts_of_name(item);

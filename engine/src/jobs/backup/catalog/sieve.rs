@@ -63,7 +63,7 @@ impl Sieve<'_> {
             taken.chains.insert(chain.full.path.clone(), Arc::new(chain));
         }
         folder.folders.retain(|path| self.folder(path).inspect(|why| skip(path, *why)).is_none());
-        if self.depth != Depth::Hidden {
+        if self.depth != Depth::Everything {
             folder.others.drain(..).for_each(|path| skip(&path, (SPECIAL, true)));
         }
     }
@@ -95,7 +95,7 @@ impl Sieve<'_> {
             }
             self.progress.remains(path);
         }
-        (is_unfinished(path) && self.depth != Depth::Hidden).then_some((UNFINISHED, true))
+        (is_unfinished(path) && self.depth != Depth::Everything).then_some((UNFINISHED, true))
     }
 
     /// The same for a folder.
@@ -104,12 +104,12 @@ impl Sieve<'_> {
         let is_hidden = name.as_encoded_bytes().starts_with(b".") || name == "lost+found";
         let level = path.strip_prefix(self.top).map_or(0, |below| below.iter().count());
         // A member at the last level has its own folders below it.
-        let most =
-            LEVELS + usize::from(self.depth == Depth::Hidden && (name == "snap" || name == "wal"));
+        let most = LEVELS
+            + usize::from(self.depth == Depth::Everything && (name == "snap" || name == "wal"));
         Some(match () {
             () if Link::of_chunks(path).is_some() => ("the chunks of an upload", false),
             () if self.depth == Depth::Top => ("a subfolder", true),
-            () if is_hidden && self.depth != Depth::Hidden => ("a hidden folder", true),
+            () if is_hidden && self.depth != Depth::Everything => ("a hidden folder", true),
             () if final_name(name).is_some() => (UNFINISHED, true),
             () if level > most => ("a folder that lies too deep", true),
             () => return None,

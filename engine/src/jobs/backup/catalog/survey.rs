@@ -18,7 +18,7 @@ use crate::{
     input::archive::{self, Folder, Stored, is_local},
     input::continuous::Run,
     input::datadir::{Located, locate, size_bytes},
-    input::inventory::{Entry, EntryKind, Inventory, Lock},
+    input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member,
     input::shelf::{self, Chain, Link, Name},
     jobs::reading::{input::of_archive, json, sibling_backups},
@@ -30,7 +30,7 @@ pub(in crate::jobs) enum Depth {
     Top,
     All,
     /// Also into hidden folders and members, and behind links.
-    Hidden,
+    Everything,
 }
 
 /// A file or folder on a shelf that is no backup.
@@ -88,14 +88,16 @@ impl Item {
         self.chain.as_ref().map_or(&[], |chain| &chain.deltas)
     }
 
-    /// When it was written, as far as that is known without reading it.
+    /// When this backup was written, without reading it. The time comes from its chain of full and delta snapshots, or from a file name
+    /// that etcd-backup-restore or `save` gave it, or else from the modification time.
     pub fn time(&self) -> Time {
-        let named = || Link::of(&self.file.path).map(|link| Time::from_seconds(link.created));
-        self.chain
-            .as_ref()
-            .map(|chain| chain.time)
-            .or_else(named)
-            .or_else(|| Some(Name::of(&self.file.path)?.time))
+        let path = &self.file.path;
+        let of_chain = self.chain.as_ref().map(|chain| chain.time);
+        of_chain
+            .or_else(|| {
+                Link::of(path).map(|gardener_name| Time::from_seconds(gardener_name.created))
+            })
+            .or_else(|| Name::of(path).map(|own_name| own_name.time))
             .unwrap_or(self.file.modified)
     }
 }
@@ -126,7 +128,11 @@ impl Shelf {
         Self::only(&|_| true, dir, depth, reading, progress)
     }
 
-    /// Like [`Shelf::of`], but opens no file unless its path `is_wanted`.
+    /// Lists the backups and the other files in the folder `dir`, and opens no file unless its path `is_wanted`. `has_more` in the
+    /// result says whether that has left any out.
+    ///
+    /// `depth` says whether to look into subfolders. Only at the greatest depth, `Hidden`, are the files inside a member dir listed on
+    /// their own.
     pub fn only(
         is_wanted: &dyn Fn(&Path) -> bool,
         dir: &Path,
@@ -141,7 +147,7 @@ impl Shelf {
         let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
         let members = BTreeSet::from_iter(members.map(|entry| entry.path.clone()));
         let is_in_member = |path: &Path| path.ancestors().skip(1).any(|dir| members.contains(dir));
-        let is_shown = |path: &Path| depth == Depth::Hidden || !is_in_member(path);
+        let is_shown = |path: &Path| depth == Depth::Everything || !is_in_member(path);
         companions.retain(|it| is_shown(&it.path));
         let has_more = unwanted.iter().any(|path| is_shown(path));
         let shelf = Self { companions, has_more, ..Self::default() };
@@ -161,7 +167,8 @@ impl Shelf {
     }
 }
 
-/// Lists the folder of `sieve`, without what the sieve takes out into `sifted`.
+/// Lists the folder at the top of `sieve`. The sieve takes out what a name alone decides, such as unfinished files and hidden folders,
+/// and collects that in `sifted`, so that it is never opened. If the folder is itself a run of a continuous archive, it is one entry.
 fn list_entries(
     sieve: &Sieve<'_>,
     reading: &member::Options,
@@ -172,8 +179,8 @@ fn list_entries(
         return Ok(vec![Entry::new(top.to_owned(), EntryKind::Run)]);
     }
     let mut sift = |folder: &mut Folder| sieve.sift(folder, sifted);
-    let inventory =
-        Inventory::new(&reading.unpacking, progress).sifted(&mut sift, depth != Depth::Top);
+    let with_subfolders = depth != Depth::Top;
+    let inventory = Inventory::new(&reading.unpacking, progress).sifted(&mut sift, with_subfolders);
     let entries = inventory.below(top);
     progress.go_on()?;
     entries.map_err(|error| match error {
@@ -190,9 +197,11 @@ struct Survey<'s> {
 }
 
 impl Survey<'_> {
-    /// Adds `entry` to the shelf, as an item or as a companion.
+    /// Adds `entry` to the listing of the folder: as an item, which is a backup that the caller will verify or count, or as a
+    /// companion, which is only named with the reason why it is skipped.
     fn add_entry(&mut self, entry: Entry) -> Result<(), Error> {
         let path = entry.path.as_path();
+        // Only a regular file has both a size and a time.
         if let (Some(bytes), Some(modified)) = (entry.bytes, entry.modified) {
             let file = Stored { path: path.to_owned(), bytes, modified };
             match role_of_file(&entry.kind) {
@@ -204,7 +213,7 @@ impl Survey<'_> {
             return Ok(());
         }
         match (&entry.kind, entry.read_error()) {
-            // The bases of a run look like backups, but its pieces need them.
+            // A folder of a continuous archive. Its snapshots look like backups, but the WAL entries stored with them need them.
             (EntryKind::Run, _) => {
                 self.shelf.archives.extend(path.parent().map(Path::to_owned));
                 let reason = "a part of a continuous archive, which is verified on its own";
@@ -218,11 +227,13 @@ impl Survey<'_> {
                 let data_dir = path.parent().filter(|_| path.ends_with("member"));
                 self.add_directory(data_dir.unwrap_or(path), Role::DataDir)?;
             }
-            (_, Some(_)) if self.sieve.depth == Depth::Hidden => {
+            // A search through all folders names what it cannot read, and goes on.
+            (_, Some(_)) if self.sieve.depth == Depth::Everything => {
                 self.add_companion(path, UNREAD, entry.may_hold_data());
             }
             // The backups in a folder that cannot be read are unknown, so it must not pass in silence.
             (_, Some(_)) if is_local(path) => self.add_directory(path, Role::Corrupt)?,
+            // An object store that fails to list one prefix has failed as a whole.
             (_, Some(error)) => {
                 return Err(IoError::at("list", path)(io::Error::other(error)).into());
             }
@@ -254,10 +265,11 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Adds `file` as an item, with the name of its series and with its deltas.
+    /// Adds `file` to the listing of the folder as a backup with this `role`, together with its deltas. Its `shape` is its path without
+    /// dates and numbers, which is equal for all backups of one job.
     fn add_item(&mut self, file: Stored, role: Role) {
         let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
-        // The suffixes of gardener's snapshots follow its settings.
+        // The snapshots of etcd-backup-restore all get one placeholder name, because their suffixes change with its settings.
         let shape = shelf::shape(
             &Link::of(below).map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
         );
@@ -266,17 +278,21 @@ impl Survey<'_> {
     }
 }
 
-/// The role of a file of this `kind` on a shelf. The error is the reason to skip it.
+/// How `list`, `verify` and `prune` treat a file of this `kind` in a folder of backups: as a backup, as a corrupt backup, or, with the
+/// phrase in the error, not at all.
+///
+/// A file is corrupt if it should be a backup that we can read, but is not. One whose name already says that another program must open
+/// it, such as `.gpg`, is skipped.
 fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
     match kind {
         EntryKind::Backup
-        | EntryKind::Locked(Lock::Key)
-        | EntryKind::Ambiguous(Some(Lock::Key)) => Ok(Role::Backup),
+        | EntryKind::Locked(Needs::Key)
+        | EntryKind::Ambiguous(Some(Needs::Key)) => Ok(Role::Backup),
         EntryKind::Ruined
         | EntryKind::Empty
         | EntryKind::Foreign
         | EntryKind::Unread(_)
-        | EntryKind::Locked(Lock::Program { is_unexpected: true }) => Ok(Role::Corrupt),
+        | EntryKind::Locked(Needs::Program { is_unexpected: true }) => Ok(Role::Corrupt),
         EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
         EntryKind::Unfinished => Err(UNFINISHED),
         EntryKind::UnreadCompanion { .. } => Err(UNREAD),

@@ -64,7 +64,7 @@ pub(super) fn related_series(
         if own.is_some_and(|own| ran_side_by_side(series, own)) {
             return false;
         }
-        // Nobody will read such a series, so it is not worth a comparison.
+        // The choice never falls on a series that ends before ours. Counting it as related is harmless, and spares opening it.
         if !inputs.is_empty() && own.is_some_and(|own| ends_before(series, own)) {
             return true;
         }
@@ -83,7 +83,8 @@ fn ends_before(earlier: &Series, later: &Series) -> bool {
     })
 }
 
-/// Opens the latest backup of `series` whose revision is known.
+/// Opens the latest backup of `series` whose revision is known. Of a compressed snapshot, it reads only the keys and the checksums of
+/// the values, which are enough to compare it with another db.
 fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> Option<Opened> {
     let latest = series.iter().rfind(|backup| backup.revision.is_some())?;
     let options = options.outlined(Wanted { sums: true, ..Wanted::default() });

@@ -12,7 +12,7 @@ use crate::{
     error::{Cause, Error},
     input::archive::{self, PackedTree, UnappliedKind},
     input::datadir,
-    input::inventory::{Entry, EntryKind, Inventory, Lock},
+    input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member::{BackupFacts, Opened, Options, set_times_from_paths},
     input::shelf::NameHint,
     jobs::reading::sibling_backups,
@@ -20,8 +20,8 @@ use crate::{
 };
 
 impl BackupFolder {
-    /// Lists `path` as a folder of backups, after opening it as one input has failed with `error`. Returns `None` if it has no backup,
-    /// or if the error shows that it is no such folder.
+    /// Lists `path` as a folder of backups, after opening it as a single input has failed with `error`. Returns `None` if it has no
+    /// backup, or if the error shows that it is no such folder.
     pub fn after_error(
         path: &Path,
         error: &Error,
@@ -29,13 +29,17 @@ impl BackupFolder {
         progress: &dyn Progress,
     ) -> Option<Self> {
         let unpacking = &reading.unpacking;
+        // Only a tar or zip archive has to be unpacked into a tree.
         let tree = match error.cause() {
+            // A directory without a db, unless it is a part of a member dir.
             Cause::Locate(datadir::Error::NoDatabase { nearby, .. })
                 if !nearby.is_in_member(path) =>
             {
                 None
             }
+            // No object has this URL, so it may be a prefix in an object store.
             Cause::Archive(error) if error.is_missing() => None,
+            // An archive with several backups, of which the user has chosen none.
             Cause::Archive(archive::Error::SeveralEntries { .. }) if !unpacking.has_entry() => {
                 unpacking.unpack_tree(path, Path::new(""), progress).ok()?
             }
@@ -44,7 +48,10 @@ impl BackupFolder {
         Self::below_path(path, tree, reading, progress)
     }
 
-    /// Lists the tar or zip archive at `path` as a folder, if it has a ruined backup beside the one that was `opened`.
+    /// A tar or zip archive with one readable backup is simply `opened` as that backup. But it may also have an entry that should be a
+    /// backup and is empty or garbage. Then this lists the archive at `path` as a folder, so that this entry is not overlooked.
+    ///
+    /// Returns `None` if there is no such entry, if the archive holds a data dir, or if the user has chosen one of its entries.
     pub fn of_archive_with_ruin(
         path: &Path,
         opened: &Opened,
@@ -69,7 +76,8 @@ impl BackupFolder {
     ) -> Option<Self> {
         let options = reading.for_file();
         let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
-        // An empty member beside a snapshot is only a copy of the v2 store.
+        // `etcdctl backup` leaves a member dir without any v3 key, and scripts put a snapshot beside it. `instead_of` returns those
+        // snapshots, and such a member dir is dropped.
         entries.retain(|entry| {
             entry.kind != EntryKind::Member
                 || sibling_backups::instead_of(&entry.path, &options, progress).is_empty()
@@ -81,7 +89,11 @@ impl BackupFolder {
         Some(Self { _tree: tree, ..Self::of_entries(path, entries, options, progress)? })
     }
 
-    /// The backups in the data dir of `member`, where a job in etcd's pod has to put them. Leaves out what `is_given` by another path.
+    /// Lists the backups that lie in the data dir of `member`, where a job in etcd's pod has to put them. A broken link counts too,
+    /// because it stands for a backup that is missing. Returns `None` if there is no backup.
+    ///
+    /// Three kinds of files are left out: a file named `db`, which is a copy of the member's own db; a file that is still being
+    /// written; and a file that `is_given` as another input.
     pub fn in_data_dir(
         member: &Opened,
         is_given: impl Fn(&Path) -> bool,
@@ -90,19 +102,21 @@ impl BackupFolder {
     ) -> Option<Self> {
         let mut entries = member.inventory(progress).ok()?;
         entries.retain(|entry| {
-            let is_of_job =
-                NameHint::of(&entry.path) > NameHint::Other && !entry.path.ends_with("db");
+            let may_name_backup =
+                NameHint::of(&entry.path) != NameHint::Other && !entry.path.ends_with("db");
             (entry.is_backup_of_folder() || entry.missing_link_target().is_some())
-                && is_of_job
+                && may_name_backup
                 && entry.kind != EntryKind::Unfinished
                 && !is_given(&entry.path)
         });
         let folder =
             Self::of_entries(&member.located().path, entries, reading.for_file(), progress)?;
+        // If the member was unpacked from an archive, keep its files for as long as the folder lives.
         Some(Self { _tree: reading.unpacking.tree(member.top()), ..folder })
     }
 
-    /// Describes the backups among the `entries` of the folder at `path`. Returns `None` if no file contains a backup or is encrypted.
+    /// Builds the folder at `path` from the `entries` of its inventory. It describes each backup as far as that is cheap, and unpacks
+    /// only those that the choice depends on. Returns `None` if no file contains a backup or is encrypted.
     fn of_entries(
         path: &Path,
         mut entries: Vec<Entry>,
@@ -111,7 +125,7 @@ impl BackupFolder {
     ) -> Option<Self> {
         let is_backup = |entry: &Entry| {
             matches!(entry.kind, EntryKind::Backup | EntryKind::Unfinished)
-                || entry.lock() == Some(Lock::Key)
+                || entry.needs_to_open() == Some(Needs::Key)
         };
         if !entries.iter().any(|entry| entry.is_standalone_file() && is_backup(entry)) {
             return None;
@@ -119,14 +133,14 @@ impl BackupFolder {
         entries.retain(|entry| {
             entry.may_hold_data() || entry.is_backup_of_folder() || entry.is_part_of_archive()
         });
-        let (mut backups, mut no_backups) = (Vec::new(), BTreeMap::new());
+        let (mut backups, mut skipped_files) = (Vec::new(), BTreeMap::new());
         for entry in entries.iter().take_while(|_| !progress.interrupted()) {
             if is_broken_link_to_listed_file(entry, &entries) {
-                no_backups.insert(entry.path.clone(), SkipCause::LinkToListedFile);
+                skipped_files.insert(entry.path.clone(), SkipCause::LinkToListedFile);
             } else if entry.is_backup_of_folder() {
                 let facts = BackupFacts::of_file(entry, &options);
-                if facts.is_foreign || entry.kind == EntryKind::Foreign {
-                    no_backups.insert(facts.path, SkipCause::OtherProgram);
+                if facts.is_of_other_program || entry.kind == EntryKind::Foreign {
+                    skipped_files.insert(facts.path, SkipCause::OtherProgram);
                 } else if facts.revision.is_some() || entry.kind != EntryKind::Unfinished {
                     backups.push(facts);
                 }
@@ -136,7 +150,7 @@ impl BackupFolder {
         let candidates = candidates_for_newest(&backups);
         let series = vec![backups];
         let mut folder =
-            Self { path: path.to_owned(), options, entries, series, no_backups, _tree: None };
+            Self { path: path.to_owned(), options, entries, series, skipped_files, _tree: None };
         let is_open_candidate = |backup: &BackupFacts| {
             backup.revision.is_none() && candidates.len() > 1 && candidates.contains(&backup.path)
         };
@@ -153,7 +167,8 @@ impl BackupFolder {
         self.backup_count() > 1 && self.read_dbs(|backup| backup.revision.is_none(), progress)
     }
 
-    /// Reads the db of each backup that `is_wanted` and was not read before, and groups all backups anew. Returns whether it has read any.
+    /// Reads the db of each backup that `is_wanted` and was not read before. It drops the files that turn out to be another program's,
+    /// and groups the rest anew. Returns whether it has read any.
     fn read_dbs(
         &mut self,
         is_wanted: impl Fn(&BackupFacts) -> bool,
@@ -166,8 +181,8 @@ impl BackupFolder {
                 has_read = true;
             }
         }
-        for foreign in backups.extract_if(.., |backup| backup.is_foreign) {
-            self.no_backups.insert(foreign.path, SkipCause::OtherProgram);
+        for other in backups.extract_if(.., |backup| backup.is_of_other_program) {
+            self.skipped_files.insert(other.path, SkipCause::OtherProgram);
         }
         self.series = clusters::series_of(&backups);
         has_read

@@ -47,7 +47,7 @@ pub(super) struct BackupFolder {
     entries: Vec<Entry>,
     series: Vec<Series>,
     /// The files that only have the name of a backup.
-    no_backups: BTreeMap<PathBuf, SkipCause>,
+    skipped_files: BTreeMap<PathBuf, SkipCause>,
     /// Keeps the files of an archive readable.
     _tree: Option<Arc<PackedTree>>,
 }
@@ -112,12 +112,14 @@ impl BackupFolder {
         Ok(WithSiblings { examined, siblings: self.siblings_of(&timeline, position) })
     }
 
-    /// For a folder that is the data dir of `member`: the files that a recovery would not take, with the reasons. The ledger
-    /// compares all other files as strays of that member.
+    /// This folder is the data dir of `member`, with backups in it. Returns the files that need no full comparison with the recovered
+    /// state, each with the reason: for example, backups that a later one supersedes. The ledger compares all other files in full, as
+    /// stray files of that member.
     pub fn files_passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
         let is_unreadable = |path: &Path| {
             self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())
         };
+        // Find the backup that a recovery would take, without opening any. It is usable unless reading its db has already failed.
         let chosen = self.choose_backup(
             &[member],
             Preference::Present,
@@ -131,7 +133,10 @@ impl BackupFolder {
             SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } | SiblingRole::Unordered(_) => {
                 true
             }
+            // These have another history than the next backup for certain, which their role explains better than their records.
             SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. } => true,
+            // Broken links and encrypted files that may only hold certificates cannot be compared. The rules for a folder excuse them
+            // if the WALs are complete.
             _ => {
                 entry.missing_link_target().is_some()
                     || matches!(entry.kind, EntryKind::Ambiguous(Some(_)))
@@ -163,6 +168,7 @@ impl BackupFolder {
         }
         match first_failure {
             Some((position, attempt)) => Ok(Chosen { timeline, position, attempt }),
+            // No backup belongs to the cluster of the inputs.
             None => Err(self.several_clusters_error()),
         }
     }
@@ -183,13 +189,14 @@ impl BackupFolder {
         Ok(Timeline { backups, unusable: BTreeSet::new() })
     }
 
-    /// Every entry of this folder with its role, except the backup at the position `taken` of `timeline`.
+    /// Every entry of this folder with the reason why it was not taken, except the backup at the position `taken` of `timeline`. An
+    /// entry that is no known backup, such as a copy of a member, cannot be ordered, so it counts as possibly later.
     fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<Sibling> {
         let positions = BTreeMap::from_iter(timeline.backups.iter().map(|it| &it.path).zip(0..));
         let all_backups = BTreeSet::from_iter(self.backups().map(|backup| &backup.path));
         let mut siblings = Vec::new();
         for entry in &self.entries {
-            let role = match (positions.get(&entry.path), self.no_backups.get(&entry.path)) {
+            let role = match (positions.get(&entry.path), self.skipped_files.get(&entry.path)) {
                 (Some(position), _) if *position == taken => continue,
                 (Some(position), _) => timeline.role_of(*position, taken),
                 _ if all_backups.contains(&entry.path) => {
@@ -208,7 +215,10 @@ impl BackupFolder {
 }
 
 impl Preference {
-    /// The position of the backup to try next, or `None` if all in `timeline` are unusable.
+    /// The position of the backup that this preference picks among the usable ones in `timeline`, or `None` if there is none.
+    ///
+    /// `Latest` prefers a backup with the ids of the other `inputs`. `Earlier(n)` picks the latest one that lies at least n places
+    /// before the last, and falls back to the highest revision.
     fn next_position(self, timeline: &Timeline<'_>, inputs: &[&Examined]) -> Option<usize> {
         match self {
             Self::Present => timeline.with_highest_revision(timeline.start_of_present_history()),

@@ -39,6 +39,7 @@ pub(in crate::jobs::recovery) fn with_newest_backup(
     let Cause::Locate(datadir::Error::NoDatabase { path, nearby }) = error.cause() else {
         return error;
     };
+    // The quick search for the error has reached its limit without a find. Such a folder is too large to list just for a hint.
     if nearby.cut_short && nearby.found.is_empty() {
         return error;
     }
@@ -57,15 +58,25 @@ pub(in crate::jobs::recovery) fn with_newest_backup(
 }
 
 impl BackupFolder {
-    /// Verifies backups from the newest on, and describes the first usable one together with the newer files.
+    /// Finds the backup that an error message can recommend to a user who gave this folder to a command that needs one file. It
+    /// verifies the backups from the newest on, and takes the first usable one. The phrase also names newer backups that are unusable.
+    ///
+    /// No backup is recommended if another file in the folder may have writes that the chosen one lacks. `unaccounted_paths` finds such
+    /// files by comparing their records, which is slow, so it is called only if needed.
     fn recommend_backup(
         &self,
         progress: &dyn Progress,
         unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
     ) -> Recommendation {
         let describe = |path: &Path| self.describe_if_usable(path, progress);
-        let chosen =
-            self.choose_backup(&[], Preference::Present, progress, describe, Option::is_some);
+        let other_inputs = [];
+        let chosen = self.choose_backup(
+            &other_inputs,
+            Preference::Present,
+            progress,
+            describe,
+            Option::is_some,
+        );
         let Chosen { timeline, position, attempt: description } = match chosen {
             Ok(chosen) => chosen,
             Err(error) => {
@@ -119,7 +130,11 @@ impl BackupFolder {
         }
     }
 
-    /// The archives in this folder, and those of the `siblings` that may have writes which the chosen backup lacks.
+    /// The paths that may have writes which the chosen backup lacks, newest first. Those are all continuous archives in this folder,
+    /// which go on after a backup, and some of the other backups, the `siblings`.
+    ///
+    /// `unaccounted_paths` runs a recovery from this folder, and returns the paths whose writes its result may lack, or `None` if it
+    /// fails.
     fn paths_with_other_writes(
         &self,
         siblings: &[Sibling],
@@ -130,6 +145,7 @@ impl BackupFolder {
         let mut paths = Vec::from_iter(self.archives());
         for Sibling { entry, role } in siblings.iter().rev() {
             let may_have_other_writes = match role {
+                // It borders on a fall of the revision, or may be later. It is named unless a folder above it is named already.
                 SiblingRole::Fall { .. } | SiblingRole::Later => {
                     !paths.iter().any(|known| entry.path.starts_with(known))
                 }

@@ -34,8 +34,11 @@ impl Timeline<'_> {
         positions.rfind(|position| self.has_fallen_by_restore(*position)).unwrap_or_default()
     }
 
-    /// The position of the usable backup with the highest revision. One from `start` on is preferred to any earlier one. A backup
-    /// with an unknown revision counts as just after the one before it.
+    /// The position of the best backup that has not proven unusable.
+    ///
+    /// The criteria are, in this order: its member had no alarm CORRUPT; it lies at or after the position `start`, where the wanted
+    /// history begins; its revision; its raft index; and its time. A backup whose revision or index was not read counts as just after
+    /// the one before it.
     pub fn with_highest_revision(&self, start: usize) -> Option<usize> {
         let (mut revision, mut best) = (None, None);
         for (position, backup) in self.backups.iter().enumerate() {
@@ -49,7 +52,8 @@ impl Timeline<'_> {
         best.map(|(.., position)| position)
     }
 
-    /// The position of the latest usable backup that `is_wanted`.
+    /// The position of the latest usable backup that `is_wanted`. One from a member with the alarm CORRUPT is only taken if there is no
+    /// other; among equals, `max_by_key` returns the last.
     pub fn latest_wanted(&self, is_wanted: impl Fn(&BackupFacts) -> bool) -> Option<usize> {
         let usable = (0..self.backups.len()).filter(|position| !self.unusable.contains(position));
         let wanted = usable.filter(|position| is_wanted(self.backups[*position]));
@@ -61,8 +65,12 @@ impl Timeline<'_> {
         Suspect::of(&self.backups[position].path) == Some(Suspect::Corrupt)
     }
 
-    /// What becomes of the backup at `position` if the other one at `taken` is the input. Revisions only rise within one history,
-    /// so the last backup before each fall stands for all before it.
+    /// Says why the backup at `position` was not taken, given that the one at `taken` was. The ledger decides by this role how much of
+    /// it to compare with the recovered state.
+    ///
+    /// Revisions only rise within one history, so a backup is judged by the next one. If it has no next one, or its revision is
+    /// unknown, it is judged by the one that was taken. `Later` is the role when nothing else applies: it may be newer, and must be
+    /// compared in full.
     pub fn role_of(&self, position: usize, taken: usize) -> SiblingRole {
         let (backup, chosen) = (self.backups[position], self.backups[taken]);
         if self.unusable.contains(&position) {
@@ -92,8 +100,9 @@ impl Timeline<'_> {
         }
     }
 
-    /// The position of the first usable backup after `position` whose revision is known. A suspect one only counts if it is `taken`:
-    /// the low revision of a member that was cut off is no fall, and a corrupt member stands for no other.
+    /// The position of the first backup after `position` that is usable and has a known revision. A backup whose name marks its member
+    /// as corrupt or cut off does not count, unless it is the one that was `taken`, because its revision says nothing about the
+    /// cluster.
     fn next_reliable(&self, position: usize, taken: usize) -> Option<usize> {
         (position + 1..self.backups.len()).find(|next| {
             let backup = self.backups[*next];
@@ -103,7 +112,11 @@ impl Timeline<'_> {
         })
     }
 
-    /// The role of the backup at `position`, by comparison with the one at `next_position`. Both have a revision.
+    /// Says why the backup at `position` was not taken, by comparing it with the next one, at `next_position`; both have a known
+    /// revision. `taken` is the position of the backup that was taken.
+    ///
+    /// There are four outcomes. The revision falls between the two. Or it rises, but their order is unknown; with equal revisions, the
+    /// order does not matter. Or a restore lies between them, which makes a comparison pointless. Or it is simply an earlier backup.
     fn role_before(&self, position: usize, next_position: usize, taken: usize) -> SiblingRole {
         let (backup, next) = (self.backups[position], self.backups[next_position]);
         let (from, to) = (backup.revision.unwrap_or_default(), next.revision.unwrap_or_default());

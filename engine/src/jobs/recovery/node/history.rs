@@ -104,12 +104,12 @@ impl Node {
         history.modified = modified(&files).into_iter().chain(of_db).max_by_key(|it| it.seconds());
         let Ok(raft) = reading.raft_files(&files) else { return history };
         let log = LogEntries::of(raft.as_log(), false);
-        history.last_index = log.entries.last().map_or(log.committed, |last| last.index);
+        history.last_index = log.entries.last().map_or(log.commit_index, |last| last.index);
         if history.last_index >= history.applied {
             history.modified = modified(&files);
         }
         history.committed =
-            log.to(log.committed).last().map_or((0, 0), |last| (last.term, last.index));
+            log.up_to(log.commit_index).last().map_or((0, 0), |last| (last.term, last.index));
         history.logged = self.logged(&log);
         history
     }
@@ -120,7 +120,7 @@ impl Node {
                 .iter()
                 .rev()
                 .take(READ)
-                .flat_map(|entry| requested(entry, entry.index <= log.committed)),
+                .flat_map(|entry| requested(entry, entry.index <= log.commit_index)),
         )
     }
 

@@ -285,7 +285,9 @@ impl Node {
         let [(_, segment)] = files.segments.as_slice() else { return None };
         let raft = reading.raft_files(&files).ok()?;
         let log = LogEntries::of(raft.as_log(), true);
-        if log.restored.is_some() || !log.has(1) || matches!(raft.as_log().end, LogEnd::Damaged(..))
+        if log.restore_index.is_some()
+            || !log.has_entry(1)
+            || matches!(raft.as_log().end, LogEnd::Damaged(..))
         {
             return None;
         }

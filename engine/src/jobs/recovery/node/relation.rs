@@ -89,7 +89,7 @@ impl<'a> MemberLog<'a> {
     }
 
     pub fn is_restored(&self) -> bool {
-        self.entries.restored.is_some()
+        self.entries.restore_index.is_some()
     }
 
     fn last_logged(&self) -> u64 {
@@ -148,7 +148,7 @@ impl Node {
             old.has_cluster_of(present) && present.entries.rival(&old.entries.entries, 0).is_none();
         let is_behind = old.last_index() <= present.last_index();
         // A WAL with every entry would have the requests of an earlier state too.
-        let may_be_earlier_state = is_same_log && is_behind && !present.entries.has(1);
+        let may_be_earlier_state = is_same_log && is_behind && !present.entries.has_entry(1);
         if !may_be_earlier_state && present.began_after(old.modified) {
             return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
         }
@@ -171,7 +171,7 @@ impl Node {
     ) -> Option<Relation> {
         // A cluster that etcd has founded on an empty data dir continues nothing.
         let has_other_origin =
-            old.is_restored() || (!old.entries.has(1) && !old.has_cluster_of(present));
+            old.is_restored() || (!old.entries.has_entry(1) && !old.has_cluster_of(present));
         if !has_other_origin || self.is_unused(old) || self.is_unused(present) {
             return None;
         }
@@ -195,11 +195,11 @@ impl Node {
         let has_rival = present.entries.rival(&old.entries.entries, shared).is_some();
         let (first, last) = if has_rival {
             // A later leader may have overruled the entries that were not committed.
-            (shared, old.entries.committed.max(old.applied))
+            (shared, old.entries.commit_index.max(old.applied))
         } else {
             (shared.max(present.applied), u64::MAX)
         };
-        let (_, later) = split(old.entries.to(last), first);
+        let (_, later) = split(old.entries.up_to(last), first);
         let is_db_further = old.applied > old.last_logged().max(present.last_index());
         if !is_db_further && !self.has_write(later, is_routine) {
             Relation::Behind
@@ -212,10 +212,10 @@ impl Node {
 
     /// Whether the WAL shows that no client has written since the cluster was founded or restored.
     pub(super) fn is_unused(&self, log: &MemberLog<'_>) -> bool {
-        log.entries.has(1)
+        log.entries.has_entry(1)
             && !log.has_new_wal
             && log.applied <= log.last_logged()
-            && log.entries.promised <= log.last_logged()
+            && log.entries.last_known_index <= log.last_logged()
             && !self.has_write(&log.entries.entries, is_unasked)
     }
 

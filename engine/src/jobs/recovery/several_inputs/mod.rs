@@ -482,7 +482,8 @@ fn is_packed(input: &Examined) -> bool {
 fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
-    let mut outvoted = recovery.ledger.iter().filter(|line| line.cause == Reason::Outvoted);
+    let mut outvoted =
+        recovery.ledger.iter().filter(|line| line.cause == Reason::DiffersOnlyByDamage);
     recovery.is_whole()
         && !outvoted.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
 }

@@ -45,7 +45,7 @@ impl Shelf {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let reading = &options.reading;
-        let found = catalog::Shelf::of(path, Depth::Hidden, reading, progress)?;
+        let found = catalog::Shelf::of(path, Depth::Everything, reading, progress)?;
         if found.items.is_empty() {
             return Ok(None);
         }

@@ -62,7 +62,8 @@ pub(crate) fn beside(inputs: &Inputs<'_>, one: &Proposal) -> Result<Vec<FileStan
         let mut lines = one.ledger.lines.iter().filter(|line| {
             line.place == place && line.origin == Origin::Input && line.kind != Part::Log
         });
-        let line = lines.next().filter(|line| line.is_open() || line.cause == Reason::Outvoted);
+        let line =
+            lines.next().filter(|line| line.is_open() || line.cause == Reason::DiffersOnlyByDamage);
         let difference =
             line.map(|_| compare(&state, &file, inputs.progress)).transpose()?.flatten();
         let differing =

@@ -23,7 +23,7 @@ use crate::{
     },
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
     recovery::join::Mending,
-    recovery::ledger::Splice,
+    recovery::ledger::AppliedLog,
 };
 
 /// A state, and how it was built.
@@ -31,7 +31,7 @@ pub(crate) struct Candidate {
     /// The input whose db it begins with.
     pub base: usize,
     /// The logs that were applied to another db than their own, in order.
-    pub splices: Vec<Splice>,
+    pub applied_logs: Vec<AppliedLog>,
     /// Whether the first of them continues the base's own log.
     pub after_own: bool,
     /// The state and its facts, unless they are those of `base` as it was examined.
@@ -64,7 +64,7 @@ impl Candidate {
     pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
         Self {
             base: place,
-            splices: Vec::new(),
+            applied_logs: Vec::new(),
             after_own: false,
             built: None,
             applied: inputs.opened(place).and_then(Opened::entries_applied).unwrap_or_default(),
@@ -77,7 +77,7 @@ impl Candidate {
 
     /// The input with the last log, or the base.
     pub fn place(&self) -> usize {
-        self.splices.last().map_or(self.base, |last| last.place)
+        self.applied_logs.last().map_or(self.base, |last| last.place)
     }
 
     /// The rule that proposes such a state.
@@ -90,7 +90,7 @@ impl Candidate {
             Rule::JoinedCopies
         } else if self.origin.is_some() {
             Rule::RestoredLog
-        } else if !self.splices.is_empty() {
+        } else if !self.applied_logs.is_empty() {
             Rule::ContinuedLog
         } else if is_member {
             Rule::NewestMember
@@ -102,7 +102,7 @@ impl Candidate {
     }
 
     pub fn pair(&self) -> Option<Pair> {
-        self.splices.last().map(|last| Pair {
+        self.applied_logs.last().map(|last| Pair {
             log: last.place,
             db: self.base,
             after_own: self.after_own,
@@ -233,8 +233,8 @@ impl Candidate {
             return Ok(None);
         };
         let mut candidate = Self {
-            splices: self.splices.clone(),
-            after_own: self.after_own || (self.splices.is_empty() && !own.is_file),
+            applied_logs: self.applied_logs.clone(),
+            after_own: self.after_own || (self.applied_logs.is_empty() && !own.is_file),
             built: None,
             repairs: self.repairs.clone(),
             unsettled: self.unsettled.clone(),
@@ -251,11 +251,11 @@ impl Candidate {
         let Some(longer) = longer.flatten() else { return Ok(None) };
         let reached = state_of(&longer, inputs)?;
         candidate.applied += reached.contained.saturating_sub(after);
-        candidate.splices.push(Splice {
+        candidate.applied_logs.push(AppliedLog {
             place,
-            after,
-            revision: state.revision,
-            to: reached.contained,
+            index_before: after,
+            revision_before: state.revision,
+            last_index: reached.contained,
         });
         let judged = Diagnosis {
             verdict: Verdict::Recoverable,
@@ -304,7 +304,7 @@ impl Candidate {
             ..own.clone()
         };
         self.applied += report.applied;
-        self.splices.extend(Splice::of(place, &opened));
+        self.applied_logs.extend(AppliedLog::of(place, &opened));
         self.built = Some((opened, facts));
         Ok(Some(self))
     }

@@ -204,9 +204,10 @@ fn recovery(
     state: &StateFacts,
 ) -> Result<Recovery, AgainstError> {
     let Proposal { candidate, ledger, .. } = one;
-    let is_unbounded =
-        ledger.is_unbounded || candidate.origin.is_some_and(|origin| origin.bump.is_none());
-    let gap = ledger.highest.abs_diff(state.revision) + if is_unbounded { UNKNOWN_BUMP } else { 0 };
+    let is_top_revision_unknown = ledger.is_top_revision_unknown
+        || candidate.origin.is_some_and(|origin| origin.bump.is_none());
+    let gap = ledger.highest.abs_diff(state.revision)
+        + if is_top_revision_unknown { UNKNOWN_BUMP } else { 0 };
     let mending = candidate.mending.clone().unwrap_or_default();
     let rule = candidate.rule(inputs);
     let mut recovery = Recovery {
@@ -217,7 +218,7 @@ fn recovery(
         rule: rule.as_str(),
         proposed_by: rule,
         base: inputs.path(candidate.base),
-        logs: candidate.splices.iter().map(|splice| inputs.path(splice.place)).collect(),
+        logs: candidate.applied_logs.iter().map(|applied| inputs.path(applied.place)).collect(),
         entries_applied: candidate.applied,
         revision: state.revision,
         keys: state.keys,

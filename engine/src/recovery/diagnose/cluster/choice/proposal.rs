@@ -37,7 +37,7 @@ impl Proposal {
         let state = ledger::State {
             opened,
             base: candidate.base,
-            splices: &candidate.splices,
+            applied_logs: &candidate.applied_logs,
             is_vouched,
             joined,
         };
@@ -67,7 +67,7 @@ impl Proposal {
                     && it.kind != ledger::Part::Log
                     && it.shares_log_entries()
                     && !it.is_open()
-                    && it.cause != ledger::Reason::Outvoted
+                    && it.cause != ledger::Reason::DiffersOnlyByDamage
             });
             if is_passed && !candidate.unsettled.contains(&doubt.finding) {
                 candidate.unsettled.push(doubt.finding.clone());

@@ -101,7 +101,7 @@ impl<'p> Proposals<'p> {
     /// Offers the input at `place` with its own log, unless a proposal has all that already.
     fn offer_input(&mut self, place: usize) -> Result<(), AgainstError> {
         let is_it =
-            |one: &Proposal| one.candidate.base == place && one.candidate.splices.is_empty();
+            |one: &Proposal| one.candidate.base == place && one.candidate.applied_logs.is_empty();
         let has_it = |one: &Proposal| is_it(one) || (one.has(place) && !one.is_doubtful);
         if !self.is_done() && !self.all.iter().any(has_it) {
             let candidate = Candidate::of_input(self.inputs, &mut self.states, place)?;
