@@ -7,6 +7,9 @@ use serde_json::Value;
 /// The field with the free space, which depends on the machine.
 const FREE_SPACE: &str = "available";
 
+/// The finding that depends on the second in which the test has copied each file.
+const FILE_TIMES: &str = "written-last";
+
 /// The fields that a line shows. Its checksum also covers the others.
 const SHOWN: [&str; 6] = ["verdict", "rule", "revision", "status", "code", "removed"];
 
@@ -31,7 +34,7 @@ pub fn describe(answer: &Value) -> String {
 
 fn collect<'v>(name: &'v str, value: &'v Value, fields: &mut Vec<(&'v str, String)>) {
     match value {
-        _ if name == FREE_SPACE => {}
+        _ if name == FREE_SPACE || value.get("code").is_some_and(|code| code == FILE_TIMES) => {}
         Value::Object(all) => all.iter().for_each(|(name, value)| collect(name, value, fields)),
         Value::Array(all) => all.iter().for_each(|value| collect(name, value, fields)),
         Value::String(text) if text.contains(' ') => fields.push((name, String::new())),
