@@ -23,13 +23,10 @@ pub(super) fn services(program: &str) -> Vec<Process> {
         if name.trim_end() != program.get(..15).unwrap_or(program) {
             return None;
         }
-        let (line, groups) = (
-            fs::read_to_string(directory.join("cmdline")).ok()?,
-            fs::read_to_string(directory.join("cgroup")).ok()?,
-        );
+        let groups = fs::read_to_string(directory.join("cgroup")).ok()?;
         let of_system = groups.lines().filter(|line| !line.contains("/user.slice/"));
         Some(Process {
-            arguments: line.split_terminator('\0').skip(1).map(str::to_owned).collect(),
+            arguments: arguments_of(directory)?,
             unit: of_system
                 .filter_map(|line| line.rsplit('/').next())
                 .find(|name| name.ends_with(".service"))
@@ -38,6 +35,12 @@ pub(super) fn services(program: &str) -> Vec<Process> {
     };
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     all.filter_map(|entry| read(&entry.path())).filter(|process| process.unit.is_some()).collect()
+}
+
+/// The arguments of the process that has this `directory` in `/proc`.
+fn arguments_of(directory: &Path) -> Option<Vec<String>> {
+    let line = fs::read_to_string(directory.join("cmdline")).ok()?;
+    Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
 }
 
 /// Whether a service of this machine runs `program`.
@@ -54,6 +57,8 @@ pub(super) struct OpenDb {
     link: PathBuf,
     /// The control groups of the process.
     groups: String,
+    /// The arguments of the process.
+    arguments: Vec<String>,
 }
 
 impl OpenDb {
@@ -74,7 +79,9 @@ pub(super) fn open_dbs() -> Vec<OpenDb> {
             let is_deleted = target.ends_with("snap/db (deleted)");
             if is_deleted || target.ends_with("snap/db") {
                 let groups = fs::read_to_string(process.join("cgroup")).unwrap_or_default();
-                all.push(OpenDb { path: target.with_file_name("db"), is_deleted, link, groups });
+                let arguments = arguments_of(&process).unwrap_or_default();
+                let path = target.with_file_name("db");
+                all.push(OpenDb { path, is_deleted, link, groups, arguments });
             }
         }
     }
@@ -92,6 +99,7 @@ impl Node {
                 db.path.ends_with("member/snap/db")
                     && !db.groups.contains("/user.slice/")
                     && db.link.metadata().is_ok_and(|file| file.dev() == device)
+                    && !names_other_member(&db.arguments, &self.name, &self.peer_urls)
             }
         };
         let mut deleted = open_dbs().into_iter().filter(|db| db.is_deleted && is_own(db));
@@ -102,10 +110,40 @@ impl Node {
     }
 }
 
+/// Whether the `arguments` of a running etcd show that it is not the member with this `name` and these `peer_urls`. A second etcd on
+/// a node, such as the one for events, often has the same name, but another port. The hosts are not compared, because a manifest may
+/// give them as variables.
+fn names_other_member(arguments: &[String], name: &str, peer_urls: &[String]) -> bool {
+    let has_own_port =
+        |url: &str| peer_urls.iter().any(|own| own.rsplit(':').next() == url.rsplit(':').next());
+    let advertised = value(arguments, "--initial-advertise-peer-urls");
+    value(arguments, "--name").is_some_and(|running| running != name)
+        || advertised.is_some_and(|urls| !urls.split(',').any(has_own_port))
+}
+
 /// The last value of `flag` among `arguments`.
 pub(super) fn value<'a>(arguments: &'a [String], flag: &str) -> Option<&'a str> {
     arguments.iter().enumerate().rev().find_map(|(at, word)| match word.strip_prefix(flag)? {
         "" => arguments.get(at + 1).map(String::as_str),
         rest => rest.strip_prefix('='),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::names_other_member;
+
+    #[test]
+    fn another_name_or_peer_port_shows_another_etcd() {
+        for (line, is_other) in [
+            ("--name=cp1 --initial-advertise-peer-urls=https://127.0.0.2:2380", false),
+            ("--config-file /etc/etcd.yaml", false),
+            ("--name=cp1 --initial-advertise-peer-urls=https://127.0.0.1:2382", true),
+            ("--name events --initial-advertise-peer-urls=https://127.0.0.1:2380", true),
+        ] {
+            let arguments = Vec::from_iter(line.split(' ').map(str::to_owned));
+            let peer_urls = ["https://127.0.0.1:2380".to_owned()];
+            assert_eq!(names_other_member(&arguments, "cp1", &peer_urls), is_other, "{line}");
+        }
+    }
 }
