@@ -3,8 +3,8 @@
 //! Each block needs the state after the block before it, so one stream cannot use a second core. [`Hashed`] therefore keeps the state
 //! after each *span* of 64 KiB. A reader with these [`States`] hashes all spans at once, on all threads and vector lanes.
 //!
-//! The crate `sha2` serves processors with SHA instructions. For the others we have our own code, because the libraries with fast
-//! code for them neither expose the state nor hash several spans at once.
+//! The crate `sha2` hashes one stream on processors with SHA instructions. For everything else on x86-64 we have our own code, because
+//! the libraries with fast code neither expose the state nor hash several spans at once.
 
 mod constants;
 mod digest;

@@ -38,7 +38,7 @@ fn each_way_continues_any_state_as_sha2_does() {
         }
     }
     for way in lanes.into_iter().chain([Ways::library().spans]) {
-        for len in [0, 1, 3, 4, 5, 8, 9, 15, 16, 17, 33] {
+        for len in [0, 1, 2, 3, 4, 5, 8, 9, 15, 16, 17, 33] {
             let spans: &[Span] = &bytes[rng.usize(..999)..].as_chunks().0.as_chunks().0[..len];
             let starts = Vec::from_iter((0..len).map(|_| [(); 8].map(|()| rng.u32(..))));
             let mut ends = starts.clone();

@@ -2,6 +2,7 @@
 
 mod avx2;
 mod lanes;
+mod sha;
 mod ssse3;
 
 /// Declares a module. The attribute of a macro does not work on such a declaration itself.
@@ -57,6 +58,16 @@ macro_rules! ways {
     }};
 }
 
+/// The SHA instructions, if the processor has them: the crate `sha2` for one stream, and our own code for pairs of spans.
+fn sha_instructions() -> Option<Ways> {
+    #[multiversion(targets("x86_64+sha+ssse3"))]
+    fn spans(states: &mut [State], spans: &[Span]) {
+        match_target! { "x86_64+sha+ssse3" => sha::spans(states, spans), _ => one_by_one(states, spans), }
+    }
+    let library = Ways::library();
+    has_sha().then_some(Ways { spans: Way { run: spans, ..library.spans }, ..library })
+}
+
 #[rustversion::since(1.89)]
 fn widest() -> Option<Ways> {
     ways!(avx512, "x86_64+avx512f+avx512bw+avx512vl")
@@ -70,9 +81,9 @@ fn widest() -> Option<Ways> {
 
 /// The ways of this processor, the fastest first.
 pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
-    let (sha, avx512) = (has_sha().then(Ways::library), widest());
+    let (sha, avx512) = (sha_instructions(), widest());
     let (avx2, ssse3) = (ways!(avx2, "x86_64+avx2+bmi1+bmi2"), ways!(ssse3, "x86_64+ssse3"));
-    // SHA instructions wait for each other, and so need two cycles for a byte. Sixteen lanes need about one, and eight more than two.
+    // For spans, the sixteen lanes of AVX-512 are faster than the SHA instructions, and the eight of AVX2 are slower.
     (
         [sha, avx512, avx2, ssse3].iter().flatten().map(|it| it.stream).collect(),
         [avx512, sha, avx2, ssse3].iter().flatten().map(|it| it.spans).collect(),
