@@ -12,12 +12,12 @@ jobs:
     runs-on: [self-hosted, "${{ vars.LAB_RUNNER }}"]
     timeout-minutes: 720
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: .ci/release drills
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: drill-logs
           path: target/lab/logs

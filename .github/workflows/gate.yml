@@ -14,7 +14,7 @@ jobs:
       # The tests trace programs, mount file systems and create network namespaces.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # .ci/api reads the releases from the history.
@@ -25,7 +25,7 @@ jobs:
       - if: failure()
         run: tar -czf logs.tar.gz --ignore-failed-read target/tmp/conformance-logs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: conformance-logs
           path: logs.tar.gz

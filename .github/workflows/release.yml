@@ -16,7 +16,7 @@ jobs:
       # buildah mounts file systems.
       options: --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: The tag names the version in Cargo.toml
@@ -26,7 +26,7 @@ jobs:
           dpkg --add-architecture arm64 && apt-get update
           apt-get install -y buildah ca-certificates gcc python3 musl-dev musl-dev:arm64 gcc-aarch64-linux-gnu qemu-user
       - run: cli/dist/release --twice
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-files
           path: target/dist-files
@@ -41,7 +41,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist-files
       - run: sha256sum -c SHA256SUMS

@@ -10,13 +10,13 @@ runs:
         rustup component add clippy rustfmt
         apt-get update
         apt-get install -y --no-install-recommends jq python3-venv rsync
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with:
         go-version: "1.26"
         cache: false
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with:
         node-version: 20
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
