@@ -64,7 +64,10 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     }
     let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };
     let kind = match &file.content {
-        _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
+        // A file that is still being written may be empty.
+        _ if *bytes == 0 && should_have_bytes(path, hint) && !is_unfinished(path) => {
+            EntryKind::Empty
+        }
         _ if *bytes == 0 => EntryKind::Companion,
         Ok(content) => kind_by_content(*content, &file.stored, hint),
         Err(error) if hint >= NameHint::Possible || is_named_as_data(path) => {
@@ -195,6 +198,7 @@ mod tests {
         for (name, content, bytes, expected) in [
             ("notes.txt", Holds::Backup, 1 << 20, Backup),
             ("snapshot.db.part", Holds::Backup, 1 << 20, Unfinished),
+            ("snapshot.db.part", Holds::Other, 0, Companion),
             ("etcd-20261230.age", Holds::Secret, 9000, KEY),
             ("backup-20261230.age", Holds::Secret, 9000, KEY),
             ("cluster", Holds::Secret, 9000, KEY),
