@@ -51,6 +51,8 @@ def signs_of_damage(answer: Answer) -> set[str]:
     # `recover` may avoid a damaged db by taking the data from elsewhere.
     recovery = answer.json.get("recovery") or {}
     signs |= {f"{it} {recovery.get(it)}" for it in ("rule", "base")}
+    # A doubt and a loss have the same exit code.
+    signs |= {f"left out {it['entries']}" for it in recovery.get("leftOut") or []}
     return signs | ({"rebuilt"} if says_rebuilt(answer) else set())
 
 
