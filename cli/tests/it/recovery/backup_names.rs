@@ -79,9 +79,11 @@ fn dates_in_folder_names_order_a_copy_without_times() {
         let answer = said(dir, &format!("recover {folder} --dry-run --output o.db"), 0);
         assert_eq!(state(&answer).0, revision, "{folder}");
     }
-    // Without dates, the records show that no restore lies between the backups.
+    // Without dates, the first backups could be the last ones, from after a restore. Nothing may claim that they are.
     sh(dir, "cd once-restored; mv 28-* sat; mv 29-* sun; mv 30-* mon; mv 01-* tue; mv 02-* wed");
-    assert_eq!(state(&said(dir, "recover once-restored --dry-run --output o.db", 0)).0, 34);
+    let answer = said(dir, "recover once-restored --dry-run --output o.db", 1);
+    assert_eq!(state(&answer).0, 34);
+    assert!(answer.to_string().contains("it may be from after a restore"), "{answer}");
 }
 
 #[test]
@@ -94,4 +96,13 @@ fn an_old_data_dir_raises_no_alarm_in_a_tar_or_two_recoveries_later() {
         };
         assert_eq!(state(&recover("data.tar")), state(&recover("data")), "{name}");
     }
+}
+
+#[test]
+fn a_backup_that_has_overwritten_an_old_write_of_the_state_has_another_history() {
+    let dir = case("set-back-overwrites");
+    let answer = said(dir.path(), "recover backups --dry-run --output o.db", 1);
+    assert_eq!(state(&answer).0, 1_000_000_247);
+    let ledger = answer["recovery"]["ledger"].to_string();
+    assert!(ledger.contains("the later backups have another history"), "{ledger}");
 }

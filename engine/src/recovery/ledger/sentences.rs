@@ -162,7 +162,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             &format!("it has another history than the state, and {WHICH_IS_LATER}")
         }
         UnorderedAfterRestore => &format!(
-            "it is from after a restore that the state does not show, and {WHICH_IS_LATER}"
+            "it may be from after a restore that the state does not show, and {WHICH_IS_LATER}"
         ),
         RevisionFallsInFolder { from, to } => &format!(
             "the revision in this folder falls from {from} to {to}, {SET_BACK}, and {WHICH_IS_WANTED}"

@@ -112,7 +112,8 @@ impl NearbyFiles<'_> {
     /// files do not show which of the two is the later one.
     ///
     /// Usually it is just an older backup. But the cluster may have been restored to an earlier revision, and then this backup is the
-    /// newest. If its raft index suggests that, it raises a doubt, unless its records prove that the state contains it.
+    /// newest. If its raft index suggests that, it raises a doubt, unless the state has its very last write. Older common records are
+    /// not enough, because they can be from before that restore.
     fn line_of_unordered_backup(
         &self,
         entry: &Entry,
@@ -120,7 +121,9 @@ impl NearbyFiles<'_> {
     ) -> Result<Option<LedgerLine>, Error> {
         let line = self.line_of_lower_backup(entry, Reason::UnorderedWithOtherHistory)?;
         let is_contained = line.as_ref().is_some_and(|line| line.status == LedgerStatus::Contained);
-        if !is_contained && self.may_follow_hidden_restore(facts) {
+        let last_record = self.proof.state.record(facts.revision.unwrap_or_default())?;
+        let has_last_write = is_contained && last_record.is_some();
+        if !has_last_write && self.may_follow_hidden_restore(facts) {
             return Ok(Some(LedgerLine::new(Reason::UnorderedAfterRestore)));
         }
         Ok(line)

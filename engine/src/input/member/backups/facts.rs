@@ -142,16 +142,19 @@ impl BackupFacts {
         Archive::open(&self.path, &options.unpacking, &Silent).ok()??.container().ok()?
     }
 
-    /// Whether the backup has each key of `writes` at the given revision. Returns `None` if that cannot be found out cheaply.
+    /// Whether each key of `writes` has its last write in this backup at the given revision. Returns `None` if that cannot be found out
+    /// cheaply.
     ///
-    /// A backup whose db was read before is opened again, which is cheap or was worth it then. For any other, only our own compressed
-    /// format can answer, from its index of live keys and without being unpacked.
+    /// A backup whose db was read before is opened again, and only its last records are searched for later writes. Of the other
+    /// backups, only those in our own compressed format can answer, from their index of live keys and without being unpacked.
     pub fn has_writes(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,
         progress: &dyn Progress,
     ) -> Option<bool> {
+        /// How many of the last records are searched for a later write.
+        const LAST_RECORDS: usize = 4096;
         if !self.is_db_read {
             return self.open_container(options)?.has_live(writes);
         }
@@ -163,6 +166,11 @@ impl BackupFacts {
             let item = space.bucket()?.item(&record_key).ok()?;
             let record = item.as_ref().and_then(|item| Record::decode(item).ok());
             has_all &= record.is_some_and(|record| record.kv.key == key);
+        }
+        for item in &space.bucket()?.last_items(LAST_RECORDS).ok()? {
+            // The empty record of a revision bump is no write.
+            let Ok(Record { key, kv }) = Record::decode(item) else { continue };
+            has_all &= writes.get(kv.key).is_none_or(|&revision| key.revision <= revision);
         }
         opened.check().ok()?;
         Some(has_all)
