@@ -7,7 +7,7 @@ use crate::{
     recovery::diagnose::cluster::comparison::{facts::Facts, given::Given},
 };
 
-/// A task of the front end, which is part of a [`Step`](super::Step). The front end writes it as a command.
+/// A task of the front end, which is part of a [`Step`](super::step::Step). The front end writes it as a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Task {
