@@ -106,3 +106,16 @@ fn a_backup_that_has_overwritten_an_old_write_of_the_state_has_another_history()
     let ledger = answer["recovery"]["ledger"].to_string();
     assert!(ledger.contains("the later backups have another history"), "{ledger}");
 }
+
+#[test]
+fn a_later_restore_does_not_excuse_the_backup_of_a_history_that_was_lost_before_it() {
+    let dir = case("set-back-then-restored");
+    let answer = said(dir.path(), "recover data backups --dry-run --output o.db", 1);
+    assert_eq!(state(&answer).0, 1_000_000_240);
+    let lines = answer["recovery"]["ledger"].as_array().unwrap();
+    let line = lines.iter().find(|line| line["path"] == "backups/etcd.db.4").unwrap();
+    assert_eq!(line["status"], "unknown", "{line}");
+
+    std::fs::remove_file(dir.path().join("backups/etcd.db.4")).unwrap();
+    said(dir.path(), "recover data backups --dry-run --output o.db", 0);
+}

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     base::time::Time,
     input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
-    keyspace::mvcc::Record,
+    keyspace::mvcc::{self, KeyIndex, Record},
 };
 
 impl Ledger {
@@ -94,6 +94,43 @@ impl Proof<'_, '_> {
         let has_common_past = compared.equal_records >= RECORDS_OF_ONE_CLUSTER
             || (compared.equal_records > 0 && differs_only_later);
         Ok(has_common_past && !shares_record_since && !shares_last_record)
+    }
+
+    /// Whether the db `old` and the recovered state had already diverged before the state's last restore, for example because a machine
+    /// was set back to a disk image. That restore then does not explain why the state lacks the writes of `old`.
+    ///
+    /// The state's records up to its `lowest_start_revision` came from the restored backup. If `old` continues that backup, it had each
+    /// of them too. Records from before the raft log of `old` are not compared, because `old` may itself come from a restore.
+    fn has_diverged_before_restore(&self, old: &Stored<'_>) -> Result<bool, Error> {
+        let last_inherited = self.state.lowest_start_revision().min(old.revision);
+        let old_keys = KeyIndex::build(old.space.bucket(), old.revision, self.progress)?;
+        for item in self.state.items() {
+            self.progress.go_on().map_err(mvcc::Error::from)?;
+            let item = item?;
+            let revision = Record::key_of(&item)?.revision.main;
+            if revision > last_inherited {
+                break;
+            }
+            let is_revision_bump = item.value.is_empty();
+            if is_revision_bump || revision <= old.lowest_start_revision() {
+                continue;
+            }
+            let old_had_record = match old.item(item.key)? {
+                Some(twin) => {
+                    self.state.space.form().is_same(item.value, (old.space.form(), twin.value))
+                }
+                None if revision > old.compacted => false,
+                // A compaction only removes a record if a later one has overwritten or deleted its key.
+                None => {
+                    let latest = old_keys.get(Record::decode(&item)?.kv.key)?;
+                    latest.is_none_or(|latest| latest.kv.mod_revision > revision)
+                }
+            };
+            if !old_had_record {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -179,6 +216,14 @@ impl NearbyFiles<'_> {
             has_own_time,
             has_other_writes,
         };
+        // A member dir only gets another name by somebody's decision, but a backup may be from a history that was lost by accident.
+        if let Some(db) = &parts.db
+            && !is_set_aside
+            && self.proof.has_diverged_before_restore(db)?
+            && !self.has_sibling_after_earlier_restore(&old.facts)
+        {
+            return Ok(false);
+        }
         let is_before_restored_log = is_set_aside && self.proof.is_before_restored_log(parts)?;
         for backup in self.proof.contained_dbs.iter().filter(|input| input.member().is_none()) {
             let opened = self.given.get(backup.place).and_then(|input| input.opened.ok());
@@ -201,6 +246,17 @@ impl NearbyFiles<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether another backup in the folder shows that the cluster was restored to a revision below that of the backup `old`, and that
+    /// this happened before the recovered state's last restore.
+    fn has_sibling_after_earlier_restore(&self, old: &BackupFacts) -> bool {
+        let last_restore = Some(self.proof.state.lowest_start_revision());
+        self.siblings.iter().filter_map(|sibling| sibling.role.facts()).any(|backup| {
+            backup.follows_restore(&[old])
+                && backup.lowest_start_revision() < old.revision
+                && backup.lowest_start_revision() < last_restore
+        })
     }
 
     /// Whether a backup, which has this `db` and these `facts`, was taken after a restore that came later than `old`, another backup or

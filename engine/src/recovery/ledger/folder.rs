@@ -26,6 +26,16 @@ pub enum SiblingRole {
     Later,
 }
 
+impl SiblingRole {
+    /// The facts of the backup that has this role. Returns `None` if the role does not carry those of a usable backup.
+    pub fn facts(&self) -> Option<&BackupFacts> {
+        match self {
+            Self::Unordered(own) | Self::Earlier { own, .. } => Some(own),
+            Self::Skipped(_) | Self::Unusable(_) | Self::Fall { .. } | Self::Later => None,
+        }
+    }
+}
+
 /// Why a file of the folder need not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipCause {

@@ -32,7 +32,7 @@ pub(super) struct NearbyFiles<'s> {
     pub proof: &'s Proof<'s, 's>,
     pub main_input: &'s Opened,
     /// If the main input was taken from a folder: the other files there.
-    siblings: &'s [Sibling],
+    pub siblings: &'s [Sibling],
     /// Whether the state has all that the member of `main_input` ever applied.
     has_all_writes_of_main_input: bool,
     /// The inputs that the caller gave.

@@ -70,7 +70,7 @@ impl BackupFacts {
 
     /// The lowest revision at which the raft log of this backup can have begun, because an entry makes at most one revision.
     /// Within one log, this number never rises. More than 1 shows a restore.
-    fn lowest_start_revision(&self) -> Option<i64> {
+    pub fn lowest_start_revision(&self) -> Option<i64> {
         Some(self.revision?.saturating_sub_unsigned(self.index?))
     }
 
