@@ -64,10 +64,7 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     }
     let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };
     let kind = match &file.content {
-        // A file that is still being written may be empty.
-        _ if *bytes == 0 && should_have_bytes(path, hint) && !is_unfinished(path) => {
-            EntryKind::Empty
-        }
+        _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
         _ if *bytes == 0 => EntryKind::Companion,
         Ok(content) => kind_by_content(*content, &file.stored, hint),
         Err(error) if hint >= NameHint::Possible || is_named_as_data(path) => {
@@ -79,11 +76,17 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
             may_hold_data: *bytes >= SMALLEST_DB,
         },
     };
-    let may_be_backup = matches!(
-        kind,
-        EntryKind::Backup | EntryKind::Locked(_) | EntryKind::Ruined | EntryKind::Ambiguous(_)
-    );
-    if may_be_backup && is_unfinished(path) { EntryKind::Unfinished } else { kind }
+    if !is_unfinished(path) {
+        return kind;
+    }
+    match kind {
+        // A file that is still being written may be empty.
+        EntryKind::Empty => EntryKind::Companion,
+        EntryKind::Backup | EntryKind::Locked(_) | EntryKind::Ruined | EntryKind::Ambiguous(_) => {
+            EntryKind::Unfinished
+        }
+        other => other,
+    }
 }
 
 /// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from `Other` through `Silent`, `Possible`

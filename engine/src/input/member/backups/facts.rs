@@ -169,7 +169,10 @@ impl BackupFacts {
         }
         for item in &space.bucket()?.last_items(LAST_RECORDS).ok()? {
             // The empty record of a revision bump is no write.
-            let Ok(Record { key, kv }) = Record::decode(item) else { continue };
+            if item.value.is_empty() {
+                continue;
+            }
+            let Record { key, kv } = Record::decode(item).ok()?;
             has_all &= writes.get(kv.key).is_none_or(|&revision| key.revision <= revision);
         }
         opened.check().ok()?;

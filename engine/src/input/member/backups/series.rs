@@ -17,6 +17,7 @@ pub(crate) enum Grouping {
     /// and members that do not contradict.
     ClusterIdOrElseJobAndMembers,
     /// For a search through time: members that do not contradict.
+    #[cfg(any(feature = "search", test))]
     Members,
 }
 
@@ -68,6 +69,7 @@ impl Series {
                     None => first.job == backup.job && self.together.may_replace(backup),
                 })
             }
+            #[cfg(any(feature = "search", test))]
             Grouping::Members => may_share_members(&self.together.members, &backup.members),
         }
     }

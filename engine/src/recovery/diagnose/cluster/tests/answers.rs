@@ -8,7 +8,7 @@ use crate::{
         Answer, Conf, Contents, Facts, Gathered, Kinship, LogFacts, Mark, Position, StateFacts,
         Survey, judge,
     },
-    recovery::diagnose::{Diagnosis, Verdict, Way},
+    recovery::diagnose::{Verdict, Way},
 };
 
 /// A member of a three-member cluster. Its log has entries of these terms, and the first `known` are known to be
@@ -22,39 +22,26 @@ fn member(id: u64, terms: &[u64], known: u64, scheme: &str) -> Facts {
         client_urls: vec![format!("{scheme}://10.0.0.{id}:2379")],
     };
     let last = terms.len() as u64;
+    let log = LogFacts {
+        first: 1,
+        marks: terms.iter().map(|term| Mark { term: *term, digest: *term }).collect(),
+        term: terms.last().copied().unwrap_or_default(),
+        known,
+        whole: true,
+        conf: Conf { voters: vec![1, 2, 3], learners: Vec::new() },
+        ..LogFacts::default()
+    };
+    let state = StateFacts {
+        applied: Some(last),
+        revision: last as i64,
+        members: (1..=3).map(listed).collect(),
+        ..StateFacts::default()
+    };
     Facts {
         path: format!("it's n{id}").into(),
-        is_file: false,
-        member: Some(MemberId(id)),
         cluster: Some(ClusterId(7)),
-        log: Some(LogFacts {
-            first: 1,
-            marks: terms.iter().map(|term| Mark { term: *term, digest: *term }).collect(),
-            term: terms.last().copied().unwrap_or_default(),
-            known,
-            whole: true,
-            conf: Conf { voters: vec![1, 2, 3], learners: Vec::new() },
-            ..LogFacts::default()
-        }),
-        wal_dir: Some("wal".into()),
-        given_wal_dir: None,
-        state: Some(StateFacts {
-            applied: Some(last),
-            revision: last as i64,
-            members: (1..=3).map(listed).collect(),
-            ..StateFacts::default()
-        }),
-        strays: Vec::new(),
-        inside: None,
-        judged: Ok(Diagnosis {
-            verdict: Verdict::Healthy,
-            findings: Vec::new(),
-            ways: vec![Way::Plain],
-        }),
-        starts: Some(Vec::new()),
-        stranger: false,
-        running: false,
-        modified: None,
+        state: Some(state),
+        ..super::simulated_raft::facts(id, log, last)
     }
 }
 

@@ -317,7 +317,8 @@ impl Raft {
     }
 }
 
-fn facts(id: u64, log: LogFacts, applied: u64) -> Facts {
+/// An intact member with this `log`, whose db has applied the entries up to `applied`.
+pub(super) fn facts(id: u64, log: LogFacts, applied: u64) -> Facts {
     Facts {
         path: format!("n{id}").into(),
         is_file: false,
