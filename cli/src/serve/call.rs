@@ -11,7 +11,10 @@ use etcdsnap_engine::{
     api::{Error, Served, access::Check},
     pb::rpcpb::Nothing,
 };
-use tokio::sync::watch::{Receiver, Sender};
+use tokio::sync::{
+    oneshot,
+    watch::{Receiver, Sender},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -295,8 +298,11 @@ impl Api {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let failed = |_| Status::internal("a bug in etcdsnap ended this request");
-    tokio::task::spawn_blocking(work).await.map_err(failed)
+    let (result, received) = oneshot::channel();
+    // As a trait object, the work needs only one compiled copy of tokio's task.
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(result.send(work())));
+    tokio::task::spawn_blocking(work);
+    received.await.map_err(|_| Status::internal("a bug in etcdsnap ended this request"))
 }
 
 /// A function of the engine that answers a request.

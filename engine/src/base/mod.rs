@@ -1,5 +1,6 @@
 //! What every other folder builds on: bytes, files, progress and findings. Nothing here knows a file format.
 
+pub(crate) mod collections;
 pub mod crc32c;
 pub mod edited;
 pub mod finding;
@@ -8,6 +9,7 @@ pub mod large_file;
 pub mod limits;
 pub(crate) mod os;
 pub(crate) mod page_cache;
+pub(crate) mod parallel;
 pub mod progress;
 pub mod raw;
 pub(crate) mod sha256;

@@ -1,9 +1,8 @@
 //! The status hash: a hash over the content of a database that does not depend on its pages. etcdutl calls it the hash
 //! of a snapshot.
 
-use rayon::prelude::*;
-
 use crate::{
+    base::parallel,
     base::{crc32c::Crc32c, progress::Progress},
     formats::bolt::{self, Bucket, Db, Leaf, ReadError, walk::Subtree},
 };
@@ -32,7 +31,7 @@ pub(crate) fn bucket_sum(
     let mut sum = Sum::default();
     sum.crc.update(name);
     let parts = bucket.subtrees(rayon::current_num_threads() * 64);
-    let pieces: Vec<_> = parts.par_iter().map(|part| sum_of(part, progress)).collect();
+    let pieces = parallel::map(&parts, |part| sum_of(part, progress));
     // Join the pieces here: if several failed, rayon could return the error of any of them.
     for piece in pieces {
         sum.join(&piece?);

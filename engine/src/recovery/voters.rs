@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
+    base::collections::{CollectTree, SharedSort, set_of},
     base::ids::MemberId,
     keyspace::schema::{MetaRecords, members::Member},
 };
@@ -59,7 +60,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
     let (mut decided, mut taken) = (Decided::default(), BTreeSet::new());
     let keeps_starts = stored.members.iter().any(|one| !one.client_urls.is_empty());
     let voters: Option<BTreeSet<u64>> =
-        stored.voters.as_ref().map(|voters| voters.iter().copied().collect());
+        stored.voters.as_ref().map(|voters| voters.iter().copied().collect_set());
     for one in stored.members.iter().filter(|one| !one.peer_urls.is_empty()) {
         let votes = voters.as_ref().map_or(!one.is_learner, |all| all.contains(&one.id.0));
         // Only a learner that runs can be promoted.
@@ -82,7 +83,8 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         };
         decided.dropped.push((one.clone(), reason));
     }
-    let (mut names, _) = distinct(&decided.members.iter().map(|it| (it.id, it.clone())).collect());
+    let (mut names, _) =
+        distinct(&decided.members.iter().map(|it| (it.id, it.clone())).collect_map());
     for member in &mut decided.members {
         member.name = names.remove(&member.id).unwrap_or_default();
     }
@@ -93,7 +95,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
 impl Stored {
     /// What a db says without a log.
     pub fn of_db(members: Vec<Member>, meta: &MetaRecords) -> Self {
-        let ids: BTreeSet<u64> = members.iter().map(|one| one.id.0).collect();
+        let ids: BTreeSet<u64> = members.iter().map(|one| one.id.0).collect_set();
         // A restore leaves the configuration of the old cluster in the db. From 3.6 on, a server has exactly the db's members.
         let current = meta.conf_state.as_ref().filter(|conf| {
             let is_complete = conf.voters.len() + conf.learners.len() == ids.len();
@@ -114,7 +116,7 @@ impl Decided {
     /// The members as `name=url,…`, sorted by name.
     pub fn initial_cluster(&self) -> String {
         let mut members: Vec<&Member> = self.members.iter().collect();
-        members.sort_by_key(|one| &one.name);
+        members.shared_sort_by_key(|one| &one.name);
         let pairs = members
             .into_iter()
             .flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
@@ -140,7 +142,7 @@ impl Decided {
     fn follow(&mut self, settings: &Settings) -> Result<(), String> {
         let Settings { own, others, is_from_joining } = settings;
         let mut places: BTreeMap<usize, &Address> =
-            others.iter().filter_map(|other| Some((self.find(other)?, other))).collect();
+            others.iter().filter_map(|other| Some((self.find(other)?, other))).collect_map();
         let Some(place) = self.find(own) else { return self.replace(settings, places.is_empty()) };
         places.insert(place, own);
         let stays = self.members.get(place).is_some_and(|one| own.has_urls_of(one));
@@ -197,7 +199,7 @@ impl Decided {
 
 impl Address {
     fn has_urls_of(&self, member: &Member) -> bool {
-        BTreeSet::from_iter(&self.urls) == BTreeSet::from_iter(&member.peer_urls)
+        set_of(&self.urls) == set_of(&member.peer_urls)
     }
 }
 
@@ -248,5 +250,5 @@ pub(crate) fn distinct(
         names.insert(member.id, name);
     }
     let shared = holders.into_iter().filter(|(_, count)| *count > 1);
-    (names, shared.map(|(name, _)| name.to_owned()).collect())
+    (names, shared.map(|(name, _)| name.to_owned()).collect_set())
 }

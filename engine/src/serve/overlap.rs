@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Error;
+use crate::base::collections::CollectTree;
 use crate::formats::pb::txnpb::{Request, TxnId, TxnRequest};
 
 /// The keys that a branch can change.
@@ -71,7 +72,7 @@ impl<'t> Touched<'t> {
     /// Adds the branches of a nested transaction. Only one of them is executed, so both may put the same key.
     fn nest(&mut self, branches: [Self; 2]) -> Result<(), Error> {
         let [then, otherwise] = branches;
-        let both: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect();
+        let both: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect_set();
         both.into_iter().try_for_each(|key| self.put(key))?;
         for deletions in [then.deletions, otherwise.deletions] {
             self.deletions.keys.extend(deletions.keys);

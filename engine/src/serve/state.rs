@@ -4,6 +4,7 @@ use std::{borrow::Cow, ops::Range};
 
 use super::{Error, Served, changes::Changes};
 use crate::{
+    base::collections::CollectTree,
     formats::pb::{rpcpb::ResponseHeader, wire::KeyValueRef},
     input::replay::{
         kv::{Condition, Interval, Keys, LeaseKeys},
@@ -135,7 +136,7 @@ impl Keys for View<'_> {
 
     fn keys_of_lease(&self, lease: i64) -> Result<Option<Cow<'_, LeaseKeys>>, mvcc::Error> {
         let attached = self.leased(|own| own == lease)?;
-        let keys = attached.iter().cloned().collect();
+        let keys = attached.iter().cloned().collect_set();
         Ok(Some(Cow::Owned(LeaseKeys { keys, attached })))
     }
 }

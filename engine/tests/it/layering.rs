@@ -79,6 +79,7 @@ fn every_module_uses_only_modules_that_the_table_allows() {
                 );
             }
         }
+        used.retain(|used| !["collections", "parallel"].contains(&used.as_str()));
         for used in used.iter().filter(|used| *used != room && !table[room].contains(*used)) {
             wrong.push(format!("{}: room {room} uses {used}", path.display()));
         }

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, fmt};
 use serde_json::Value;
 
 use super::{lines, lossy_text};
+use crate::base::collections::CollectTree;
 
 /// What a file is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +132,9 @@ fn fields(text: &str) -> BTreeMap<String, String> {
         let name = object.get("metadata").and_then(|metadata| metadata.get("name"));
         let all = object.iter().map(|(key, value)| (key.as_str(), value));
         let all = all.chain(name.map(|name| ("metadata.name", name)));
-        return all.map(|(key, value)| (key.into(), value.as_str().unwrap_or("").into())).collect();
+        return all
+            .map(|(key, value)| (key.into(), value.as_str().unwrap_or("").into()))
+            .collect_map();
     }
     let (mut fields, mut parent) = (BTreeMap::new(), "");
     for line in text.lines() {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{BLOCK, Others};
+use crate::base::collections::CollectTree;
 use crate::base::source::{evict, is_cached, load};
 
 /// The unit of loading and eviction, in bytes.
@@ -31,7 +32,10 @@ impl Window {
         let cold =
             regions.filter(|(region, _)| !region.get(region.len() / 2).is_some_and(is_cached));
         // The key index reads half a region for each thread in a wave, and may return to the previous wave.
-        Self::new(cold.map(|(_, number)| number).collect(), 8 + 2 * rayon::current_num_threads())
+        Self::new(
+            cold.map(|(_, number)| number).collect_set(),
+            8 + 2 * rayon::current_num_threads(),
+        )
     }
 
     fn new(cold: BTreeSet<u64>, in_use: usize) -> Self {

@@ -6,17 +6,17 @@ use std::{
     path::Path,
 };
 
-use rayon::prelude::*;
-
 use super::{
     keys::Keys,
     page::{blank, rendered},
     survey::{Segment, Survey, View},
 };
 use crate::{
+    base::collections::SharedSort,
     base::finding::{Code, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
+    base::parallel,
     base::progress::{Interrupted, Progress, Step},
     base::sha256::Hashed,
     base::source::{self, Access, Source},
@@ -139,7 +139,7 @@ pub fn redact_file(
     let missing = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
         let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
         let mut sorted: Vec<&Finding> = among.iter().collect();
-        sorted.sort_by(|a, b| order(a, b));
+        sorted.shared_sort_by(|a, b| order(a, b));
         let is_among = |finding: &&Finding| {
             let start = sorted.partition_point(|other| order(other, finding).is_lt());
             let near = sorted.iter().skip(start);
@@ -265,10 +265,9 @@ fn write(
             continue;
         }
         progress.go_on()?;
-        let pages: Vec<Vec<u8>> = batch
-            .par_iter()
-            .map(|segment| rendered(segment.view, segment.first, survey.bytes(segment), keys))
-            .collect();
+        let pages: Vec<Vec<u8>> = parallel::map(&batch, |segment| {
+            rendered(segment.view, segment.first, survey.bytes(segment), keys)
+        });
         for page in &pages {
             file.write_all(page)?;
             hasher.add(page);

@@ -8,6 +8,7 @@ use super::{
     small::fits,
 };
 use crate::{
+    base::collections::CollectTree,
     base::progress::Interrupted,
     formats::bolt::{
         PageId,
@@ -29,7 +30,7 @@ pub(super) struct SmallBucket<'a> {
 /// Returns the names of all buckets other than `key`: etcd's own, and those in `named`, which a root lists.
 pub(super) fn names(named: &BTreeMap<Vec<u8>, Named<'_>>) -> BTreeSet<Vec<u8>> {
     let known = bucket::ALL.iter().map(|name| name.as_bytes().to_vec());
-    let mut names: BTreeSet<_> = known.chain(named.keys().cloned()).collect();
+    let mut names: BTreeSet<_> = known.chain(named.keys().cloned()).collect_set();
     names.remove(bucket::KEY.as_bytes());
     names
 }
@@ -82,7 +83,7 @@ impl<'a> SmallBucket<'a> {
         if let Some(older) = older.filter(|older| older.from == BucketFrom::Tree) {
             // If both have a record, the one from the newer tree wins.
             return (
-                older.records.clone().into_iter().chain(records).collect(),
+                older.records.clone().into_iter().chain(records).collect_map(),
                 BucketFrom::OlderTree,
             );
         }

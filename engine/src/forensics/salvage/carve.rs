@@ -6,14 +6,13 @@
 
 use std::collections::HashMap;
 
-use rayon::prelude::*;
-
 use super::{
     Error,
     fragment::{fragments, partial},
     record::{offset_of, record, revision, user_key},
 };
 use crate::{
+    base::parallel,
     base::{limits::Limits, progress::Progress},
     formats::bolt::{
         self, Bucket, Db, Error as BoltError, Item, PageId,
@@ -182,7 +181,7 @@ impl<'a> Carver<'a> {
         let wave = rayon::current_num_threads().max(1) * AHEAD;
         for wave in pieces.chunks(wave) {
             let found: Vec<Vec<Carved<'a>>> =
-                wave.par_iter().map(|piece| self.piece(*piece, progress)).collect();
+                parallel::map(wave, |piece| self.piece(*piece, progress));
             progress.go_on()?;
             if !found.iter().flatten().all(&mut *each) {
                 return Ok(());

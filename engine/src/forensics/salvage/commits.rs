@@ -10,6 +10,7 @@ use super::{
     root::{Named, Root},
 };
 use crate::{
+    base::collections::CollectTree,
     base::{progress::Interrupted, raw::Raw},
     formats::bolt::salvage::{Pages, Tree},
     keyspace::rewrite::Records,
@@ -85,7 +86,7 @@ impl Commit {
             term: number(meta::TERM).filter(|term| *term > 0),
             revision: None,
             marks: Marks { finished, least, scheduled: Some(least) },
-            tables: small.iter().filter_map(table).collect(),
+            tables: small.iter().filter_map(table).collect_map(),
             is_free: false,
         })
     }

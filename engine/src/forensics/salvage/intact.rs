@@ -1,13 +1,12 @@
 //! Finds the newest records of some keys in a database without any sign of damage. That needs no proofs, so unlike a
 //! merge it runs in parallel.
 
-use rayon::prelude::*;
-
 use super::{
     fate::Newest,
     record::{START, has_hole, record},
 };
 use crate::{
+    base::parallel,
     base::{limits::Limits, progress::Progress},
     formats::bolt::{Db, check::check, walk::Subtree},
     keyspace::mvcc::KeySpace,
@@ -57,7 +56,7 @@ pub(super) fn intact<'a>(
         Some((first?, last, found))
     };
     let parts = space.bucket()?.subtrees(rayon::current_num_threads() * 64);
-    let parts: Vec<_> = parts.par_iter().map(read).collect::<Option<_>>()?;
+    let parts: Vec<_> = parallel::map(&parts, read).into_iter().collect::<Option<_>>()?;
     let last = parts
         .iter()
         .try_fold(START, |before, (first, last, _)| follows(before, *first).then_some(*last))?;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rayon::prelude::*;
-
 use super::{record::record, small};
 use crate::{
+    base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
         Item,
@@ -60,7 +59,7 @@ impl Loose {
             progress.go_on()?;
             Ok(Recognised::of(pages, candidate, older))
         };
-        let recognised: Vec<_> = candidates.par_iter().map(read).collect::<Result<_, _>>()?;
+        let recognised = parallel::try_map(candidates, read)?;
         let mut loose = Self { leaves: Vec::new(), small: BTreeMap::new(), explained: true };
         for Recognised { leaf, items, explained } in recognised {
             loose.explained &= explained;

@@ -17,6 +17,7 @@ use super::{
     unknown::census,
 };
 use crate::{
+    base::collections::SharedSort,
     base::limits::Limits,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -254,7 +255,7 @@ fn page_losses(
             .misnamed
             .extend(misnamed.map(|(page, names)| MisnamedPage { page: *page, names: *names }));
     }
-    losses.lost.sort_by_key(|lost| (lost.first, lost.count));
+    losses.lost.shared_sort_by_key(|lost| (lost.first, lost.count));
     losses.lost.dedup();
     losses.misnamed.sort_unstable();
     losses

@@ -1,7 +1,5 @@
 //! A whole log: all segments of a WAL directory, read and verified in parallel.
 
-use rayon::prelude::*;
-
 use super::{
     End, Error, Kind, SegmentName, Tail,
     behind::{Behind, BehindFacts},
@@ -13,6 +11,7 @@ use super::{
     stretch::Stretch,
 };
 use crate::{
+    base::parallel,
     base::raw::Raw,
     formats::pb::{
         entry::Decoded,
@@ -152,7 +151,7 @@ impl<'a> Log<'a> {
             let tail = if at == newest { Tail::Newest } else { Tail::Closed };
             Read::of(segment.bytes, u32::try_from(at).unwrap_or(u32::MAX), tail)
         };
-        let mut reads: Vec<Read<'a>> = segments.par_iter().enumerate().map(read).collect();
+        let mut reads: Vec<Read<'a>> = parallel::map_owned(segments.iter().enumerate(), read);
         let nowhere = At { segment: SegmentName { sequence: 0, index: 0 }, offset: 0 };
         let mut log = Log {
             segments: segments.iter().map(|segment| segment.name).collect(),

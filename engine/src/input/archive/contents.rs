@@ -1,7 +1,7 @@
 //! Finds the one backup among the files that a walk visits, and keeps it in temporary files.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io::Read,
     path::{Path, PathBuf},
 };
@@ -17,6 +17,7 @@ use super::{
     walk::{self, Walk},
 };
 use crate::{
+    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::progress::Progress,
@@ -407,7 +408,7 @@ impl Search<'_> {
         let what = candidate.what();
         let Candidate { files, transit, series, .. } = candidate;
         let mut files: BTreeMap<_, _> =
-            files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
+            files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect_map();
         let (entry, kept) = match (files.remove(""), series.1) {
             (Some(file), _) => (name.as_str(), Kept::File(file)),
             (None, Some(series)) => (names::data_dir(&name).0, Kept::Series(series)),
@@ -497,7 +498,7 @@ impl Search<'_> {
 fn drop_nested(all: &mut Vec<(String, Candidate)>, folder: fn(&str) -> &str) {
     let is_owner = |(name, one): &&(String, Candidate)| {
         let dir = Path::new(name);
-        let tree = BTreeSet::from_iter(one.files.keys().map(|file| dir.join(file)));
+        let tree = set_of(one.files.keys().map(|file| dir.join(file)));
         tree.is_member(dir) || tree.is_data_dir(Path::new(names::top(name)))
     };
     let owners = Vec::from_iter(all.iter().filter(is_owner).map(|(name, _)| name.clone()));

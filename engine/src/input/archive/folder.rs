@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Error, Stored, Unpacking, series};
+use crate::base::collections::SharedSort;
 
 /// What lies directly in a folder, each kind sorted by name.
 #[derive(Debug, Default)]
@@ -31,9 +32,9 @@ impl Unpacking {
             }
             None => local(dir)?,
         };
-        folder.files.sort_by(|one, other| one.path.cmp(&other.path));
-        folder.folders.sort();
-        folder.others.sort();
+        folder.files.shared_sort_by(|one, other| one.path.cmp(&other.path));
+        folder.folders.shared_sort();
+        folder.others.shared_sort();
         Ok(folder)
     }
 

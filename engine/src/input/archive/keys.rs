@@ -1,7 +1,6 @@
 //! Encrypts and decrypts files with age.
 
 use std::{
-    collections::BTreeSet,
     fmt,
     fs::File,
     io::{self, Read, Write},
@@ -18,6 +17,7 @@ use super::{
     work_factor,
 };
 use crate::{
+    base::collections::set_of,
     base::edited::{self, Wanted},
     input::container::ReadAt,
     keyspace::snapshot::Digest,
@@ -162,7 +162,7 @@ impl Recipients {
 
     /// Tells one set of public keys from another, in whatever order they were given. It says nothing about a passphrase.
     pub(crate) fn fingerprint(&self) -> String {
-        let keys = BTreeSet::from_iter(self.0.iter().map(|(text, _)| text.as_str()));
+        let keys = set_of(self.0.iter().map(|(text, _)| text.as_str()));
         Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
     }
 

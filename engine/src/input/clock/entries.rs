@@ -1,13 +1,12 @@
 //! Reads what the log says about times.
 
-use rayon::prelude::*;
-
 use super::{
     evidence::{Evidence, Source},
     requests::{Processes, Signed},
 };
 use crate::{
     base::ids::MemberId,
+    base::parallel,
     formats::{pb::entry::Decoded, wal::LoggedEntry},
     input::member::Opened,
     input::replay::matching::origins::{Revision, Write, made},
@@ -66,7 +65,7 @@ impl Entries {
                 writes: Write::all(&decoded),
             }
         };
-        let mut applied: Vec<Entry> = log.effective().par_iter().map(read).collect();
+        let mut applied: Vec<Entry> = parallel::map(&log.effective(), read);
         let signed = applied.iter().map(|entry| entry.signed);
         let processes = Processes::new(Some(log), signed, known, &leases);
         applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));

@@ -5,10 +5,10 @@
 //! `pkg/idutil/id.go`. Lease ids have the same format without the highest bit, unless the client chose the id.
 
 use prost::encoding::decode_varint;
-use rayon::prelude::*;
 use serde::Serialize;
 
 use crate::{
+    base::parallel,
     base::{ids::MemberId, time::Time},
     formats::pb::{entry::Decoded, raftpb::ConfChange, wire::spans},
     formats::wal::{Log, LoggedEntry},
@@ -184,7 +184,7 @@ impl Processes {
     pub(crate) fn of_log(log: &Log<'_>) -> Self {
         let behind = log.behind.iter().flat_map(|behind| &behind.entries);
         let entries: Vec<&LoggedEntry<'_>> = log.entries.iter().chain(behind).collect();
-        let signed: Vec<Signed> = entries.into_par_iter().map(Signed::of_entry).collect();
+        let signed: Vec<Signed> = parallel::map(&entries, |entry| Signed::of_entry(entry));
         Self::new(Some(log), signed.into_iter(), Vec::new(), &[])
     }
 

@@ -1,11 +1,7 @@
 //! The revisions of the live records. They follow each block of the index in a frame that zstd skips, so a reader need not
 //! know them. They are a hint: whoever uses them must confirm them with the pages.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    ops::Range,
-};
+use std::{collections::BTreeMap, io, ops::Range};
 
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -15,6 +11,7 @@ use super::{
     read::section,
     zstd,
 };
+use crate::base::collections::set_of;
 use crate::keyspace::schema::{RecordKey, Revision};
 
 /// The length in bytes of the key that precedes the record of a put on its page.
@@ -68,7 +65,7 @@ impl Container {
         let firsts = index::decode(&directory)?;
         let block = |key: &&[u8]| firsts.partition_point(|first| first.key <= *key).checked_sub(1);
         let mut found = 0;
-        for number in BTreeSet::from_iter(writes.keys().filter_map(block)) {
+        for number in set_of(writes.keys().filter_map(block)) {
             // Numbers are faster to compare than keys with long prefixes.
             let is_wanted = |revision, entry: Entry<'_>| {
                 writes.iter().find(|it| *it.1 == revision && *it.0 == entry.key)

@@ -8,12 +8,11 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use rayon::prelude::*;
-
 use super::{
     Container,
     read::{Plain, overlaps},
 };
+use crate::base::parallel;
 
 /// How many bytes of decompressed chunks stay in memory.
 const RECENT_BYTES: usize = 32 << 20;
@@ -88,6 +87,13 @@ impl Window<'_> {
     }
 }
 
+/// One of the offsets that [`Container::visit`] was given.
+struct WantedOffset {
+    chunk: usize,
+    /// Its position among these offsets.
+    number: usize,
+}
+
 impl Container {
     fn window(&self, number: usize) -> io::Result<Option<Window<'_>>> {
         let Some(chunk) = self.frames.chunks.get(number) else { return Ok(None) };
@@ -111,24 +117,39 @@ impl Container {
         offsets: impl Iterator<Item = u64>,
         visit: impl Fn(usize, &Window<'_>) -> io::Result<Option<T>> + Sync,
     ) -> io::Result<Option<Vec<T>>> {
-        let chunk_of = |offset| self.frames.chunks.partition_point(|one| one.plain.end <= offset);
-        let chunks: Vec<usize> = offsets.map(chunk_of).collect();
-        let mut results: Vec<Option<T>> = chunks.iter().map(|_| None).collect();
-        let mut sorted: Vec<_> = results.iter_mut().enumerate().collect();
-        sorted.sort_unstable_by_key(|(at, _)| chunks[*at]);
-        let groups = sorted.par_chunk_by_mut(|one, next| chunks[one.0] == chunks[next.0]);
-        // `Err(None)` ends the work early without an error.
-        let visited = groups.try_for_each(|group| {
-            let window = self.window(chunks[group[0].0])?.ok_or(None)?;
-            for (at, result) in group {
-                **result = Some(visit(*at, &window)?.ok_or(None)?);
+        let by_chunk = self.group_by_chunk(&Vec::from_iter(offsets));
+        let groups = Vec::from_iter(by_chunk.chunk_by(|one, next| one.chunk == next.chunk));
+        // `Err(None)` stands for the result `None`.
+        let visited = parallel::try_map(&groups, |group| {
+            let window = self.window(group[0].chunk)?.ok_or(None)?;
+            let mut results = Vec::with_capacity(group.len());
+            for wanted in *group {
+                results.push(visit(wanted.number, &window)?.ok_or(None)?);
             }
-            Ok(())
+            Ok(results)
         });
-        match visited {
-            Err(Some(error)) => Err(error),
-            _ => Ok(results.into_iter().collect()),
+        let visited = match visited {
+            Ok(visited) => visited,
+            Err(Some(error)) => return Err(error),
+            Err(None) => return Ok(None),
+        };
+        let mut results = Vec::new();
+        results.resize_with(by_chunk.len(), || None);
+        for (wanted, result) in by_chunk.iter().zip(visited.into_iter().flatten()) {
+            results[wanted.number] = Some(result);
         }
+        Ok(results.into_iter().collect())
+    }
+
+    /// Finds the chunk of each of these `offsets`, and sorts them by it.
+    fn group_by_chunk(&self, offsets: &[u64]) -> Vec<WantedOffset> {
+        let mut wanted = Vec::with_capacity(offsets.len());
+        for (number, offset) in offsets.iter().enumerate() {
+            let chunk = self.frames.chunks.partition_point(|one| one.plain.end <= *offset);
+            wanted.push(WantedOffset { chunk, number });
+        }
+        wanted.sort_unstable_by_key(|wanted| wanted.chunk);
+        wanted
     }
 
     /// Calls `decode` with each of these `ranges` of the snapshot, and returns the results in the same order. Returns

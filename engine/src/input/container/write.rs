@@ -5,14 +5,13 @@ use std::{
     sync::mpsc::{Receiver, SyncSender, sync_channel},
 };
 
-use rayon::prelude::*;
-
 use super::{
     Entry, Facts, Manifest, frames, index,
     layout::{CHUNK_BYTES, FORMAT, HEADER, Section},
     order, zstd,
 };
 use crate::{
+    base::parallel,
     base::progress::Progress,
     base::sha256::Hashed,
     keyspace::snapshot::{Digest, TRAILER},
@@ -192,7 +191,7 @@ impl Writer {
             progress.go_on().map_err(io::Error::other)?;
             let unhashed = &wave[..wave.len().min(unhashed_bytes)];
             unhashed_bytes -= unhashed.len();
-            rayon::join(|| hashed.add(unhashed), || self.chunks(wave, chunk_bytes)).1?;
+            parallel::join(|| hashed.add(unhashed), || self.chunks(wave, chunk_bytes)).1?;
             progress.advance(wave.len() as u64);
         }
         if let Known::Trailer(stored) = known
@@ -220,7 +219,8 @@ impl Writer {
         };
         let with_spare = |chunk| (chunk, self.spare.try_recv().unwrap_or_default());
         let chunks: Vec<_> = wave.chunks(chunk_bytes).map(with_spare).collect();
-        let chunks: io::Result<Vec<_>> = chunks.into_par_iter().map(compress).collect();
+        let chunks: io::Result<Vec<_>> =
+            parallel::map_owned(chunks, compress).into_iter().collect();
         for (sum, frame, plain, page_sums) in chunks? {
             self.page_sums.extend(page_sums);
             self.chunk_sums.extend(sum);
@@ -237,7 +237,7 @@ impl Writer {
                 payload.extend(order::frame(block, contents).into_iter().flatten());
                 Section::Keys.frame(&payload)
             };
-            let frames: io::Result<Vec<_>> = wave.par_iter().map(frame).collect();
+            let frames: io::Result<Vec<_>> = parallel::try_map(wave, frame);
             frames?.into_iter().try_for_each(|frame| self.frame(frame, 0))?;
         }
         let firsts: Vec<_> = blocks.iter().filter_map(|block| block.first().cloned()).collect();

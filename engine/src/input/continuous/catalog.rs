@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{Base, FORMAT, Piece, Run, Step, names::noted_index, order};
+use crate::base::collections::SharedSort;
 use crate::input::archive::{Error, Folder, Unpacking};
 
 /// Whether `path` is a continuous archive, or one run of it.
@@ -60,14 +61,14 @@ impl Run {
         let listed = list(&self.path, true, unpacking)?;
         let mut bases =
             Vec::from_iter(listed.files.iter().filter_map(|file| Base::parse(&file.path)));
-        bases.sort_by_key(|base| (base.index, base.time));
+        bases.shared_sort_by_key(|base| (base.index, base.time));
         let mut folders =
             Vec::from_iter(listed.folders.iter().filter_map(|folder| Self::parse_folder(folder)));
         folders.sort_unstable();
         let paths = || listed.files.iter().map(|file| &file.path);
         let mut steps = Vec::from_iter(paths().filter_map(|path| Step::parse(path)));
         // The late note of a deposed writer has the number of its successor's start.
-        steps.sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
+        steps.shared_sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
         steps.dedup_by_key(|step| step.number);
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
         Ok(Contents {
@@ -109,7 +110,7 @@ impl Run {
 pub fn pieces(folder: &Path, unpacking: &Unpacking) -> Result<Vec<Piece>, Error> {
     let mut pieces =
         Vec::from_iter(list(folder, false, unpacking)?.files.iter().filter_map(Piece::parse));
-    pieces.sort_by_key(|piece| (piece.after, Reverse(piece.end.reach())));
+    pieces.shared_sort_by_key(|piece| (piece.after, Reverse(piece.end.reach())));
     Ok(pieces)
 }
 

@@ -3,11 +3,12 @@
 //! Their numbers give the order, unless a writer has counted anew: one that started before its file system was mounted saw no run.
 
 use super::Run;
+use crate::base::collections::SharedSort;
 use crate::input::archive::{Error, Unpacking};
 
 /// Sorts `runs`, the oldest first, and lets their histories rise.
 pub(super) fn sort(runs: &mut [Run], unpacking: &Unpacking) -> Result<(), Error> {
-    runs.sort_by_key(|run| (run.number, run.started));
+    runs.shared_sort_by_key(|run| (run.number, run.started));
     let mut is_counted_anew = false;
     for (one, next) in runs.iter().zip(runs.iter().skip(1)) {
         // A later start alone may come from a wrong clock.
@@ -18,7 +19,7 @@ pub(super) fn sort(runs: &mut [Run], unpacking: &Unpacking) -> Result<(), Error>
     if !is_counted_anew {
         return Ok(());
     }
-    runs.sort_by_key(|run| run.started);
+    runs.shared_sort_by_key(|run| run.started);
     let named = runs.to_vec();
     let mut history = named.first().map_or(0, |run| run.history);
     for (before, run) in named.iter().zip(runs.iter_mut().skip(1)) {

@@ -7,6 +7,7 @@ use std::{
 
 use super::Error;
 use crate::{
+    base::collections::SharedSort,
     base::staging::IoError,
     formats::{snapfile::SnapfileName, wal::SegmentName},
 };
@@ -92,11 +93,11 @@ impl MemberFiles {
                 files.leftovers.push(path);
             }
         }
-        files.segments.sort();
-        files.snapfiles.sort();
+        files.segments.shared_sort();
+        files.snapfiles.shared_sort();
         files.snapfiles.reverse();
-        files.received.sort();
-        files.leftovers.sort();
+        files.received.shared_sort();
+        files.leftovers.shared_sort();
         Ok(files)
     }
 

@@ -13,6 +13,7 @@ use super::{
     tree::{Disk, ENTRIES, Tree as _},
 };
 use crate::{
+    base::collections::SharedSort,
     base::{finding::listed, os, raw::Raw},
     formats::bolt,
 };
@@ -257,10 +258,10 @@ impl Search {
             Near::Database => 1,
             Near::Foreign(_) => 2,
         };
-        self.found.sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
+        self.found.shared_sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
             (rank(near_a), modified_b, a).cmp(&(rank(near_b), modified_a, b))
         });
-        self.denied.sort();
+        self.denied.shared_sort();
         let found = self.found.into_iter().map(|(path, near, _)| (path, near)).collect();
         Nearby { within: None, found, denied: self.denied, cut_short: self.cut_short, judged: None }
     }

@@ -11,6 +11,7 @@ use super::{
     entry::{Entry, EntryKind},
 };
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
     input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local, real_path},
@@ -95,7 +96,7 @@ impl<'i> Inventory<'i> {
         if !entries.is_empty() {
             // The member's own files may be links to files beside them.
             let own = files.segments.iter().map(|(_, path)| path).chain([&files.db]);
-            let own = BTreeSet::from_iter(own.map(|path| real_path(path)));
+            let own = set_of(own.map(|path| real_path(path)));
             entries.retain(|entry| !own.contains(&real_path(&entry.path)));
         }
         Ok(entries)
@@ -118,7 +119,7 @@ impl<'i> Inventory<'i> {
             }
         }
         self.entries.extend(classify_files(self.files, top));
-        self.entries.sort_by(|one, other| one.path.cmp(&other.path));
+        self.entries.shared_sort_by(|one, other| one.path.cmp(&other.path));
         Ok(self.entries)
     }
 

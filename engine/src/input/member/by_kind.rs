@@ -11,6 +11,7 @@ use super::{
     unapplied,
 };
 use crate::{
+    base::collections::CollectTree,
     base::progress::Progress,
     input::{archive::Unpacking, datadir::Located},
 };
@@ -28,11 +29,11 @@ pub(super) fn open_as(
         InputKind::Continuous => {
             let opened = archived::open(path, options, progress)?;
             let runs = opened.archived.iter().flat_map(|archived| archived.runs.iter());
-            let own = runs.map(|run| run.path.clone()).collect();
+            let own = runs.map(|run| run.path.clone()).collect_set();
             return in_folder(opened, &own, unpacking, progress);
         }
         InputKind::Chains(links) => {
-            let own = links.files().map(|file| file.path.clone()).collect();
+            let own = links.files().map(|file| file.path.clone()).collect_set();
             return in_folder(
                 chained::open_folder(path, &links, options, progress)?,
                 &own,

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     base::finding::{self, Finding, Purpose},
     base::limits::Limits,
+    base::parallel,
     base::progress::Progress,
     base::sha256::States,
     base::source::{self, Access, Source},
@@ -395,7 +396,7 @@ pub(super) fn with_log(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let (files, pages) = rayon::join(
+    let (files, pages) = parallel::join(
         || options.raft_files(&member),
         || check_pages(&member, file.as_ref(), progress),
     );

@@ -13,7 +13,13 @@ const ATTEMPTS: usize = 3;
 
 /// Repeats `attempt` while it returns `None`, which means that a file has changed. Its argument says when to give up on that file.
 pub(crate) fn until_still<T>(mut attempt: impl FnMut(bool) -> Option<T>) -> T {
-    (1..).find_map(|number| attempt(number >= ATTEMPTS)).expect("the numbers have no end")
+    let mut number = 0;
+    loop {
+        number += 1;
+        if let Some(result) = attempt(number >= ATTEMPTS) {
+            return result;
+        }
+    }
 }
 
 /// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as those of a running
@@ -34,7 +40,7 @@ pub fn with<I: From<Opened> + AsRef<Opened>, T>(
 /// Like [`with`], for an input that `open` gives.
 pub(crate) fn still<I: AsRef<Opened>, T>(
     open: impl Fn() -> Result<I, Error>,
-    question: impl Fn(&I) -> T,
+    mut question: impl FnMut(&I) -> T,
 ) -> Result<(I, T), Error> {
     until_still(|is_last| {
         let answered = open().and_then(|input| {
@@ -51,14 +57,14 @@ pub(crate) fn open_shared(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Arc<Opened>, Error> {
-    open_shared_by(path, options, |options| open(path, options, progress))
+    open_shared_by(path, options, &|options| open(path, options, progress))
 }
 
 /// Like [`open_shared`], for an input that `open` gives.
 pub(crate) fn open_shared_by<E>(
     path: &Path,
     options: &Options,
-    open: impl FnOnce(&Options) -> Result<Opened, E>,
+    open: &dyn Fn(&Options) -> Result<Opened, E>,
 ) -> Result<Arc<Opened>, E> {
     let Some(kept) = &options.kept else { return open(options).map(Arc::new) };
     // The pool may run another question while this one opens, so the lock must be free by then.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, Opened};
 use crate::{
+    base::collections::SharedSort,
     base::finding::{Code, Finding, Place, listed},
     base::progress::Progress,
     input::archive::{self, Unapplied, Unpacking},
@@ -26,7 +27,7 @@ impl Opened {
 
 fn warnings(parts: &[Unapplied]) -> Vec<Finding> {
     let mut parts = Vec::from_iter(parts);
-    parts.sort_by_key(|part| &part.why);
+    parts.shared_sort_by_key(|part| &part.why);
     let warning = |same: &[&Unapplied]| {
         let paths = listed(same.iter().rev().map(|part| part.path.display()), NAMED);
         let message = format!("not applied: {paths}: {}", same.first()?.why);
@@ -105,7 +106,7 @@ pub(super) fn name_archives(mut error: Error) -> Error {
         Some(path.ancestors().find(|dir| Run::format_of(dir).is_some())?.parent()?.to_owned())
     };
     let mut archives = Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| archive_of(path)));
-    archives.sort();
+    archives.shared_sort();
     archives.dedup();
     if archives.is_empty() {
         return error;

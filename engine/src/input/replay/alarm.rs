@@ -6,6 +6,7 @@ use prost::Message;
 
 use super::{Line, error::Error};
 use crate::{
+    base::collections::CollectTree,
     formats::pb::{
         etcdserverpb::{AlarmMember, AlarmType},
         requestpb::{AlarmAction, AlarmRequest},
@@ -49,7 +50,7 @@ impl Alarms {
 
     pub(super) fn new(line: Line, on: Vec<AlarmMember>) -> Self {
         let gate = Gate { no_space: false, corrupt: false, auth: true };
-        let on = on.into_iter().map(|on| (on.alarm, on.member_id)).collect();
+        let on = on.into_iter().map(|on| (on.alarm, on.member_id)).collect_set();
         let mut alarms = Self { line, on, counts: BTreeMap::new(), gate, changed: false };
         for (alarm, _) in &alarms.on {
             *alarms.counts.entry(*alarm).or_default() += 1;
@@ -121,7 +122,7 @@ impl Alarms {
         let encode = |(alarm, member_id): &(i32, u64)| {
             AlarmMember { member_id: *member_id, alarm: *alarm }.encode_to_vec()
         };
-        self.changed.then(|| self.on.iter().map(encode).collect())
+        self.changed.then(|| self.on.iter().map(encode).collect_set())
     }
 }
 

@@ -15,6 +15,7 @@ use super::{
     kv::Written,
 };
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::sha256::Digest,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{leasepb::Lease, mvccpb::KeyValue},
@@ -66,7 +67,7 @@ impl<'a> Deltas<'a> {
     pub fn new(db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(db);
         let leases =
-            small::leases(&store)?.records.into_iter().map(|lease| (lease.id, lease)).collect();
+            small::leases(&store)?.records.into_iter().map(|lease| (lease.id, lease)).collect_map();
         let revision = KeySpace::open(&store)?.current_revision();
         Ok(Self { db, revision, written: Vec::new(), leases, attached: BTreeMap::new() })
     }
@@ -140,7 +141,7 @@ impl<'a> Deltas<'a> {
             .iter()
             .map(|(id, lease)| (id.to_be_bytes().to_vec(), lease.encode_to_vec()))
             .collect();
-        leases.sort();
+        leases.shared_sort();
         let added = (leases.len() - known) as u64;
         let buckets = Vec::from_iter((added > 0).then_some((bucket::LEASE, leases)));
         Ok((

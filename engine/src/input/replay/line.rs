@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use rayon::prelude::*;
-
 use super::membership::v2;
 use crate::{
+    base::parallel,
     formats::pb::{entry::Decoded, raftpb::EntryType},
     formats::wal::{Log, LoggedEntry},
     keyspace::schema::{MetaRecords, meta::Version},
@@ -155,7 +154,7 @@ enum Hint {
 fn hints(log: &Log<'_>) -> impl DoubleEndedIterator<Item = (u64, Hint)> {
     let own = log.metadata.map(|metadata| metadata.node_id());
     let published = move |id, how| (Some(id) == own).then_some(Hint::Published(how));
-    let few: Vec<_> = log.entries.par_iter().filter(|it| it.may_concern_cluster()).collect();
+    let few = parallel::filter_map(&log.entries, |it| it.may_concern_cluster().then_some(it));
     few.into_iter().filter_map(move |LoggedEntry { entry, .. }| {
         let hint = match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
             Decoded::V2(request) => match v2::effect(&request)? {

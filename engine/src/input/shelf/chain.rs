@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, path::Path};
 
+use crate::base::collections::SharedSort;
 use crate::{base::time::Time, input::archive::Stored};
 
 /// What a name such as `Incr-00000047-00000088-1795841060.gz` says.
@@ -77,7 +78,7 @@ type Linked<'f> = (Link, &'f Stored);
 pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
     let (mut all, mut orphans) = (Vec::new(), Vec::new());
     for (history, mut links) in histories(files).into_iter().enumerate() {
-        links.sort_by_key(|(link, _)| (link.last, link.is_full, link.created));
+        links.shared_sort_by_key(|(link, _)| (link.last, link.is_full, link.created));
         let (mut chains, mut deltas, mut seconds) = (Vec::new(), Vec::new(), i64::MAX);
         for (link, file) in links.into_iter().rev() {
             if !link.is_full {
@@ -96,7 +97,7 @@ pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
         all.extend(chains.into_iter().rev());
         orphans.extend(deltas.into_iter().rev());
     }
-    all.sort_by_key(|chain| *chain.revisions().end());
+    all.shared_sort_by_key(|chain| *chain.revisions().end());
     (all, orphans)
 }
 
@@ -104,7 +105,7 @@ pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
 fn histories(files: &[Stored]) -> Vec<Vec<Linked<'_>>> {
     let mut links: Vec<Linked<'_>> =
         files.iter().filter_map(|file| Some((Link::of(&file.path)?, file))).collect();
-    links.sort_by_key(|(link, _)| *link);
+    links.shared_sort_by_key(|(link, _)| *link);
     let deltas = Vec::from_iter(links.iter().map(|(link, _)| *link).filter(|link| !link.is_full));
     let (mut all, mut history, mut ends) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (link, file) in links {

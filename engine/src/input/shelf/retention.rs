@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::policy::{FUTURE, Policy, period};
+use crate::base::collections::SharedSort;
 use crate::base::{ids::MemberId, time::Time};
 
 /// Runs that begin so close together may see their revisions in any order: members lag, and clocks differ.
@@ -59,14 +60,14 @@ impl Plan {
 
         // A wrong clock can hide a fall, which the order of arrival still shows.
         let mut arrived = Vec::from_iter(all().rev().filter(|(_, one)| one.excluded.is_none()));
-        arrived.sort_by_key(|(_, one)| one.stored);
+        arrived.shared_sort_by_key(|(_, one)| one.stored);
         arrived.iter_mut().for_each(|(_, one)| one.time = one.time.min(one.stored));
         for (falls, peak) in [falls(counted.iter().rev()), falls(arrived.iter())] {
             // The next backup may show that this one has ended a history.
             plan.rescue(peak, "highest revision");
             plan.falls.extend(falls);
         }
-        plan.falls.sort_unstable_by(|one, other| other.cmp(one));
+        plan.falls.shared_sort_by(|one, other| other.cmp(one));
         plan.falls.dedup();
         for (before, after) in plan.falls.clone() {
             plan.keep(before, "last before the revision fell");

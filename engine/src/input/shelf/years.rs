@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fastrand::Rng;
 
 use super::{Candidate, Plan, Policy};
+use crate::base::collections::SharedSort;
 use crate::base::time::Time;
 
 const DAY: i64 = 86_400;
@@ -82,7 +83,7 @@ impl Year {
     fn save(&mut self, new: Backup, policy: &Policy, planner: Planner) {
         self.folder.push(self.written.len());
         self.written.push(new);
-        self.folder.sort_by_key(|at| (-self.written[*at].dated, -self.written[*at].state.1));
+        self.folder.shared_sort_by_key(|at| (-self.written[*at].dated, -self.written[*at].state.1));
         let candidates = Vec::from_iter(self.present().map(|one| Candidate {
             time: Time::from_seconds(one.dated),
             stored: Time::from_seconds(one.taken),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::{Outcome, stored::StoredState};
+use crate::base::collections::{CollectTree, set_of};
 use crate::formats::{
     pb::{
         entry::Decoded,
@@ -183,7 +184,7 @@ fn commit_indexes(log: &Log<'_>, segments: &[Segment<'_>]) -> BTreeSet<u64> {
         Ok(Payload::State(state)) => Some(state.commit()),
         _ => None,
     });
-    commits.collect()
+    commits.collect_set()
 }
 
 /// Whether the WAL itself shows that its member is the only voter. Such a member commits every entry that it has.
@@ -191,7 +192,7 @@ pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
     let mark = log.valid_snapshots().next_back();
     let start = mark.map_or(0, |mark| mark.index());
     let mut voters = match mark.and_then(|mark| mark.conf_state.as_ref()) {
-        Some(conf) => BTreeSet::from_iter(conf.voters.iter().copied()),
+        Some(conf) => set_of(conf.voters.iter().copied()),
         None if start == 0 => BTreeSet::new(),
         None => return false,
     };
@@ -210,5 +211,5 @@ pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
             voters.remove(&change.node_id());
         }
     }
-    log.metadata.is_some_and(|own| voters == BTreeSet::from([own.node_id()]))
+    log.metadata.is_some_and(|own| voters == set_of([own.node_id()]))
 }

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
-use rayon::prelude::*;
 
 use super::{BATCH, Effect, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment};
 use crate::{
+    base::parallel,
     base::progress::{Interrupted, Progress},
     input::clock::{LogClock, LogTimes, PutTimes, Signed},
     input::replay::kv::Interval,
@@ -93,7 +93,7 @@ pub(super) fn follow<'a>(
     for first in (0..changes.len()).step_by(BATCH) {
         progress.go_on()?;
         let positions = first..changes.len().min(first + BATCH);
-        let batch: Vec<_> = positions.into_par_iter().filter_map(read).collect();
+        let batch = parallel::flat_map_ranges(positions, &|range| range.filter_map(read).collect());
         for (position, signed, request, times) in &batch {
             if let [Write { kind: WriteKind::Put | WriteKind::Delete, key, .. }] =
                 request.writes[..]

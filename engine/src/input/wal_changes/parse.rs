@@ -3,6 +3,7 @@
 //! Field numbers are those of etcd's `raft_internal.proto` and `rpc.proto`, as in `formats::pb`.
 
 use super::{Branch, WriteKind};
+use crate::base::collections::{SharedSort, set_of};
 use crate::formats::{
     pb::{
         etcdserverpb::AlarmType,
@@ -121,7 +122,7 @@ pub(crate) fn operations<'a>(entry: &EntryRef<'a>) -> Vec<Operation<'a>> {
 #[cfg(feature = "search")]
 pub(crate) fn named_keys<'a>(entry: &EntryRef<'a>) -> Vec<&'a [u8]> {
     let parsed = Parsed::of(entry);
-    let written = std::collections::BTreeSet::from_iter(parsed.operations.iter().map(|it| it.key));
+    let written = set_of(parsed.operations.iter().map(|it| it.key));
     let compared = parsed.comparisons.iter().map(|comparison| comparison.key);
     compared
         .chain(parsed.reads.iter().map(|read| read.key))
@@ -269,7 +270,7 @@ impl<'a> Parsed<'a> {
                 }
             }
         }
-        self.comparisons.sort_by_key(|comparison| comparison.txn);
+        self.comparisons.shared_sort_by_key(|comparison| comparison.txn);
         Some(())
     }
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     base::limits::Limits,
+    base::parallel,
     base::progress::{Interrupted, Progress},
     formats::pb::{entry::Decoded, wire::KeyValueRef},
     formats::{bolt::Db, wal::Log},
@@ -69,7 +70,7 @@ pub(super) fn prove<'a>(
             let entry = entries.all[*position].entry;
             (entry, Decoded::new(entry.r#type.unwrap_or_default(), entry.data))
         };
-        let decoded: Vec<_> = batch.par_iter().map(decode).collect();
+        let decoded = parallel::map(batch, decode);
         for (position, (entry, decoded)) in batch.iter().zip(&decoded) {
             let known = server.keys().written().len();
             let Ok(Some(executed)) = server.apply(entry, decoded) else {

@@ -1,15 +1,13 @@
 //! Lists the backups in a directory, or below a prefix of an object store.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 pub use super::catalog::Companion;
 use super::catalog::{Depth, Item, Role, Shelf};
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::finding::{Code, Severity},
     base::ids::ClusterId,
     base::progress::Progress,
@@ -103,7 +101,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
     let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
-    let tars = BTreeSet::from_iter(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
+    let tars = set_of(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
     let mut backups = Vec::new();
     for item in &items {
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
@@ -129,7 +127,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
         backup.damaged |= note.damaged;
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));
     }
-    backups.sort_by_key(|(backup, modified)| {
+    backups.shared_sort_by_key(|(backup, modified)| {
         (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
     });
     Ok(Listed { backups: backups.into_iter().map(|(backup, _)| backup).collect(), companions })

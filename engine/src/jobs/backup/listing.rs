@@ -9,6 +9,7 @@ use std::{
 use serde::Serialize;
 
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::staging::{final_name, in_use},
     base::time::Time,
     error::Error,
@@ -49,7 +50,7 @@ pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
 impl Listing {
     pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
         let files = unpacking.folder(dir, false).map_err(of_archive(dir))?.files;
-        Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect()))
+        Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect_map()))
     }
 
     pub fn get(&self, path: &Path) -> Option<&Stored> {
@@ -76,7 +77,7 @@ impl Listing {
     /// The falls in the cluster of `new`.
     pub fn falls(&self, new: Name) -> Vec<Fall> {
         let mut own = Vec::from_iter(self.named().filter(|(it, _)| it.cluster == new.cluster));
-        own.sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
+        own.shared_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
         let candidates = Vec::from_iter(own.iter().map(|(name, file)| Candidate {
             time: name.time,
             stored: file.modified,

@@ -19,6 +19,7 @@ use super::{
     verify,
 };
 use crate::{
+    base::collections::SharedSort,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::sha256::Hashed,
@@ -128,7 +129,7 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     let listing = Listing::of(dir, &reading.unpacking)?;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
     let mut all: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
-    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
+    all.shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
     let of_series = options.by_file_time.then(|| numbered_series(&all, reading, progress));
     progress.go_on()?;
     let mut groups: BTreeMap<_, Vec<&mut Judged<'_>>> = BTreeMap::new();
@@ -228,7 +229,7 @@ pub fn prune_beside(
     }
     // A name has no fraction of a second.
     all.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
-    all.sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
+    all.shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
     let (group, others): (Vec<_>, Vec<_>) =
         all.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
     others.into_iter().for_each(Judged::leave);

@@ -15,6 +15,7 @@ use super::{
     verify::{self, Verified, verify},
 };
 use crate::{
+    base::collections::set_of,
     base::finding::{self, Code, Finding, Place},
     base::progress::Progress,
     error::{Error, ErrorKind},
@@ -156,7 +157,7 @@ pub fn verify_jobs(
         report(path, verified);
     }
     if let (Some(target), Some(mut state)) = (target, state) {
-        let sources = BTreeSet::from_iter(sources);
+        let sources = set_of(sources);
         state.forget(|path| !sources.contains(path) && matches!(stored(path), Ok(None)));
         write_small(&target, &serde_json::to_vec_pretty(&state).unwrap_or_default(), 0o600)?;
     }

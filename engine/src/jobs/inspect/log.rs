@@ -2,9 +2,8 @@
 
 use std::{collections::VecDeque, path::Path};
 
-use rayon::prelude::*;
-
 use crate::{
+    base::parallel,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::{
@@ -125,7 +124,7 @@ pub fn log<T: Send, S: Sink<T>>(
         };
         let mut push = |waiting: &mut VecDeque<Row<'_, '_>>| {
             for batch in waiting.make_contiguous().chunks(BATCH) {
-                let made: Vec<T> = batch.par_iter().map(convert).collect();
+                let made: Vec<T> = parallel::map(batch, convert);
                 made.into_iter().try_for_each(|made| sink.push(made)).map_err(full)?;
             }
             waiting.clear();

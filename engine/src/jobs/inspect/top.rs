@@ -5,6 +5,7 @@ use std::{cmp::Reverse, path::Path};
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
 use crate::{
+    base::collections::SharedSort,
     base::progress::Progress,
     error::Error,
     formats::bolt::{
@@ -281,7 +282,7 @@ impl Top {
     /// Leaves the bytes and the pages empty.
     fn of(usage: &stats::Usage<'_>, limit: usize) -> Self {
         let mut prefixes = usage.prefixes.clone();
-        prefixes.sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
+        prefixes.shared_sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
         let rest = prefixes.split_off(limit.min(prefixes.len()));
         let mut others = Tally::default();
         rest.iter().for_each(|one| others.add(&one.tally));

@@ -22,6 +22,7 @@ use super::{
     kube_store::{Store, ask_past_store},
 };
 use crate::{
+    base::collections::CollectTree,
     base::{finding::Severity, progress::Progress, time::Time},
     error::Error,
     input::{
@@ -421,7 +422,7 @@ impl Of<'_> {
             annotations: annotations
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)))
-                .collect(),
+                .collect_map(),
         }
     }
 }

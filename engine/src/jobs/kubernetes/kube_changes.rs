@@ -3,7 +3,6 @@
 
 use std::sync::OnceLock;
 
-use rayon::prelude::*;
 use serde::Serialize;
 
 use super::{
@@ -14,6 +13,7 @@ use super::{
     kube_versions::Chains,
 };
 use crate::{
+    base::parallel,
     base::{
         finding::Finding,
         progress::{Beside, Progress},
@@ -223,7 +223,7 @@ impl<'a> Background<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         // Most of the inference of outcomes runs on one thread, so the other threads check the values meanwhile.
-        let (past, (compared, clock)) = rayon::join(
+        let (past, (compared, clock)) = parallel::join(
             || read_past(store, shows_wal, wanted, &Beside(progress)),
             || (changed_values(store.input, reading, progress), Clock::read(store.input, progress)),
         );
@@ -339,7 +339,7 @@ fn render_all<'a, T: Send>(
             bytes > AT_ONCE
         });
         let (batch, others) = rest.split_at(full.map_or(rest.len(), |full| full.max(1)));
-        let made: Vec<Option<T>> = batch.par_iter().map(render).collect();
+        let made: Vec<Option<T>> = parallel::map(batch, render);
         made.into_iter().flatten().try_for_each(&mut *take)?;
         rest = others;
     }

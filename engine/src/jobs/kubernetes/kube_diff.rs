@@ -2,7 +2,6 @@
 
 use std::{ops::Range, path::Path};
 
-use rayon::prelude::*;
 use serde::Serialize;
 
 use super::{
@@ -11,6 +10,8 @@ use super::{
     kube_store::Layout,
 };
 use crate::{
+    base::collections::SharedSort,
+    base::parallel,
     base::progress::Progress,
     error::Error,
     jobs::{
@@ -159,10 +160,9 @@ pub fn diff<T: Send, S: Sink<T>>(
         for (_, run) in runs(&compared, &prefixes) {
             for batch in compared.keys().get(run).unwrap_or_default().chunks(BATCH) {
                 let read = |(key, change): &(&_, _)| comparer.read(&prefixes, key, *change);
-                let found: Vec<Found> = batch.par_iter().map(read).collect::<Result<_, Error>>()?;
+                let found: Vec<Found> = parallel::try_map::<_, _, Error>(batch, read)?;
                 let shown = found.into_iter().filter_map(|found| counts.add(found));
-                let shown: Vec<T> =
-                    shown.collect::<Vec<_>>().into_par_iter().map(&render).collect();
+                let shown: Vec<T> = parallel::map_owned(shown, &render);
                 shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(full)?;
             }
         }
@@ -191,7 +191,7 @@ fn runs<'a>(
             _ => runs.push((resource, place..place + 1)),
         }
     }
-    runs.sort_by_key(|(resource, run)| (*resource, run.start));
+    runs.shared_sort_by_key(|(resource, run)| (*resource, run.start));
     runs
 }
 
@@ -251,9 +251,7 @@ impl<'a> Comparer<'_, 'a> {
             let of = self.compared.difference(key, side).map_err(|error| self.about(error))?;
             Ok(of.before.or(of.after).map_or(Held::Other, |record| Held::of(key, record.kv.value)))
         };
-        Layout::survey(keys, self.options.prefix.as_deref(), |keys| {
-            keys.par_iter().map(held).collect()
-        })
+        Layout::survey(keys, self.options.prefix.as_deref(), &|keys| parallel::try_map(keys, held))
     }
 
     fn about(&self, error: mvcc::Error) -> Error {

@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, collections::BTreeMap, path::Path};
 
-use rayon::prelude::*;
 use serde::Serialize;
 
 use super::{
@@ -11,6 +10,7 @@ use super::{
 };
 use crate::{
     base::edited::Wanted,
+    base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
     jobs::{Answered, Long, Sink, reading::sink::full, reading::text::small_text},
@@ -104,7 +104,7 @@ pub(crate) fn pass<T: Send>(
         let read = |(etcd_key, key): &(&[u8], ObjectKey<'_>)| {
             Ok(stored(view, etcd_key, *key)?.and_then(|stored| render(&stored)))
         };
-        let pieces: Vec<Option<T>> = batch.par_iter().map(read).collect::<Result<_, Error>>()?;
+        let pieces: Vec<Option<T>> = parallel::try_map::<_, _, Error>(batch, read)?;
         pieces.into_iter().flatten().try_for_each(|piece| sink.push(piece)).map_err(full)?;
     }
     Ok(())

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use rayon::prelude::*;
-
 use super::kube::Options;
 use crate::{
+    base::parallel,
     base::{progress::Progress, source::prefetch},
     error::{Cause, Error, Hint},
     input::member,
@@ -22,6 +21,9 @@ use crate::{
 const SHARE: usize = 1 << 14;
 /// Maximum number of values that are looked at together.
 const MOST_VALUES: usize = 1 << 20;
+
+/// Tells what the values of some keys hold.
+pub(crate) type LookAtValues<'k, 'f> = dyn Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error> + 'f;
 
 /// Consecutive keys of objects below one prefix.
 #[derive(Clone, Copy)]
@@ -57,12 +59,12 @@ impl<'k> Layout<'k> {
         chosen: Option<&str>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        Self::survey(view.keys(b""), chosen, |keys| {
+        Self::survey(view.keys(b""), chosen, &|keys| {
             progress.go_on()?;
             let record = |key: &&'k [u8]| {
                 Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
             };
-            let records: Vec<_> = keys.par_iter().map(record).collect::<Result<_, Error>>()?;
+            let records = parallel::try_map::<_, _, Error>(keys, record)?;
             let held = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
             Ok(input.values().map(&records, |(_, value)| value, progress, held)?)
         })
@@ -75,9 +77,10 @@ impl<'k> Layout<'k> {
     pub(crate) fn survey(
         keys: &'k [&'k [u8]],
         chosen: Option<&str>,
-        look: impl Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error>,
+        look: &LookAtValues<'k, '_>,
     ) -> Result<Self, Error> {
-        let folders: Vec<_> = keys.par_chunks(SHARE).flat_map_iter(folders).collect();
+        let shares = Vec::from_iter(keys.chunks(SHARE));
+        let folders = parallel::map(&shares, |keys| Vec::from_iter(folders(keys))).concat();
         let defaults: Vec<&[u8]> =
             folders.iter().filter_map(|one| default_namespace(one)).collect();
         let mut prefixes = Prefixes::new(chosen);
@@ -97,7 +100,7 @@ impl<'k> Layout<'k> {
             first_stray: strays.first().map(|key| key.to_vec()),
         };
         let prefix = |folder: &[&'k [u8]]| Some(prefixes.find(folder.first()?)?.0);
-        let owned: Vec<_> = folders.par_iter().map(|one| (prefix(one), one.len())).collect();
+        let owned = parallel::map(&folders, |one| (prefix(one), one.len()));
         let (mut runs, mut rest) = (Vec::new(), keys);
         for same in owned.chunk_by(|a, b| a.0 == b.0) {
             let (keys, after) = rest.split_at(same.iter().map(|(_, keys)| keys).sum());
@@ -186,12 +189,10 @@ fn default_namespace<'k>(folder: &[&'k [u8]]) -> Option<&'k [u8]> {
 fn discover<'k>(
     folders: &[&'k [&'k [u8]]],
     prefixes: &mut Prefixes,
-    look: impl Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error>,
+    look: &LookAtValues<'k, '_>,
 ) -> Result<Vec<&'k [u8]>, Error> {
     let is_open = |key: &[u8], prefixes: &Prefixes| prefixes.find(key).is_none();
-    let open =
-        folders.par_iter().filter(|one| one.first().is_some_and(|key| is_open(key, prefixes)));
-    let open: Vec<_> = open.copied().collect();
+    let open = parallel::filter_map(folders, |one| is_open(one.first()?, prefixes).then_some(*one));
     let mut open = open.into_iter().flatten().copied();
     let (mut objects, mut most) = (Vec::new(), 1);
     loop {

@@ -1,10 +1,6 @@
 //! Computes how much space Kubernetes resources, namespaces and objects use.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use serde::Serialize;
 
@@ -16,6 +12,7 @@ use super::{
     kube_writers::{counter, writer},
 };
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::progress::Progress,
     error::Error,
     jobs::{
@@ -190,7 +187,7 @@ pub fn top(
             let keys = usage.prefixes.iter().map(|group| [group.prefix, b"name"].concat());
             let found = keys.filter_map(|key| Some(prefixes.find(&key)?.0.to_owned()));
             let (read, others): (Vec<_>, Vec<_>) =
-                found.collect::<BTreeSet<_>>().into_iter().partition(|one| prefixes.reads(one));
+                found.collect_set().into_iter().partition(|one| prefixes.reads(one));
             if read.is_empty() {
                 let others: Vec<_> = others.iter().map(String::as_str).collect();
                 return Err(none(options.objects.prefix.as_deref(), &others).at(path));
@@ -234,7 +231,7 @@ fn writers(
         let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
         Some(Writer { manager, resource: with_group(resource, group), ..sums })
     }));
-    all.sort_by_key(|one| Reverse(one.writes));
+    all.shared_sort_by_key(|one| Reverse(one.writes));
     all.truncate(options.limit);
     Ok(all)
 }
@@ -334,7 +331,7 @@ impl Counted<'_, '_> {
 /// Returns the entries with the most bytes, and the sum of all others.
 fn largest(all: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
     let mut all: Vec<(String, Tally)> = all.into_iter().collect();
-    all.sort_by_key(|(_, tally)| Reverse(tally.bytes()));
+    all.shared_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
     let rest = all.split_off(limit.min(all.len()));
     let mut sum = Tally::default();
     rest.iter().for_each(|(_, tally)| sum.add(tally));

@@ -183,24 +183,42 @@ pub fn ask<T>(
     progress: &dyn Progress,
     question: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
+    let mut answer = None;
+    let answered = ask_without_answer(path, options, progress, &mut |input| {
+        // Free the answer of an earlier attempt first.
+        answer = None;
+        answer = Some(question(input)?);
+        Ok(())
+    })?;
+    let Answered { answer: (), committed, state } = answered;
+    Ok(Answered { answer: answer.expect("the last question has succeeded"), committed, state })
+}
+
+/// The work of [`ask`], which is compiled only once. `question` stores its answer itself.
+fn ask_without_answer(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+    question: &mut dyn FnMut(&Input) -> Result<(), Error>,
+) -> Result<Answered<()>, Error> {
     if options.salvage {
-        return ask_salvaged(path, options, progress, &question);
+        return ask_salvaged(path, options, progress, question);
     }
     let answered = still(|| open_shared(path, options, progress).map(Input), question);
     let (input, answer) = answered.map_err(|error| refused(path, error))?;
     finish(&input, options, answer)
 }
 
-/// Like [`ask`], but reads what is left of a damaged input.
-fn ask_salvaged<T>(
+/// Like [`ask_without_answer`], but reads what is left of a damaged input.
+fn ask_salvaged(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: &dyn Fn(&Input) -> Result<T, Error>,
-) -> Result<Answered<T>, Error> {
+    question: &mut dyn FnMut(&Input) -> Result<(), Error>,
+) -> Result<Answered<()>, Error> {
     let (input, answer) = until_still(|is_last| {
         let opened =
-            open_shared_by(path, options, |options| salvage::open(path, options, progress));
+            open_shared_by(path, options, &|options| salvage::open(path, options, progress));
         let answered = opened.map(Input).and_then(|input| {
             let answer = question(&input);
             input.settle().map(|()| (input, answer))

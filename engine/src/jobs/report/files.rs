@@ -5,9 +5,8 @@ use std::{
     time::SystemTime,
 };
 
-use rayon::prelude::*;
-
 use crate::{
+    base::parallel,
     base::sha256::Hashed,
     base::{progress::Progress, source::Pieces},
     error::Error,
@@ -47,7 +46,7 @@ pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileF
         Some(unpacked) => hashed(path, unpacked.archive.stored(), progress),
         None => hashed(path, &Pieces::open(path).map_err(of_archive(path))?, progress),
     };
-    paths.par_iter().map(hash).collect()
+    parallel::map(&paths, hash).into_iter().collect()
 }
 
 fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<FileFact, Error> {

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rayon::prelude::*;
-
 use crate::{
+    base::parallel,
     base::{progress::Progress, time::Time},
     error::Error,
     input::clock::{Bounds, Clock},
@@ -99,12 +98,11 @@ impl KubeFacts {
         let mut found = Gathered::default();
         for Run { prefix, keys: all } in runs {
             for batch in all.chunks(BATCH) {
-                let looked = batch.par_iter().map(|key| {
+                let looked = parallel::try_map(batch, |key| -> Result<_, Error> {
                     let Some(named) = ObjectKey::parse(prefix, key) else { return Ok(None) };
                     let stored = stored(&view, key, named)?;
                     Ok(stored.map(|stored| (named, open(&stored, keys))))
-                });
-                let looked = looked.collect::<Result<Vec<_>, Error>>()?;
+                })?;
                 for (key, piece) in looked.into_iter().flatten() {
                     let of = objects.entry(with_group(key.resource, key.group)).or_default();
                     let count = of.entry(key.namespace.to_owned()).or_default();

@@ -8,6 +8,7 @@ use std::{
 use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
+    base::parallel,
     base::progress::Progress,
     base::sha256::Hashed,
     base::time::Time,
@@ -130,7 +131,7 @@ pub(crate) fn compare(
         return Ok(vec![Finding::unreadable("the file changed while it was verified")]);
     };
     let of_record = |key: &[u8], record: &[u8]| entry(&db, key, record).as_ref().map_or(0, hash);
-    let (listed, live) = rayon::join(
+    let (listed, live) = parallel::join(
         || sum_listed(&container, hash),
         || sum_live(space.bucket(), scratch_for(input).as_ref(), progress, of_record),
     );

@@ -11,6 +11,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Error, KeyIndex, KeyName, KeySpace, Record, index::RecordRef, is_readable};
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::progress::Progress,
     formats::{bolt::Item, pb::mvccpb::KeyValue},
     keyspace::schema::{Revision, Store, small},
@@ -215,7 +216,7 @@ impl<'a> Cut<'a> {
 
     fn look_at_live(&mut self, store: &Store<'a>, index: &KeyIndex<'a>) -> Result<(), Error> {
         self.leases =
-            small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect();
+            small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect_map();
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
         let mut kept = vec![false; self.keys.keep.len()];
         // The record that a bump leaves behind has no key.
@@ -242,7 +243,7 @@ impl<'a> Cut<'a> {
                 None => {}
             }
         })?;
-        summary.orphans.sort();
+        summary.orphans.shared_sort();
         summary.idle_prefixes = self.keys.without_keys(&seen);
         let barren = self.keys.keep.iter().zip(kept).filter(|(_, kept)| !kept);
         summary.barren_prefixes = barren.map(|(prefix, _)| prefix.clone()).collect();

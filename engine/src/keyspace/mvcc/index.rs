@@ -29,6 +29,7 @@ use super::{
     by_key::{self, Keyed},
 };
 use crate::{
+    base::parallel,
     base::{progress::Progress, source::prefetch_all},
     formats::bolt::{
         Bucket, Error as BoltError, Item, PageId,
@@ -353,15 +354,16 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
             let (parts, wave) = cut(bucket, scan);
             let read = |wave: &[Subtree<'a>]| -> Vec<_> {
                 let read = |part| Part::read(part, fingerprints, at, watch(), progress);
-                wave.par_iter().map(read).collect()
+                parallel::map(wave, read)
             };
             // Only one thread joins the watches of a wave. Meanwhile the others read the next wave.
             let mut previous = Vec::new();
             for wave in parts.chunks(wave) {
-                let (added, next) =
-                    rayon::join(|| add(bucket, previous, &mut watched, &mut shards), || read(wave));
+                let (added, next) = parallel::join(
+                    || add(bucket, previous, &mut watched, &mut shards),
+                    || read(wave),
+                );
                 added?;
-                // Collect the results here: if several parts failed, rayon could return the error of any of them.
                 previous = next.into_iter().collect::<Result<_, _>>()?;
             }
             add(bucket, previous, &mut watched, &mut shards)?;
@@ -380,7 +382,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         shards: Vec<Table<K>>,
     ) -> Self {
         let live = |table: &Table<K>| table.iter().filter(|it| !it.place().is_tombstone()).count();
-        let live = shards.par_iter().map(live).sum::<usize>() as u64;
+        let live = parallel::map(&shards, live).into_iter().sum::<usize>() as u64;
         Self { bucket: bucket.copied(), fingerprints, shards, live }
     }
 
@@ -639,13 +641,13 @@ fn add<'a, W: Watch<'a>>(
 ) -> Result<(), Error> {
     let slots: Vec<_> =
         wave.into_iter().map(|part| (part.slots, watched.join(part.watch))).collect();
-    let taken = shards.par_iter_mut().enumerate().map(|(shard, (table, watch))| {
+    let taken = parallel::map_owned(shards.iter_mut().enumerate(), |(shard, (table, watch))| {
         let of_parts = slots
             .iter()
             .flat_map(|(slots, link)| slots.of_shard(shard).iter().map(move |slot| (slot, link)));
         take(bucket, table, watch, of_parts)
     });
-    taken.collect::<Vec<_>>().into_iter().collect()
+    taken.into_iter().collect()
 }
 
 /// Adds `slots`, which are in revision order, to the table of their shard. Each comes with the link of its part.

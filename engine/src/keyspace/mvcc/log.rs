@@ -1,8 +1,7 @@
 //! Reads changes in revision order: all of them, or the history of one key.
 
-use rayon::prelude::*;
-
 use super::{Error, KeySpace, Record, Scan, index::cut};
+use crate::base::parallel;
 use crate::{base::progress::Progress, formats::bolt::walk::Subtree, keyspace::schema::RecordKey};
 
 /// A range of revisions.
@@ -72,14 +71,11 @@ pub(crate) fn scan<'a, T: Send, E: From<Error>>(
     let share = bucket.db().bytes_in_file() / parts.len().max(1) as u64;
     progress.begin("read", share * parts.len() as u64);
     for wave in parts.chunks(wave) {
-        let made: Vec<Result<T, Error>> = wave
-            .par_iter()
-            .map(|part| {
-                let made = read(&mut records(part, revisions, progress));
-                progress.advance(share);
-                made
-            })
-            .collect();
+        let made: Vec<Result<T, Error>> = parallel::map(wave, |part| {
+            let made = read(&mut records(part, revisions, progress));
+            progress.advance(share);
+            made
+        });
         for made in made {
             take(made?)?;
         }

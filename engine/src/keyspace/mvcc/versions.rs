@@ -14,6 +14,7 @@ use super::{
     index::{RecordRef, cut, leaf_at},
 };
 use crate::{
+    base::parallel,
     base::progress::Progress,
     formats::bolt::{Bucket, Leaf, PageId, bucket::Root, walk::Subtree},
 };
@@ -59,7 +60,7 @@ impl Versions {
     ) -> Result<Self, Error> {
         let revision = space.readable(revision)?;
         let parts = space.bucket().map_or_else(Vec::new, |bucket| cut(bucket, Scan::Parallel).0);
-        let counts: Vec<usize> = parts.par_iter().map(count).collect::<Result<_, _>>()?;
+        let counts: Vec<usize> = parallel::try_map(&parts, count)?;
         // All parts write into the same two lists, because many small ones would leave gaps in the memory.
         let all = counts.iter().sum();
         let (mut keys, mut found) = (vec![Keyed::default(); all], vec![Version::default(); all]);
@@ -72,9 +73,7 @@ impl Versions {
             places.push(Part { part, first, keys: own_keys, versions: own });
             (keys_left, found_left, first) = (others, rest, first.saturating_add(count));
         }
-        // Collect the results here: if several parts failed, rayon could return the error of any of them.
-        let read: Vec<Result<_, Error>> =
-            places.into_par_iter().map(|part| part.read(revision, progress)).collect();
+        let read = parallel::map_owned(places, |part| part.read(revision, progress));
         let (mut until, mut leaves) = (0_usize, Vec::new());
         for part in read {
             let (count, pages) = part?;

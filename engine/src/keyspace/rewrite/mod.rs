@@ -25,6 +25,7 @@ pub(crate) use self::{
 };
 use self::{follow::Follower, layout::Placing};
 use crate::{
+    base::collections::CollectTree,
     base::large_file::{Bulk, ReadBack, Route},
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -299,7 +300,7 @@ impl<'a> Rewrite<'a> {
     /// The names of all buckets in the new database, in order.
     fn names(&self) -> Result<Vec<Cow<'a, [u8]>>, Error> {
         let mut names: BTreeMap<Cow<'a, [u8]>, ()> =
-            self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect();
+            self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect_map();
         for item in self.db.root().items() {
             let item = item?;
             if !item.is_bucket() {

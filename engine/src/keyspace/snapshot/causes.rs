@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, Severity},
     keyspace::schema::bucket,
 };
@@ -50,7 +51,7 @@ pub(super) fn link_history(findings: &mut [Finding], leases: Option<&Place>) {
     let missing: BTreeMap<Place, Place> = missing
         .filter(|finding| matches!(finding.place, Place::Revision { .. }))
         .map(|one| (one.place.clone(), one.follows.clone().unwrap_or_else(|| one.place.clone())))
-        .collect();
+        .collect_map();
     for finding in findings {
         match finding.code {
             Code::Generation => {

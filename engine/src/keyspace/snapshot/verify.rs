@@ -12,9 +12,11 @@ use super::{
     trailer::{self, Image, Trailer},
 };
 use crate::{
+    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::page_cache::{Others, Passes, Sequential},
+    base::parallel,
     base::progress::{Interrupted, Progress},
     base::sha256::{Digest, Hashed},
     formats::bolt::{
@@ -71,7 +73,7 @@ pub(crate) fn verify_in(
     // The scan may wait for the digest. That is safe because `join` begins its first task at once. A digest on all threads comes
     // first instead, because its thread could pick up the scan, and then wait for itself.
     let (digests, structure) = match image.hints.is_empty() {
-        true => rayon::join(digests, structure),
+        true => parallel::join(digests, structure),
         false => (digests(), structure()),
     };
     let ((mut digest, hashed), mut structure) = (digests?.unzip(), structure?);
@@ -353,7 +355,8 @@ fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
         counted(users.records.len() as u64, "user", "users"),
         counted(roles.records.len() as u64, "role", "roles")
     );
-    let known: BTreeSet<&[u8]> = roles.records.iter().map(|role| role.name.as_slice()).collect();
+    let known: BTreeSet<&[u8]> =
+        roles.records.iter().map(|role| role.name.as_slice()).collect_set();
     for user in &users.records {
         for role in
             user.roles.iter().filter(|role| *role != b"root" && !known.contains(role.as_slice()))
@@ -494,8 +497,8 @@ fn membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> 
                 .into_iter()
                 .flatten()
                 .copied()
-                .collect();
-        let db: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect();
+                .collect_set();
+        let db: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect_set();
         if raft != db {
             let message = format!(
                 "the db lists members {}, but its conf state has {}; this is normal after a restore",

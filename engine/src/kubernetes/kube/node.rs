@@ -8,6 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::{Map, Number, Value};
 
 use super::types::Name;
+use crate::base::collections::{CollectTree, SharedSort};
 
 /// A value that JSON can represent.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,12 +51,12 @@ impl<'a> Fields<'a> {
 
     pub(super) fn into_node(mut self) -> Node<'a> {
         if self.unknown.is_empty() {
-            self.known.sort_unstable_by_key(|(name, _)| name.order);
+            self.known.shared_sort_by_key(|(name, _)| name.order);
             return Node::Struct(self.known);
         }
         let known = self.known.into_iter().map(|(name, value)| (name.text.into(), value));
         let unknown = self.unknown.into_iter().map(|(name, value)| (name.into(), value.into()));
-        Node::Map(known.chain(unknown).collect())
+        Node::Map(known.chain(unknown).collect_map())
     }
 }
 
@@ -126,7 +127,7 @@ impl From<Value> for Node<'_> {
             Value::Array(items) => Self::List(items.into_iter().map(Self::from).collect()),
             Value::Object(fields) => {
                 let fields = fields.into_iter().map(|(name, value)| (name.into(), value.into()));
-                Self::Map(fields.collect())
+                Self::Map(fields.collect_map())
             }
         }
     }

@@ -9,6 +9,7 @@ use super::{
     key::{is_built_in, plural},
     openshift,
 };
+use crate::base::collections::CollectTree;
 
 /// Maximum number of parts between a prefix and the name of an object, such as group, resource and namespace.
 const PARTS: usize = 3;
@@ -29,7 +30,10 @@ impl Prefixes {
         // An API server puts a slash in front of its prefix if there is none.
         let rooted = given.filter(|prefix| !prefix.is_empty() && !prefix.starts_with('/'));
         let forms = given.map(str::to_owned).into_iter().chain(rooted.map(|one| format!("/{one}")));
-        Self { known: forms.map(|prefix| (prefix, true)).collect(), is_chosen: chosen.is_some() }
+        Self {
+            known: forms.map(|prefix| (prefix, true)).collect_map(),
+            is_chosen: chosen.is_some(),
+        }
     }
 
     /// Adds a prefix.

@@ -6,6 +6,8 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
+use crate::base::collections::SharedSort;
+
 const TEXT: &str = include_str!("types.txt");
 
 /// The types of all versions, each in its newest form.
@@ -204,7 +206,7 @@ impl Types {
             self.message(older).fields.iter().filter(is_new).map(dropped).collect();
         if let Some(message) = self.messages.get_mut(newer) {
             message.fields.extend(added);
-            message.fields.sort_by_key(|field| field.number);
+            message.fields.shared_sort_by_key(|field| field.number);
         }
     }
 }

@@ -8,6 +8,7 @@ use super::{
     versions,
 };
 use crate::{
+    base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
     base::ids::MemberId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
@@ -43,8 +44,8 @@ pub(super) fn contents(
         }
     }
     let listed: BTreeSet<MemberId> =
-        members::members(store)?.records.into_iter().map(|member| member.id).collect();
-    let removed: BTreeSet<MemberId> = members::removed(store)?.records.into_iter().collect();
+        members::members(store)?.records.into_iter().map(|member| member.id).collect_set();
+    let removed: BTreeSet<MemberId> = members::removed(store)?.records.into_iter().collect_set();
     let own = evidence
         .opened
         .wal()
@@ -60,13 +61,13 @@ pub(super) fn contents(
         // The db also has the changes that are not known to be committed.
         let conf = report.applied_conf();
         let mut raft: BTreeSet<MemberId> =
-            conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)).collect();
+            conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)).collect_set();
         let pending = report.notable.iter().any(|one| matches!(one.what, NotableKind::Membership));
         let files = evidence.opened.raft_files().filter(|_| pending);
         let proven =
             files.and_then(|files| proven(files.as_log(), &files.snapfiles(), report.applied_to()));
         if let Some(proven) = proven {
-            raft = proven.iter().map(|member| member.id).collect();
+            raft = proven.iter().map(|member| member.id).collect_set();
         }
         if own.is_some_and(|own| report.conf().learners.contains(&own.0)) {
             found.note(Code::Learner, "this member is a learner: it may be behind the voters");

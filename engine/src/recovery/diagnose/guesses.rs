@@ -5,6 +5,8 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use crate::base::collections::{CollectTree, set_of};
+
 /// Maximum number of guesses before a difference that are changed one by one.
 const DEPTH: usize = 16;
 
@@ -85,11 +87,12 @@ impl Search {
 ///
 /// A crash turns a row of neighbours. A pair moves an accepted request to another place.
 fn changes(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
-    let row = |from: usize, to: usize| suspects.iter().take(to + 1).skip(from).copied().collect();
+    let row =
+        |from: usize, to: usize| suspects.iter().take(to + 1).skip(from).copied().collect_set();
     let mut all = Vec::from_iter((0..suspects.len()).flat_map(|to| [row(0, to), row(to, to)]));
     for (to, earlier) in suspects.iter().enumerate() {
         for (from, later) in suspects.iter().enumerate().take(to) {
-            all.extend([row(from, to), BTreeSet::from([*earlier, *later])]);
+            all.extend([row(from, to), set_of([*earlier, *later])]);
         }
     }
     all

@@ -9,6 +9,7 @@ use std::{
 use prost::Message as _;
 
 use crate::{
+    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted, first_of},
     base::ids::StableHasher,
     base::progress::Progress,
@@ -132,7 +133,7 @@ pub(super) fn against_replay(
             records
                 .iter()
                 .map(|(key, value)| (key.as_slice(), comparable(name, value, true)))
-                .collect()
+                .collect_map()
         });
         let replayed = replayed.as_ref().unwrap_or(&before);
         // The shortest time to live depends on the flags of a server.
@@ -140,7 +141,7 @@ pub(super) fn against_replay(
             (Some(_), Some(_)) if name == bucket::LEASE => false,
             (one, other) => one != other,
         };
-        for key in BTreeSet::from_iter(stored.keys().chain(replayed.keys()).filter(differs)) {
+        for key in set_of(stored.keys().chain(replayed.keys()).filter(differs)) {
             names.push((
                 format!("{word} {}", shown(name, key)),
                 !replayed.contains_key(key) && !before.contains_key(key),

@@ -12,6 +12,7 @@ use super::{
     slot::{Slot, within},
 };
 use crate::{
+    base::collections::SharedSort,
     formats::pb::{requestpb::KeyWrite, wire::EntryRef},
     input::replay::matching::writes::digest,
 };
@@ -90,7 +91,7 @@ pub(super) fn runs<'c, 'a>(
         }));
     }
     let (mut known, mut order) = (commits.to_vec(), Vec::from_iter(&mut runs));
-    order.sort_by_key(|run| std::cmp::Reverse(run.anchors.len()));
+    order.shared_sort_by_key(|run| std::cmp::Reverse(run.anchors.len()));
     for run in order {
         run.anchor(commits, &known);
         let ends = run.anchors.first().into_iter().chain(run.anchors.last());
@@ -171,7 +172,7 @@ impl<'c, 'a> Run<'c, 'a> {
                 Some(row) => row.push(pin),
                 None => rows.insert(0, vec![pin]),
             }
-            rows.sort_by_key(|row| std::cmp::Reverse(row.len()));
+            rows.shared_sort_by_key(|row| std::cmp::Reverse(row.len()));
             rows.truncate(ROWS);
         }
         let row = rows.into_iter().next().unwrap_or_default();

@@ -9,6 +9,7 @@ use super::{
     tables::Group,
 };
 use crate::{
+    base::collections::map_of,
     base::{limits::Limits, progress::Progress, source::Source},
     forensics::salvage::Readable,
     formats::bolt::{
@@ -69,7 +70,7 @@ pub(super) fn base(stock: &Stock<'_, '_>, plan: &Plan<'_>) -> Result<Source, mem
 
 /// All buckets in order, `key` without its records.
 fn small_buckets(plan: &Plan<'_>) -> BTreeMap<Vec<u8>, Records> {
-    let mut buckets = BTreeMap::from([(bucket::KEY.into(), Records::new())]);
+    let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
     buckets.extend(plan.tables.iter().flat_map(|chosen| chosen.buckets.clone()));
     let settings = buckets.entry(bucket::META.into()).or_default();
     // A watcher must get an error, rather than miss a change.

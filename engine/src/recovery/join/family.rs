@@ -10,6 +10,7 @@ use super::{
     effects::{explains, is_certain, request},
 };
 use crate::{
+    base::collections::SharedSort,
     base::ids::MemberId,
     forensics::salvage::{Commit, Flaw, Held},
     formats::pb::{
@@ -41,7 +42,7 @@ impl<'a> Family<'a> {
     /// Each copy is tied into one family. The order of the copies decides nothing.
     pub fn all(copies: &'a [Copy<'a>]) -> Vec<Self> {
         let mut all = Vec::from_iter(copies.iter().enumerate().map(Sorted::of));
-        all.sort_by_key(|one| (Reverse(one.copy.reach()), one.copy.files.path));
+        all.shared_sort_by_key(|one| (Reverse(one.copy.reach()), one.copy.files.path));
         let (mut families, mut placed) = (Vec::new(), BTreeSet::new());
         for first in &all {
             if !placed.insert(first.number) {
@@ -57,7 +58,7 @@ impl<'a> Family<'a> {
                 next =
                     others.iter().find(|(_, it)| it.is_tied && !it.is_apart).map(|(one, _)| *one);
             }
-            tied.sort_by_key(|one| Reverse(one.fitness()));
+            tied.shared_sort_by_key(|one| Reverse(one.fitness()));
             others.retain(|(_, it)| it.shared_to > 0 || (it.has_same_members && !it.is_apart));
             tied.extend(
                 others.iter().map(|(one, it)| one.relative(Some(it.shared_to), it.is_apart)),
@@ -114,7 +115,7 @@ struct Sorted<'a> {
 impl<'a> Sorted<'a> {
     fn of((number, copy): (usize, &'a Copy<'a>)) -> Self {
         let mut records = Vec::from_iter(copy.db.records.iter().filter(|it| it.flaw == Flaw::None));
-        records.sort_by_key(|record| record.at());
+        records.shared_sort_by_key(|record| record.at());
         records.dedup_by_key(|record| record.at());
         Self { number, copy, records }
     }

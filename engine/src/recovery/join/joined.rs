@@ -11,6 +11,7 @@ use super::{
     slot::Doubt,
 };
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::finding::{Code, Finding, Place, Purpose, counted, first_of, listed},
     base::{limits::Limits, progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
@@ -79,7 +80,9 @@ impl<'a> Family<'a> {
         }
         // An earlier start can avoid a doubt, because the replay makes the later records anew.
         let mut plans = Vec::from_iter(stock.whole());
-        plans.sort_by_key(|it| std::cmp::Reverse((it.end, it.is_settled(), it.cut.has_history)));
+        plans.shared_sort_by_key(|it| {
+            std::cmp::Reverse((it.end, it.is_settled(), it.cut.has_history))
+        });
         for plan in plans {
             let is_older = plan.end < end;
             if let Some(whole) =
@@ -178,7 +181,7 @@ impl Mending {
             );
         }
         plan.cut.doubts.iter().for_each(|(doubt, keys)| mending.name(*doubt, keys));
-        let keys = BTreeSet::from_iter(plan.cut.doubts.values().flatten());
+        let keys = set_of(plan.cut.doubts.values().flatten());
         mending.doubtful_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
         mending
     }

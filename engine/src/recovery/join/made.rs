@@ -1,12 +1,11 @@
 //! Holds the effect of an entry against the records that the dbs have of one transaction.
 
-use std::collections::BTreeMap;
-
 use super::{
     effects::{Effect, Known, explains},
     slot::{Body, DENSE, Doubt, Slot, missing_at, within},
 };
 use crate::{
+    base::collections::map_of,
     forensics::salvage::before,
     formats::pb::{requestpb::InternalRaftRequest, wire::KeyValueRef},
 };
@@ -49,8 +48,7 @@ impl<'a> Stored<'_, 'a> {
         let is_vague = effect.is_open
             || (effect.records.len() > 1
                 && effect.records.iter().any(|(_, is_certain)| !is_certain));
-        let mut held =
-            BTreeMap::from_iter(own.iter().filter_map(|slot| Some((slot.kv()?.key, slot))));
+        let mut held = map_of(own.iter().filter_map(|slot| Some((slot.kv()?.key, slot))));
         let mut free = own.last().map_or(0, |last| last.at.sub + 1)..;
         let mut records = Vec::new();
         for (mut logged, is_certain) in effect.records {

@@ -1,6 +1,6 @@
 //! Decides where the joined records end and the replay of the joined log begins.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::cmp::Reverse;
 
 use super::{
     anchors::{Point, runs},
@@ -14,6 +14,7 @@ use super::{
     tables::{Chosen, Commits, Group},
 };
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::progress::{Interrupted, Progress},
     forensics::salvage::Commit,
     formats::pb::requestpb::AlarmAction,
@@ -161,7 +162,7 @@ impl<'f, 'a> Stock<'f, 'a> {
     pub fn whole(&self) -> impl Iterator<Item = Plan<'a>> {
         let sure = self.points.iter().filter(|it| !it.is_guess);
         let mut starts = Vec::from_iter(sure.map(|it| (self.chain.reach(it.index), *it)));
-        starts.sort_by_key(|start| Reverse(*start));
+        starts.shared_sort_by_key(|start| Reverse(*start));
         let has_no_hole = |(_, it): &(u64, Point)| {
             gaps(&self.slots, it.revision).all(|(_, by)| by <= it.revision)
         };
@@ -176,7 +177,7 @@ impl<'f, 'a> Stock<'f, 'a> {
             leases.is_whole && !leases.is_disputed && self.chain.reach(leases.index) >= start.index;
         let stored = leases.buckets.get(bucket::LEASE.as_bytes()).filter(|_| is_known);
         let since = self.chain.between(leases.index, start.index).iter().filter_map(request);
-        let granted = BTreeSet::from_iter(since.filter_map(|it| Some(it.lease_grant?.id)));
+        let granted = set_of(since.filter_map(|it| Some(it.lease_grant?.id)));
         let is_revoked = |id: i64| {
             !granted.contains(&id)
                 && stored.is_some_and(|it| !it.contains_key(id.to_be_bytes().as_slice()))

@@ -1,14 +1,12 @@
 //! Chooses the copies of the buckets other than `key`. Each group of them can come from another raft index.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use prost::Message as _;
 
 use super::{chain::Chain, family::Family};
 use crate::{
+    base::collections::{SharedSort, set_of},
     forensics::salvage::{Commit, Table},
     formats::pb::{authpb::User, entry::Decoded, leasepb::Lease},
     keyspace::rewrite::Records,
@@ -99,8 +97,7 @@ impl<'f, 'a> Commits<'f, 'a> {
 
     /// The newest intact copy of `group` up to the entry `to`, or else what is left of the newest.
     pub fn choose(&self, group: Group, to: u64, chain: &Chain<'_>) -> Chosen {
-        let indexes =
-            BTreeSet::from_iter(self.all.iter().map(|(_, it)| it.index).filter(|it| *it <= to));
+        let indexes = set_of(self.all.iter().map(|(_, it)| it.index).filter(|it| *it <= to));
         let newest = indexes.last().copied().unwrap_or_default();
         let mut found = Vec::new();
         for index in indexes.into_iter().rev().chain([0]) {
@@ -169,7 +166,7 @@ impl<'f, 'a> Commits<'f, 'a> {
             }
         }
         variants.retain(|(copies, _)| !self.family.is_discredited(*copies));
-        variants.sort_by_key(|(copies, _)| Reverse(self.family.votes(*copies)));
+        variants.shared_sort_by_key(|(copies, _)| Reverse(self.family.votes(*copies)));
         if let [(copies, records), others @ ..] = variants.as_slice() {
             let is_rival = |(other, _): &(u64, _)| {
                 self.family.votes(*other).max(1) >= self.family.votes(*copies)

@@ -19,6 +19,7 @@ use super::{
     strays::NearbyFiles,
 };
 use crate::{
+    base::collections::CollectTree,
     base::time::Time,
     input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
     keyspace::mvcc::{self, KeyIndex, Record},
@@ -317,7 +318,7 @@ impl DbAndLog<'_> {
             time,
             revision: Some(revision),
             index: (revision > 0).then_some(log.last_known_index),
-            members: log.owner.into_iter().collect(),
+            members: log.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })
     }

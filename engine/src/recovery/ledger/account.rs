@@ -15,6 +15,7 @@ use super::{
     strays::NearbyFiles,
 };
 use crate::{
+    base::collections::SharedSort,
     base::{progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
     input::datadir::is_empty_dir,
@@ -261,7 +262,7 @@ fn lines_of_intact_dbs(
         }
     }
     let mut intact = Vec::from_iter(inputs.iter().filter_map(|it| Some((it, it.db.as_ref()?))));
-    intact.sort_by_key(|(input, db)| {
+    intact.shared_sort_by_key(|(input, db)| {
         (input.place != state.base, Reverse((db.revision, db.index)), &input.path)
     });
     let mut lines = BTreeMap::new();

@@ -10,6 +10,7 @@ use super::{
     stored::Stored,
 };
 use crate::{
+    base::collections::{map_of, set_of},
     formats::pb::{
         kvpb::DeleteRangeRequest,
         requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
@@ -104,7 +105,7 @@ pub fn fit(db: &Stored<'_>, revision: i64, entries: &[EntryRef<'_>]) -> Result<F
 /// A search can find an equal value anywhere, so one counts only if an index has fixed the end.
 fn walk(db: &Stored<'_>, (end, is_fixed): (i64, bool), writes: &[Write]) -> Result<Fit, Error> {
     // For each revision that the db may have had before these writes: the equal puts, and whether all records were there.
-    let mut ways = BTreeMap::from([(end, (0, is_fixed))]);
+    let mut ways = map_of([(end, (0, is_fixed))]);
     let mut records = Vec::new();
     let mut puts = 0;
     let is_dense = |revision: i64, puts: u64| 2 * end.abs_diff(revision) >= puts;
@@ -142,7 +143,7 @@ fn walk(db: &Stored<'_>, (end, is_fixed): (i64, bool), writes: &[Write]) -> Resu
 /// and the revision after that.
 pub fn locate(db: &Stored<'_>, entries: &[EntryRef<'_>]) -> Result<Option<(u64, i64)>, Error> {
     let writes = window(db, entries);
-    let keys = BTreeSet::from_iter(writes.iter().flat_map(Write::put_keys));
+    let keys = set_of(writes.iter().flat_map(Write::put_keys));
     let mut starts = BTreeSet::new();
     for item in db.items() {
         let record = Record::decode(&item?)?;

@@ -16,6 +16,7 @@ use super::{
     subjects::{self, Subject},
 };
 use crate::{
+    base::collections::CollectTree,
     base::{crc32c::crc32c, progress::Progress},
     formats::pb::{
         kvpb::{
@@ -259,7 +260,7 @@ impl Keys<'_, '_> {
                 .filter(|key| !self.changed.contains_key(*key));
             let new =
                 self.changed.iter().filter(|(_, live)| live.is_some()).map(|(key, _)| key.clone());
-            self.ordered = Some(old.map(<[u8]>::to_vec).chain(new).collect());
+            self.ordered = Some(old.map(<[u8]>::to_vec).chain(new).collect_set());
         }
         let keys = match &self.ordered {
             Some(ordered) => ordered

@@ -12,6 +12,7 @@ use super::{
     subjects::{self, has_write, is_write},
 };
 use crate::{
+    base::collections::SharedSort,
     formats::pb::{requestpb::KeyWrite, wire::EntryRef},
     keyspace::mvcc::{Error, View},
 };
@@ -376,7 +377,7 @@ impl Proof<'_, '_> {
             }
         }
         // Many deletions can cover the same keys, so each key is visited only once.
-        deletions.sort_unstable_by_key(|range| range.start);
+        deletions.shared_sort_by_key(|range| range.start);
         let mut visited_to = 0;
         for range in deletions {
             let deleted = live_keys.get(range.start.max(visited_to)..range.end).unwrap_or_default();

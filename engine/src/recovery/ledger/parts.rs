@@ -8,6 +8,7 @@ use super::{
     stored::{Point, Stored},
 };
 use crate::{
+    base::collections::CollectTree,
     base::ids::MemberId,
     formats::bolt,
     input::member::{self, Base, DbState, Opened, RunLog},
@@ -146,7 +147,7 @@ impl<'a> DbAndLog<'a> {
         let conf = snapfiles
             .iter()
             .find_map(|file| file.content.as_ref().ok()?.metadata.as_ref()?.conf_state.as_ref());
-        log.voters = conf.iter().flat_map(|conf| &conf.voters).copied().map(MemberId).collect();
+        log.voters = conf.iter().flat_map(|conf| &conf.voters).copied().map(MemberId).collect_set();
         for snapfile in snapfiles.iter().filter(|snapfile| snapfile.shows_lost_end(wal)) {
             log.last_known_index = log.last_known_index.max(snapfile.name.index);
         }

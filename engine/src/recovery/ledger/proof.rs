@@ -12,6 +12,7 @@ use super::{
     subjects::{self, Subject},
 };
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::ids::MemberId,
     base::progress::Progress,
     formats::pb::{
@@ -144,7 +145,7 @@ impl<'p, 'a> Proof<'p, 'a> {
     pub fn entries_after(&self, index: u64) -> LaterEntries<'a> {
         let is_next = |entry: &EntryRef<'_>, next: &EntryRef<'_>| entry.index == next.index - 1;
         let mut runs = Vec::from_iter(self.own_log().flat_map(|part| part.chunk_by(is_next)));
-        runs.sort_by_key(|run| run.first().map(|first| first.index));
+        runs.shared_sort_by_key(|run| run.first().map(|first| first.index));
         let mut entries: Vec<EntryRef<'a>> = Vec::new();
         for run in runs {
             let (applied, _) = log_entries::split(run, self.state.index);
@@ -185,7 +186,7 @@ impl<'p, 'a> Proof<'p, 'a> {
     /// The number of the state's voters whose logs are among the inputs up to their very end.
     fn voters_with_whole_log(&self) -> usize {
         let whole = self.copies_of_own_log().filter(|(log, _)| log.has_entry(log.last_known_index));
-        let owners = BTreeSet::from_iter(whole.filter_map(|(log, _)| log.owner));
+        let owners = set_of(whole.filter_map(|(log, _)| log.owner));
         owners.intersection(&self.state.voters).count()
     }
 

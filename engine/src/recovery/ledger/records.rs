@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use rayon::prelude::*;
-
 use super::{line::MAX_LISTED, stored::Stored, subjects::Subject};
 use crate::{
+    base::parallel,
     base::progress::Progress,
     formats::{
         bolt::{self, Item},
@@ -192,7 +191,7 @@ fn pairs<'a>(old: &Stored<'a>, new: &Stored<'a>) -> impl Iterator<Item = (Pair<'
     };
     let batches = std::iter::from_fn(move || {
         let batch = Vec::from_iter(merged.by_ref().take(BATCH));
-        let equal: Vec<_> = batch.par_iter().with_min_len(BATCH / 32).map(is_equal).collect();
+        let equal = parallel::map(&batch, is_equal);
         (!batch.is_empty()).then(|| batch.into_iter().zip(equal))
     });
     batches.flatten()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::subjects::{Subject, Subjects};
 use crate::{
+    base::collections::CollectTree,
     base::ids::MemberId,
     formats::bolt::{self, Bucket, Db, Item},
     input::member::Opened,
@@ -61,9 +62,9 @@ impl<'a> Stored<'a> {
             index: meta.consistent_index.unwrap_or_default(),
             term: meta.term,
             subjects: Subjects::read(&store)?,
-            voters: listed.iter().filter(|one| !one.is_learner).map(|one| one.id).collect(),
-            members: listed.iter().map(|one| one.id).collect(),
-            removed: members::removed(&store)?.records.into_iter().collect(),
+            voters: listed.iter().filter(|one| !one.is_learner).map(|one| one.id).collect_set(),
+            members: listed.iter().map(|one| one.id).collect_set(),
+            removed: members::removed(&store)?.records.into_iter().collect_set(),
             may_refuse: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),
         })
     }

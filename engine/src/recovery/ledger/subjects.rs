@@ -7,6 +7,7 @@ use prost::Message as _;
 
 use super::{line::MAX_LISTED, log_entries};
 use crate::{
+    base::collections::CollectTree,
     formats::bolt::{self, Bucket},
     formats::pb::{
         authpb::{Role, User},
@@ -158,7 +159,7 @@ impl Subjects {
                 || (self.auth_revision != other.auth_revision
                     && self.passwords.get(*it) != other.passwords.get(*it))
         };
-        self.records.keys().chain(other.records.keys()).filter(differs).cloned().collect()
+        self.records.keys().chain(other.records.keys()).filter(differs).cloned().collect_set()
     }
 
     /// Whether writes can lead from these subjects to the `later` ones. Every change of authentication raises its revision,

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{align::deletes, log_entries::request, records::each_live, stored::Stored};
 use crate::{
+    base::collections::CollectTree,
     base::progress::Progress,
     formats::bolt::Bucket,
     formats::pb::{requestpb::KeyWrite, wire::EntryRef},
@@ -52,7 +53,7 @@ pub fn vanished<'a>(
         }
     }
     gone.retain(|_, leases| !leases.iter().any(|id| revoked.contains(id)));
-    Ok(gone.into_keys().collect())
+    Ok(gone.into_keys().collect_set())
 }
 
 /// The revisions on both sides of each leaf without records. bbolt never keeps such a leaf beside others.

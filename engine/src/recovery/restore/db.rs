@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Error, Plan, json::member_json, raft, rescue::without_auth};
 use crate::{
+    base::collections::CollectTree,
     base::progress::Progress,
     formats::bolt::{
         Db,
@@ -85,7 +86,9 @@ pub(super) fn edit<'a>(
     let members = plan.cluster.members.iter();
     changed.insert(
         bucket::MEMBERS,
-        members.map(|member| (member.id.to_string().into(), member_json(member).into())).collect(),
+        members
+            .map(|member| (member.id.to_string().into(), member_json(member).into()))
+            .collect_map(),
     );
     changed.insert(bucket::MEMBERS_REMOVED, Records::new());
     if store.bucket(bucket::CLUSTER)?.is_none() {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use sha1::{Digest, Sha1};
 
 use crate::{
+    base::collections::SharedSort,
     base::ids::{ClusterId, MemberId},
     base::url::{PeerUrl, UrlError},
 };
@@ -129,7 +130,7 @@ impl InitialCluster {
             members.entry(name.to_owned()).or_default().push(url);
         }
         for urls in members.values_mut() {
-            urls.sort();
+            urls.shared_sort();
         }
         Ok(Self { members })
     }
@@ -211,13 +212,13 @@ impl InitialCluster {
 
 fn texts(urls: &[PeerUrl]) -> Vec<String> {
     let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
-    texts.sort();
+    texts.shared_sort();
     texts
 }
 
 fn addresses(urls: &[PeerUrl]) -> Vec<(&str, Vec<u8>, &[u8])> {
     let mut addresses: Vec<_> = urls.iter().map(PeerUrl::address).collect();
-    addresses.sort();
+    addresses.shared_sort();
     addresses
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Error, raft};
+use crate::base::collections::SharedSort;
 use crate::base::staging::{IoError, is_mount_point};
 
 /// A file or directory that gets its final name with a single rename.
@@ -252,7 +253,7 @@ pub(crate) fn obstacle(error: &Error) -> Option<String> {
     };
     let entries = entries.flatten().filter(|entry| entry.file_name() != LOST_AND_FOUND);
     let mut names: Vec<String> = entries.map(|entry| entry.path().display().to_string()).collect();
-    names.sort();
+    names.shared_sort();
     let first =
         crate::base::finding::first_of(names.len() as u64, names.get(..NAMED).unwrap_or(&names));
     Some(format!("{first} {} in the way", if names.len() == 1 { "is" } else { "are" }))

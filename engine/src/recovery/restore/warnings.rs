@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Outcome, Plan};
 use crate::{
+    base::collections::SharedSort,
     base::finding::{Code, Finding, Place, counted, first_of},
     base::ids::ClusterId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
@@ -100,7 +101,7 @@ pub(crate) fn warnings_with_highest(
 /// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as `name=url,…`.
 pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, String)> {
     let mut voters: Vec<&String> = old.members.iter().map(|member| &member.name).collect();
-    voters.sort();
+    voters.shared_sort();
     if voters.len() <= plan.cluster.members.len() {
         return None;
     }

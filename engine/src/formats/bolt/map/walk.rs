@@ -5,10 +5,10 @@ use std::{
     sync::atomic::{AtomicU16, AtomicU64, Ordering},
 };
 
-use rayon::prelude::*;
-
 use super::{BucketPages, Code, PageCounts, PageMap, PageUse};
 use crate::{
+    base::collections::SharedSort,
+    base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
         Bucket, Db, Error, PageId,
@@ -211,7 +211,7 @@ impl<'a> Walk<'a, '_> {
             let number = u16::try_from(done.len()).unwrap_or(u16::MAX).min(Code::LAST_BUCKET);
             let mut found = self.bucket(&bucket, number);
             // In a damaged tree, the order in which threads reach a leaf is random.
-            found.nested.sort_by_key(|(name, bucket)| (*name, root_of(bucket)));
+            found.nested.shared_sort_by_key(|(name, bucket)| (*name, root_of(bucket)));
             let parent_of_nested = Some(done.len());
             pending.extend(found.nested.into_iter().map(|(name, bucket)| Pending {
                 bucket,
@@ -260,25 +260,22 @@ impl<'a> Walk<'a, '_> {
             }
             front = next;
         }
-        let parts: Vec<Found<'a>> = front
-            .par_iter()
-            .map(|root| {
-                let mut found = self.nothing();
-                let (mut stack, mut below) = (vec![*root], Vec::new());
-                while let Some(id) = stack.pop() {
-                    if self.progress.interrupted() {
-                        break;
-                    }
-                    if let Some(soon) = stack.iter().rev().nth(AHEAD - 1) {
-                        self.db.prefetch(*soon);
-                    }
-                    self.page(id, number, &mut below, &mut found);
-                    stack.extend(below.drain(..).rev());
+        let parts: Vec<Found<'a>> = parallel::map(&front, |root| {
+            let mut found = self.nothing();
+            let (mut stack, mut below) = (vec![*root], Vec::new());
+            while let Some(id) = stack.pop() {
+                if self.progress.interrupted() {
+                    break;
                 }
-                self.progress.advance(found.pages.physical().saturating_mul(self.db.page_size()));
-                found
-            })
-            .collect();
+                if let Some(soon) = stack.iter().rev().nth(AHEAD - 1) {
+                    self.db.prefetch(*soon);
+                }
+                self.page(id, number, &mut below, &mut found);
+                stack.extend(below.drain(..).rev());
+            }
+            self.progress.advance(found.pages.physical().saturating_mul(self.db.page_size()));
+            found
+        });
         for part in parts {
             found.pages.add(&part.pages);
             found.nested.extend(part.nested);

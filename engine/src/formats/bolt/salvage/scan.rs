@@ -1,11 +1,10 @@
 //! Finds the leaf pages that no tree reaches.
 
-use rayon::prelude::*;
-
 use super::{
     super::{PageId, page_set::PageSet},
     Found, Pages,
 };
+use crate::base::parallel;
 use crate::base::progress::{Interrupted, Progress};
 
 /// How many pages one parallel task scans.
@@ -45,22 +44,19 @@ pub fn scan(
     progress: &dyn Progress,
 ) -> Result<Vec<Candidate>, Interrupted> {
     progress.begin("scan", pages.bytes().len() as u64);
-    let pieces = pages.count().div_ceil(PIECE);
-    let found: Vec<Vec<Candidate>> = (0..pieces)
-        .into_par_iter()
-        .map(|piece| {
-            if progress.interrupted() {
-                return Vec::new();
-            }
-            let range = piece * PIECE..((piece + 1) * PIECE).min(pages.count());
-            progress.advance((range.end - range.start) * pages.page_size() as u64);
-            range
-                .map(PageId)
-                .filter(|page| !known.contains(*page))
-                .filter_map(|page| glance(pages, page))
-                .collect()
-        })
-        .collect();
+    let pieces = 0..pages.count().div_ceil(PIECE);
+    let found: Vec<Vec<Candidate>> = parallel::map_owned(pieces, |piece| {
+        if progress.interrupted() {
+            return Vec::new();
+        }
+        let range = piece * PIECE..((piece + 1) * PIECE).min(pages.count());
+        progress.advance((range.end - range.start) * pages.page_size() as u64);
+        range
+            .map(PageId)
+            .filter(|page| !known.contains(*page))
+            .filter_map(|page| glance(pages, page))
+            .collect()
+    });
     progress.go_on()?;
     Ok(cut_overlaps(found.concat(), known, pages.count()))
 }

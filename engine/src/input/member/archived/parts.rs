@@ -2,6 +2,7 @@
 
 use super::{Goal, Start};
 use crate::{
+    base::collections::SharedSort,
     base::{finding::Code, progress::Progress},
     formats::pb::{entry::Decoded, wire::EntryRef},
     input::continuous::{Run, block::Block, pieces},
@@ -70,7 +71,7 @@ impl RunLog {
                 EntryRef { r#type: Some(it.kind), term: it.term, index: it.index, data: it.data },
             )
         }));
-        all.sort_by_key(|(_, entry)| entry.index);
+        all.shared_sort_by_key(|(_, entry)| entry.index);
         all.dedup_by_key(|(_, entry)| entry.index);
         all
     }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use crate::{
+    base::collections::CollectTree,
     base::ids::{ClusterId, MemberId},
     base::progress::{Progress, Silent},
     base::source::Access,
@@ -111,7 +112,7 @@ impl BackupFacts {
         self.index = manifest.consistent_index;
         self.cluster = manifest.cluster_id.or(self.cluster);
         self.sender = manifest.member_id;
-        self.members = manifest.members.iter().copied().collect();
+        self.members = manifest.members.iter().copied().collect_set();
     }
 
     /// Takes over the revision, the consistent index and the members from the backup's `db`. An error changes nothing.
@@ -119,7 +120,7 @@ impl BackupFacts {
         let store = Store::new(db);
         let revision = KeySpace::open(&store)?.current_revision();
         let index = MetaRecords::read(&store)?.0.consistent_index;
-        self.members = members(&store)?.records.iter().map(|member| member.id).collect();
+        self.members = members(&store)?.records.iter().map(|member| member.id).collect_set();
         self.revision = Some(revision);
         self.index = index;
         Ok(())

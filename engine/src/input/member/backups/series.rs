@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BackupFacts, is_clearly_later};
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::{ids::MemberId, time::Time},
     input::shelf::{DateOrder, day_in_path},
 };
@@ -106,7 +107,7 @@ pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
         jobs.entry(backup.job.clone()).or_default().push(backup);
     }
     for mut files in jobs.into_values() {
-        let times = BTreeSet::from_iter(files.iter().filter_map(|file| file.time));
+        let times = set_of(files.iter().filter_map(|file| file.time));
         if is_clearly_later(times.last().copied(), times.first().copied()) {
             continue;
         }
@@ -125,7 +126,7 @@ fn days_in_paths(files: &[&mut BackupFacts]) -> Option<Vec<Time>> {
     };
     let ranking = |days: &[Time]| {
         let mut positions = Vec::from_iter(0..days.len());
-        positions.sort_by_key(|position| days[*position]);
+        positions.shared_sort_by_key(|position| days[*position]);
         positions
     };
     let names_several_days = |days: &Vec<Time>| days.iter().any(|day| Some(day) != days.first());

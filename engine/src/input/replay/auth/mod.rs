@@ -12,10 +12,11 @@ use std::{
 use permission::{Coverage, Held};
 pub(crate) use permit::{Asking, Stop};
 use prost::Message as _;
-use rayon::prelude::*;
 
 use super::{error, error::Error, password, state::Records};
 use crate::{
+    base::collections::CollectTree,
+    base::parallel,
     formats::pb::{
         authpb::{Permission, PermissionType, Role, User},
         requestpb::RequestHeader,
@@ -115,7 +116,7 @@ impl Auth {
             loaded.users.insert(user.name.clone(), user);
         }
         let roles = error::all(auth::roles(store)?)?.into_iter();
-        loaded.roles = roles.map(|role| (role.name, Held::new(role.key_permission))).collect();
+        loaded.roles = roles.map(|role| (role.name, Held::new(role.key_permission))).collect_map();
         Ok(loaded)
     }
 
@@ -127,7 +128,7 @@ impl Auth {
     /// Users whose password was in clear text, as in logs up to 3.4. Each member salts the hash itself, so the stored
     /// bytes differ from those of the original member. The password still works.
     pub fn resalted(&self) -> BTreeSet<Vec<u8>> {
-        self.clear.keys().cloned().collect()
+        self.clear.keys().cloned().collect_set()
     }
 
     /// The content of all buckets that the entries changed.
@@ -144,10 +145,11 @@ impl Auth {
         // passwords.
         let cost = password::cost(self.clear.len());
         let clear: Vec<(&Vec<u8>, &Vec<u8>)> = self.clear.iter().collect();
-        let hashed: HashMap<&[u8], Vec<u8>> = clear
-            .into_par_iter()
-            .map(|(name, clear)| (name.as_slice(), password::salted(name, clear, cost)))
-            .collect();
+        let hashed: HashMap<&[u8], Vec<u8>> = parallel::map_owned(clear, |(name, clear)| {
+            (name.as_slice(), password::salted(name, clear, cost))
+        })
+        .into_iter()
+        .collect();
         let users = self.users.iter().map(|(name, user)| {
             let record = match hashed.get(name.as_slice()) {
                 Some(hashed) => User { password: hashed.clone(), ..user.clone() }.encode_to_vec(),

@@ -26,6 +26,7 @@ use extremes::Extremes;
 use sorted::Sorted;
 
 use crate::{
+    base::collections::CollectTree,
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm},
@@ -238,7 +239,7 @@ impl<'a> KeyValues<'a> {
     }
 
     fn put_from(&self, first: &[u8]) -> impl Iterator<Item = (&Vec<u8>, &usize)> {
-        let ordered = self.ordered.get_or_init(|| self.put.keys().cloned().collect());
+        let ordered = self.ordered.get_or_init(|| self.put.keys().cloned().collect_set());
         ordered
             .range::<[u8], _>((Bound::Included(first), Bound::Unbounded))
             .filter_map(|key| self.put.get_key_value(key))

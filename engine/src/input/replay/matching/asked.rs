@@ -1,8 +1,7 @@
 //! Reduces entries to what a comparison with the records of a db needs.
 
-use rayon::prelude::*;
-
 use super::writes::{digest, is_plain, keeps};
+use crate::base::parallel;
 use crate::formats::{
     pb::{
         entry::Decoded,
@@ -42,7 +41,7 @@ pub(super) struct Put {
 impl Asked {
     /// One for each entry, in order.
     pub fn all(entries: &[LoggedEntry<'_>]) -> impl Iterator<Item = Self> {
-        entries.chunks(BATCH).flat_map(|batch| batch.par_iter().map(Self::of).collect::<Vec<_>>())
+        entries.chunks(BATCH).flat_map(|batch| parallel::map(batch, Self::of))
     }
 
     fn of(LoggedEntry { entry, .. }: &LoggedEntry<'_>) -> Self {

@@ -7,11 +7,8 @@
 //! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
 //! difference is only damage after a write that the server certainly or almost certainly accepted.
 
-use std::collections::BTreeSet;
-
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
-use rayon::prelude::*;
 
 use super::{
     asked::{Asked, Numbers},
@@ -20,7 +17,9 @@ use super::{
     zeroed::{has_zeros, is_zeroed},
 };
 use crate::{
+    base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, counted, first_of, listed},
+    base::parallel,
     base::progress::Silent,
     formats::pb::{
         kvpb::{Compare, PutRequest, TargetUnion},
@@ -62,8 +61,8 @@ pub fn against_rest(
     let found = [writes.missing(sure, &entries), changed].into_iter().flatten();
     let mut findings: Vec<_> =
         found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
-    let suspects: Vec<_> =
-        records.par_iter().filter(|it| writes.has_only_other_values(it)).collect();
+    let suspects =
+        parallel::filter_map(&records, |it| writes.has_only_other_values(it).then_some(it));
     let suspects = || suspects.iter().copied();
     let early = || writes.named(&writes.early(suspects(), &pins, &entries), &entries);
     if findings.is_empty()
@@ -329,7 +328,7 @@ impl Writes {
                     || !self.by_key.contains_key(&digest(record.key, 0, &[])));
             is_single.then_some(Pin { revision: record.revision, number })
         };
-        let mut pins: Vec<Pin> = records.par_iter().filter_map(single).collect();
+        let mut pins: Vec<Pin> = parallel::filter_map(records, single);
         pins.dedup_by_key(|pin| pin.revision);
         let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
         pins.push(Pin { revision, number });
@@ -438,7 +437,7 @@ impl Writes {
             let are_too_many = between.len() as i64 > to.refused().saturating_sub(from.refused());
             Some(Vec::from_iter(between.iter().filter(|it| are_too_many || is_read(it))))
         });
-        let keys = BTreeSet::from_iter(needed.flatten().map(|it| &it.key));
+        let keys = set_of(needed.flatten().map(|it| &it.key));
         let message = format!(
             "the db lacks keys that its log wrote, and that no entry deletes: {}",
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
@@ -566,7 +565,7 @@ impl Writes {
             (!self.has(record, numbers.from(), numbers.to())).then_some((record, numbers))
         };
         let records = Vec::from_iter(records.filter(|record| record.revision > start.revision));
-        records.into_par_iter().filter_map(differs).collect()
+        parallel::filter_map(&records, |record| differs(record))
     }
 
     /// How many entries before the one with this number certainly created a revision.

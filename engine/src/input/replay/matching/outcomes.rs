@@ -16,6 +16,7 @@ use super::{
     writes::{digest, keeps},
 };
 use crate::{
+    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted, listed},
     base::progress::Silent,
     formats::pb::{
@@ -172,8 +173,8 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         let are_apart = !leased.is_empty() && leased.is_disjoint(plain);
         let is_certain =
             lost.iter().any(|it| are_apart || it.absent.is_empty() || last_old < Some(&it.index))
-                || BTreeSet::from_iter(lost.iter().map(|it| &it.name)).len() >= MANY;
-        let sorted = BTreeSet::from_iter(lost.iter().map(|it| (it.index, &it.name)));
+                || set_of(lost.iter().map(|it| &it.name)).len() >= MANY;
+        let sorted = set_of(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
             "the db lacks at least {} that its log has, and that the server cannot have refused: {}",
             counted(sorted.len() as u64, "write", "writes"),
@@ -205,7 +206,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             return Ok(self.before(key)?.flatten().map(|kv| kv.key));
         }
         let sorted = self.sorted.take().map_or_else(
-            || Ok::<_, Error>(self.index()?.sorted_keys()?.into_iter().collect()),
+            || Ok::<_, Error>(self.index()?.sorted_keys()?.into_iter().collect_set()),
             Ok,
         )?;
         let sorted = self.sorted.insert(sorted);

@@ -12,6 +12,7 @@ pub(crate) use v2::roster;
 
 use super::{Line, Refusal, error, error::Error, state::Records};
 use crate::{
+    base::collections::CollectTree,
     base::ids::MemberId,
     formats::pb::{
         entry::Decoded,
@@ -36,7 +37,7 @@ struct Conf {
 
 impl From<ConfState> for Conf {
     fn from(mut rest: ConfState) -> Self {
-        let set = |ids: &mut Vec<u64>| std::mem::take(ids).into_iter().collect();
+        let set = |ids: &mut Vec<u64>| std::mem::take(ids).into_iter().collect_set();
         Self { voters: set(&mut rest.voters), learners: set(&mut rest.learners), rest }
     }
 }
@@ -278,7 +279,7 @@ impl Membership {
         if self.removed_changed {
             // Keys are sorted as text, not as numbers.
             let keys: BTreeSet<String> =
-                self.db.removed().iter().map(MemberId::to_string).collect();
+                self.db.removed().iter().map(MemberId::to_string).collect_set();
             let records = keys.into_iter().map(|id| (id.into_bytes(), b"removed".to_vec()));
             buckets.push((bucket::MEMBERS_REMOVED, records.collect()));
         }

@@ -1,6 +1,7 @@
 //! Changes a backup as a restore does.
 
 use crate::{
+    base::collections::SharedSort,
     base::ids::MemberId,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, requestpb::AlarmAction},
@@ -26,7 +27,7 @@ pub(crate) fn image(backup: &Db<'_>, log: &Log<'_>, start: i64) -> Result<Patche
             conf.voters.push(change.node_id());
         }
     }
-    members.sort();
+    members.shared_sort();
     members.dedup_by(|one, other| one.0 == other.0);
     let mut content = raise(backup, start)?;
     content.meta.push((meta::CONSISTENT_INDEX, last.to_be_bytes().to_vec()));

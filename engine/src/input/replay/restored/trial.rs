@@ -9,6 +9,7 @@ use siphasher::sip::SipHasher13;
 
 use super::image::keeps_alarms;
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::{crc32c::crc32c, progress::Progress},
     formats::bolt::Db,
     formats::pb::{
@@ -106,7 +107,7 @@ impl<'l, 'a> Trials<'l, 'a> {
         };
         let line = Line::detect(&MetaRecords::read(&store)?.0, self.log);
         let mut keys = KeyValues::open(&space, progress)?;
-        let (mut trials, mut starts) = (Vec::new(), BTreeSet::from([FAR]));
+        let (mut trials, mut starts) = (Vec::new(), set_of([FAR]));
         while let Some(revision) = starts.pop_first() {
             progress.go_on()?;
             let start = Start { revision, unraised, bases, is_given: given.contains(&revision) };
@@ -160,7 +161,7 @@ fn likely(suggested: &[i64]) -> impl Iterator<Item = i64> {
         first.extend((*count == 1 && first.len() < FIRST).then_some(*start));
     }
     let mut frequent: Vec<(i64, usize)> = counts.into_iter().collect();
-    frequent.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    frequent.shared_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     first.into_iter().chain(frequent.into_iter().take(FREQUENT).map(|(start, _)| start))
 }
 

@@ -9,6 +9,7 @@ use super::{
     paths::PathSet,
     solve::{Contradiction, Solver},
 };
+use crate::base::parallel;
 use crate::input::replay::matching::writes::digest;
 
 /// Of equal puts, only this many at each end are checked for being excluded already.
@@ -71,8 +72,7 @@ impl Puts {
 
     /// The anchors of all records, the newest first.
     pub fn anchors(&self, history: &History<'_>) -> Vec<Anchor<'_>> {
-        let versions = history.versions().par_iter();
-        let mut anchors: Vec<_> = versions.filter_map(|version| self.anchor(version)).collect();
+        let mut anchors = parallel::filter_map(history.versions(), |version| self.anchor(version));
         anchors.par_sort_by_key(|anchor| std::cmp::Reverse(anchor.revision));
         anchors
     }

@@ -1,7 +1,6 @@
 //! Reads the results of requests from a solved model.
 
 use hashbrown::HashSet;
-use rayon::prelude::*;
 
 use super::{
     history::Tombstone,
@@ -10,6 +9,7 @@ use super::{
     solve::Solver,
 };
 use crate::{
+    base::parallel,
     input::replay::kv::Interval,
     input::wal_changes::{
         BATCH, Branch, Effect, Outcome, RemovedKey, WriteKind,
@@ -35,8 +35,8 @@ pub(super) fn conclude<'a>(
         Some((position, read_step(solver, at, &Parsed::of(&entries.all[position].entry))))
     };
     for first in (0..steps.len()).step_by(BATCH) {
-        let batch = (first..steps.len().min(first + BATCH)).into_par_iter().map(read);
-        for (position, (request, writes)) in batch.collect::<Vec<_>>().into_iter().flatten() {
+        let batch = parallel::map_numbers(first..steps.len().min(first + BATCH), read);
+        for (position, (request, writes)) in batch.into_iter().flatten() {
             proofs.add(position, request, writes);
         }
     }

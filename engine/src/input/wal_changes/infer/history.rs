@@ -7,6 +7,7 @@ use super::{
     model::{KeyId, Model},
 };
 use crate::{
+    base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::walk::Subtree,
     input::wal_changes::stored::{Revisions, StoredState},
@@ -77,8 +78,7 @@ impl<'a> History<'a> {
         let mut all = Scanned::default();
         for wave in parts.chunks(PARTS / 8) {
             progress.go_on()?;
-            let scanned: Vec<_> =
-                wave.par_iter().map(|part| scan(part, model, compacted)).collect();
+            let scanned = parallel::map(wave, |part| scan(part, model, compacted));
             for part in scanned {
                 all.versions.extend(part.versions);
                 all.tombstones.extend(part.tombstones);

@@ -2,6 +2,7 @@
 
 use super::{Bombs, Item, Role};
 use crate::{
+    base::collections::SharedSort,
     base::ids::MemberId,
     base::progress::{Progress, Silent},
     base::time::Time,
@@ -30,7 +31,7 @@ pub(in crate::jobs) fn describe_items<'i>(
 /// The positions of `backups`, from the oldest to the newest. If a copy has given two files the same time, their revisions decide.
 pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     let mut positions = Vec::from_iter(0..backups.len());
-    positions.sort_by_key(|position| {
+    positions.shared_sort_by_key(|position| {
         let backup = &backups[*position];
         (backup.time.map(Time::whole), backup.revision.unwrap_or(i64::MAX))
     });

@@ -1,13 +1,14 @@
 //! Takes out of each folder what its name alone decides, so that the inventory does not open it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use super::{Companion, Depth};
 use crate::{
+    base::collections::set_of,
     base::progress::Progress,
     base::staging::{final_name, in_use},
     input::archive::{Folder, Stored},
@@ -70,7 +71,7 @@ impl Sieve<'_> {
 
     fn node_files(&self, folder: &mut Folder, taken: &mut Sifted) {
         let tars = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
-        let others = BTreeSet::from_iter(folder.files.iter().map(|file| &file.path));
+        let others = set_of(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in tars {
             let backup = backup_of(&path).unwrap_or_default();
             let is_paired = others.contains(&backup);

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED};
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::progress::Progress,
     base::staging::IoError,
     base::time::Time,
@@ -145,7 +146,7 @@ impl Shelf {
         let entries = list_entries(&sieve, reading, &mut sifted)?;
         let Sifted { mut companions, chains, orphans, unwanted } = sifted;
         let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
-        let members = BTreeSet::from_iter(members.map(|entry| entry.path.clone()));
+        let members = set_of(members.map(|entry| entry.path.clone()));
         let is_in_member = |path: &Path| path.ancestors().skip(1).any(|dir| members.contains(dir));
         let is_shown = |path: &Path| depth == Depth::Everything || !is_in_member(path);
         companions.retain(|it| is_shown(&it.path));
@@ -161,8 +162,8 @@ impl Shelf {
             }
         }
         let mut shelf = survey.shelf;
-        shelf.items.sort_by(|one, other| one.file.path.cmp(&other.file.path));
-        shelf.companions.sort_by(|one, other| one.path.cmp(&other.path));
+        shelf.items.shared_sort_by(|one, other| one.file.path.cmp(&other.file.path));
+        shelf.companions.shared_sort_by(|one, other| one.path.cmp(&other.path));
         Ok(shelf)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use rayon::prelude::*;
-
 use crate::{
+    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, listed},
+    base::parallel,
     base::progress::Progress,
     formats::bolt::Bucket,
     jobs::Input,
@@ -35,9 +35,12 @@ pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> O
     let key = |value: &[u8]| {
         Encrypted::parse(value).map(|it| (it.provider.to_owned(), it.key.to_owned()))
     };
-    let parts = records.subtrees(64).into_par_iter().filter(|_| !progress.interrupted());
-    let keys = parts.flat_map_iter(|part| {
+    let parts = records.subtrees(64);
+    let keys = parallel::map(&parts, |part| {
         let (mut keys, mut unread) = (BTreeSet::new(), Vec::new());
+        if progress.interrupted() {
+            return keys;
+        }
         for record in part.items().map_while(|item| Record::decode(&item.ok()?).ok()) {
             match start_of(input, form, record.kv.value) {
                 Some(start) => keys.extend(key(start)),
@@ -50,7 +53,7 @@ pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> O
         }
         keys
     });
-    let keys: BTreeSet<(String, String)> = keys.collect();
+    let keys: BTreeSet<(String, String)> = keys.into_iter().flatten().collect_set();
     let names =
         keys.iter().map(|(provider, name)| format!("{} key {name:?}", provider.escape_debug()));
     let message = format!("the backup lacks {}: keep the node files with it", listed(names, NAMED));

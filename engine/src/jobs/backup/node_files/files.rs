@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::settings::{self, ADMIN_CONF, KUBELET_CONF, KUBELET_CONFIG, document};
 use crate::{
+    base::collections::CollectTree,
     base::{edited, time::Time},
     error::{Cause, Error},
     kubernetes::kube::certs::{Certificate, in_pem},
@@ -106,7 +107,7 @@ impl NodeFiles {
     fn needed(&self) -> BTreeSet<PathBuf> {
         let containers = self.pods().into_iter().flat_map(|pod| settings::control_plane(&pod));
         let named = containers.flat_map(|it| settings::in_flags(&it));
-        named.chain([KUBELET_CONF, KUBELET_CONFIG].map(PathBuf::from)).collect()
+        named.chain([KUBELET_CONF, KUBELET_CONFIG].map(PathBuf::from)).collect_set()
     }
 
     /// Says why these are not the files of a node, or not safe to write.
@@ -168,7 +169,7 @@ impl NodeFiles {
 
     /// The addresses on which etcd listens, and which the machine must therefore have.
     pub fn addresses(&self) -> BTreeSet<std::net::IpAddr> {
-        self.pods().iter().flat_map(settings::addresses).collect()
+        self.pods().iter().flat_map(settings::addresses).collect_set()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Names the keys of a request in a few words.
 
 use crate::{
+    base::collections::SharedSort,
     base::text::visible,
     input::wal_changes::{Effect, Request, WriteKind},
 };
@@ -11,7 +12,7 @@ pub(super) fn written_keys(request: &Request<'_>) -> String {
     let may_have_run =
         request.writes.iter().filter(|it| request.branch.is_none_or(|ran| it.branch == Some(ran)));
     let mut writes = Vec::from_iter(may_have_run);
-    writes.sort_by_key(|write| write.effect == Effect::Unchanged);
+    writes.shared_sort_by_key(|write| write.effect == Effect::Unchanged);
     let Some(first) = writes.first() else {
         return request.writes.first().map(|write| visible(write.key)).unwrap_or_default();
     };

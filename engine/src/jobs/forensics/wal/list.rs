@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use rayon::prelude::*;
-
 use super::{Line, Mark, MarkType, Record, TYPES, files::Files, keys::written_keys, member};
 use crate::{
+    base::parallel,
     base::{finding::counted, progress::Silent, source::Access},
     error::{Cause, Error},
     formats::wal::{self, Behind, Gap, Log, LogEnd, LoggedEntry, Segment, Stretch},
@@ -188,10 +187,9 @@ impl<'a> Lister<'_, 'a> {
             if batch.is_empty() {
                 return Ok(());
             }
-            let lines: Vec<Vec<T>> = batch
-                .par_chunks(BATCH.0 / 16)
-                .map(|items| items.iter().filter_map(|item| self.line(item)).map(render).collect())
-                .collect();
+            let lines: Vec<Vec<T>> = parallel::map_owned(batch.chunks(BATCH.0 / 16), |items| {
+                items.iter().filter_map(|item| self.line(item)).map(render).collect()
+            });
             lines.into_iter().flatten().try_for_each(|line| sink.push(line))?;
         }
     }

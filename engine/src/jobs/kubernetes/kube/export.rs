@@ -7,13 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rayon::prelude::*;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::{Options, Restoring, decode, namespace};
 use crate::{
     base::os,
+    base::parallel,
     base::progress::{Progress, Step},
     base::staging::{IoError, Stage},
     error::Error,
@@ -233,11 +233,10 @@ impl Tree {
         let mut names = HashSet::with_capacity(waiting.len());
         // Decide here which of several equal names comes first, so that the result does not depend on the threads.
         let is_first: Vec<bool> = waiting.iter().map(|(file, _)| names.insert(file)).collect();
-        let written: Vec<io::Result<bool>> = waiting
-            .par_iter()
-            .zip(is_first)
-            .map(|((file, text), is_first)| Ok(is_first && create(&stage.join(file), text)?))
-            .collect();
+        let written: Vec<io::Result<bool>> =
+            parallel::map_owned(waiting.iter().zip(is_first), |((file, text), is_first)| {
+                Ok(is_first && create(&stage.join(file), text)?)
+            });
         for (written, (file, text)) in written.into_iter().zip(&waiting) {
             if !written? {
                 let number = self.shared.entry(file.clone()).or_insert(1);

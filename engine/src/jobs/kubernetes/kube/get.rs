@@ -11,11 +11,11 @@ use std::{
     slice,
 };
 
-use rayon::prelude::*;
-
 use self::selection::{Objects, Selection, Shown};
 use super::{Flaws, Options, Restoring, decode, namespace, read};
 use crate::{
+    base::collections::CollectTree,
+    base::parallel,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::member::Unpack,
@@ -174,7 +174,7 @@ fn in_order<'a, 'v>(
     layout: &Layout<'_>,
 ) -> Vec<(&'a Asked, Vec<Run<'v>>)> {
     let asked: BTreeMap<(&str, &str), _> =
-        asked.iter().map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect();
+        asked.iter().map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect_map();
     let place = |(_, key): &Stored<'v>| (key.group, key.resource);
     let run = |(key, _): &'v Stored<'v>| {
         Some(Run { prefix: layout.prefixes.find(key)?.0, keys: slice::from_ref(key) })
@@ -192,7 +192,7 @@ fn first_keys<'v>(runs: &Runs<'v>) -> Places<'v> {
         let most = if *resource == "customresourcedefinitions" { usize::MAX } else { 1 };
         ((*group, *resource), objects.take(most).collect())
     });
-    keys.collect()
+    keys.collect_map()
 }
 
 struct Question<'o> {
@@ -294,10 +294,10 @@ impl Question<'_> {
         let named = |run: &Run<'v>| {
             let Run { prefix, keys } = *run;
             let is_named = move |key: &ObjectKey<'_>| key.name == name && self.is_in(asked, key);
-            let keys = keys
-                .par_iter()
-                .filter(move |key| ObjectKey::parse(prefix, key).as_ref().is_some_and(is_named));
-            keys.map(move |key| Run { prefix, keys: slice::from_ref(key) }).collect::<Vec<_>>()
+            parallel::filter_map(keys, |key| {
+                let is_match = ObjectKey::parse(prefix, key).as_ref().is_some_and(is_named);
+                is_match.then(|| Run { prefix, keys: slice::from_ref(key) })
+            })
         };
         runs.iter().flat_map(named).collect()
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::{
+    base::collections::CollectTree,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     jobs::{
@@ -104,7 +105,7 @@ pub(super) fn restorable<'k>(
     }
     add_policies(store, &mut restoring.claims, configuration, progress)?;
     let resources: BTreeSet<_> =
-        kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect();
+        kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect_set();
     let defined = store.layout.objects().filter(|(_, key)| key.is_definition());
     let needed = defined.filter(|(_, key)| resources.contains(key.name));
     restoring.definitions = needed.map(|(_, key)| key.name.to_owned()).collect();
@@ -134,7 +135,7 @@ pub(in crate::jobs) fn add_policies(
     if claims.is_empty() {
         return Ok(());
     }
-    let names: BTreeSet<&str> = claims.iter().map(|claim| claim.volume.as_str()).collect();
+    let names: BTreeSet<&str> = claims.iter().map(|claim| claim.volume.as_str()).collect_set();
     let volumes = store.layout.objects().filter(|(_, key)| {
         (key.group, key.resource) == ("", "persistentvolumes") && names.contains(key.name)
     });
@@ -142,7 +143,8 @@ pub(in crate::jobs) fn add_policies(
     let policies = read(store, &volumes, configuration, progress, |volume| {
         Some(volume.json().pointer("/spec/persistentVolumeReclaimPolicy")?.as_str()?.to_owned())
     })?;
-    let policies: BTreeMap<_, _> = volumes.iter().map(|(_, key)| key.name).zip(policies).collect();
+    let policies: BTreeMap<_, _> =
+        volumes.iter().map(|(_, key)| key.name).zip(policies).collect_map();
     for claim in claims {
         claim.reclaim_policy = policies.get(claim.volume.as_str()).cloned().flatten().flatten();
     }

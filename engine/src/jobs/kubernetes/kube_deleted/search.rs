@@ -7,13 +7,12 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use rayon::prelude::*;
-
 use super::{
     lives::{FoundIn, Life, Lives, Value},
     settle::{Identity, settle},
 };
 use crate::{
+    base::parallel,
     base::{limits::Limits, progress::Progress},
     error::Error,
     forensics::salvage::{Carver, Certainty},
@@ -96,8 +95,7 @@ impl<'i> Search<'i> {
         self.log(&mut lives, &wanted);
         self.free_pages(&mut lives, &wanted)?;
         let (dropped_to, keys) = (lives.dropped_to, lives.keys);
-        let keys: Vec<_> = keys.into_iter().collect();
-        let settled = keys.into_par_iter().map(|(key, found)| {
+        let settled = parallel::map_owned(keys, |(key, found)| {
             let existing = self.view.get(&key)?.map(|record| {
                 let revision = Some(record.kv.mod_revision);
                 self.identity(&key, record.kv.value, revision)
@@ -109,7 +107,8 @@ impl<'i> Search<'i> {
             let lives = settle(found, existing.as_ref(), identify);
             Ok(lives.into_iter().map(|life| (key.clone(), life)).collect())
         });
-        let settled: Vec<Vec<Ended<'i>>> = settled.collect::<Result<_, mvcc::Error>>()?;
+        let settled: Vec<Vec<Ended<'i>>> =
+            settled.into_iter().collect::<Result<_, mvcc::Error>>()?;
         let ended = settled.into_iter().flatten().collect();
         let lacks_events = lacks_events.into_inner();
         let put_again = self.wal.deleted_keys().iter().filter(|it| it.is_put_again && !self.has_db);

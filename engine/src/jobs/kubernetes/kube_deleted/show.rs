@@ -2,14 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
-use rayon::prelude::*;
-
 use super::{
     Deleted, Missing, Options, Summary,
     lives::Life,
     search::{Objects, Search},
 };
 use crate::{
+    base::collections::SharedSort,
+    base::parallel,
     error::Error,
     input::clock::{Bounds, Clock},
     jobs::{
@@ -67,7 +67,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         .into_iter()
         .filter(|item| options.includes(item.key, &asked) && shower.is_recent(&item.life))
         .collect();
-    chosen.sort_by_key(|item| item.key.apply_order());
+    chosen.shared_sort_by_key(|item| item.key.apply_order());
     let mut summary = Summary {
         missing: missing(search, options, &asked, &chosen),
         events_left_out: objects.lacks_events,
@@ -88,14 +88,14 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
     let volumes: HashSet<&str> = volumes.map(|item| item.key.name).collect();
     for batch in chosen.chunks(BATCH) {
         search.progress.go_on()?;
-        let shown = batch.par_iter().map(|item| {
+        let shown = parallel::try_map(batch, |item| -> Result<_, Error> {
             let (deleted, caveats) = shower.show(item)?;
             let Some(deleted) = deleted else { return Ok((None, caveats)) };
             let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
             let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
             Ok((Some((facts, claim, render(deleted))), caveats))
         });
-        for (shown, caveats) in shown.collect::<Result<Vec<_>, Error>>()? {
+        for (shown, caveats) in shown? {
             summary.caveats.add(caveats);
             let Some(((reason, is_lost, exists_again), claim, piece)) = shown else {
                 summary.remade_left_out += 1;

@@ -5,10 +5,9 @@ use std::{
     ops::Bound::{Excluded, Included, Unbounded},
 };
 
-use rayon::prelude::*;
-
 use super::WalPeriod;
 use crate::{
+    base::parallel,
     base::{progress::Progress, time::Time},
     error::Error,
     formats::pb::wire::KeyValueRef,
@@ -112,10 +111,11 @@ impl<'a> Past<'a> {
         let mut first = None;
         for start in (0..wal.len()).step_by(BATCH) {
             progress.go_on()?;
-            let positions = (start..wal.len().min(start + BATCH)).into_par_iter();
-            let requests = positions
-                .filter_map(|position| Some(narrowed(wal.get_wanted(position, wanted)?, wanted)));
-            for request in requests.collect::<Vec<_>>() {
+            let positions = Vec::from_iter(start..wal.len().min(start + BATCH));
+            let requests = parallel::filter_map(&positions, |position| {
+                Some(narrowed(wal.get_wanted(*position, wanted)?, wanted))
+            });
+            for request in requests {
                 let is_left_out = last_index.is_some_and(|last| request.index > last);
                 if request.outcome != Outcome::Overruled && !is_left_out {
                     first.get_or_insert((request.index, request.written));

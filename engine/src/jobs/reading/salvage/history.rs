@@ -9,6 +9,7 @@ use std::{
 
 use super::tail::Position;
 use crate::{
+    base::collections::map_of,
     base::progress::Progress,
     error::Error,
     forensics::salvage,
@@ -106,7 +107,7 @@ impl<'a> History<'a> {
 }
 
 fn small_buckets(filled: Db<'_>, saved: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
-    let mut buckets = BTreeMap::from([(bucket::KEY.into(), Records::new())]);
+    let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
     for named in filled.root().items() {
         let named = named?;
         if named.key == bucket::KEY.as_bytes() {

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, fmt::Display, path::Path};
 
 use super::{Filled, damage::Damage, tail::Position};
 use crate::{
+    base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, counted, listed},
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
@@ -86,7 +87,7 @@ impl Account {
         if !report.source.tree.is_newest() || keys.holes.iter().any(|hole| hole.before.is_none()) {
             self.warn(format!("revisions after {} may be lost", report.revision));
         }
-        for doubt in BTreeSet::from_iter(keys.runs.iter().map(|run| run.doubt)) {
+        for doubt in set_of(keys.runs.iter().map(|run| run.doubt)) {
             let runs = keys.runs.iter().filter(|run| run.doubt == doubt);
             let ranges = runs.map(|run| (run.first.revision.main, run.last.revision.main));
             let revisions = named("revision", &joined(ranges, |main| main.saturating_add(1)));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::{ids::MemberId, progress::Progress},
     input::in_place::Wanted,
     input::member::{self, BackupFacts, Grouping, Opened, Options, group_into_series},
@@ -20,7 +21,7 @@ pub(super) type Series = Vec<BackupFacts>;
 /// Groups `backups` into series. The series with the latest backup comes last.
 pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let mut sorted = Vec::from_iter(backups);
-    sorted.sort_by_key(|backup| backup.sort_key());
+    sorted.shared_sort_by_key(|backup| backup.sort_key());
     let backups_at = |positions: Vec<usize>| {
         positions.into_iter().map(|position| sorted[position].clone()).collect()
     };
@@ -32,7 +33,7 @@ pub(super) fn has_ids_of_input(backup: &BackupFacts, inputs: &[&Examined]) -> bo
     inputs.iter().any(|Examined { facts, .. }| {
         let in_db = facts.state.iter().flat_map(|state| &state.members).map(|member| member.id);
         let in_log = facts.log.iter().flat_map(|log| &log.conf.voters).map(|id| MemberId(*id));
-        let members = in_db.chain(in_log).chain(facts.member).collect();
+        let members = in_db.chain(in_log).chain(facts.member).collect_set();
         let input = BackupFacts { cluster: facts.cluster, members, ..BackupFacts::default() };
         backup.has_cluster_of(&input) == Some(true)
     })
@@ -96,7 +97,7 @@ fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> O
 fn ran_side_by_side(one: &Series, other: &Series) -> bool {
     const TURNS: usize = 6;
     let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));
-    both.sort_by_key(|backup| backup.sort_key());
+    both.shared_sort_by_key(|backup| backup.sort_key());
     both.chunk_by(|backup, next| backup.cluster == next.cluster).count() >= TURNS
 }
 
@@ -124,5 +125,5 @@ fn have_common_past(one: &Opened, other: &Opened) -> Option<bool> {
 /// The peer URLs of all members in `store`, or `None` if they cannot be read.
 fn peer_urls(store: &Store<'_>) -> Option<BTreeSet<String>> {
     let listed = members(store).ok()?.records;
-    Some(listed.into_iter().flat_map(|member| member.peer_urls).collect())
+    Some(listed.into_iter().flat_map(|member| member.peer_urls).collect_set())
 }

@@ -8,6 +8,7 @@ use std::{
 
 use super::{BackupFolder, clusters};
 use crate::{
+    base::collections::CollectTree,
     base::progress::Progress,
     error::{Cause, Error},
     input::archive::{self, PackedTree, UnappliedKind},
@@ -191,7 +192,7 @@ impl BackupFolder {
     /// The continuous archives and the folders of etcd-backup-restore in this folder. Each is an input of its own.
     pub fn archives(&self) -> BTreeSet<PathBuf> {
         let parts = self.entries.iter().filter(|entry| entry.is_part_of_archive());
-        parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect()
+        parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect_set()
     }
 
     /// The copies of member dirs in this folder.

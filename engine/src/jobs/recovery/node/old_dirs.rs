@@ -20,6 +20,7 @@ use super::{
     unasked::is_unasked,
 };
 use crate::{
+    base::collections::{SharedSort, set_of},
     base::{
         ids::{ClusterId, MemberId},
         progress::Progress,
@@ -123,7 +124,7 @@ impl Node {
         let last_write_of = |cluster| {
             times.iter().filter(|(other, _)| *other == cluster).map(|(_, time)| *time).max()
         };
-        all.sort_by_key(|dir| {
+        all.shared_sort_by_key(|dir| {
             let is_empty = dir.revision == Some(1) && dir.is_unused;
             let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
             (is_empty, dir.is_unused, dir.is_file, dir.has_successor, age)
@@ -182,7 +183,7 @@ impl Node {
         ));
         if let Some(unit) = &self.unit {
             let of_unit = open_dbs().into_iter().filter(|db| db.is_of_unit(unit) && !db.is_deleted);
-            let known = BTreeSet::from_iter(places.iter().filter_map(|it| it.canonicalize().ok()));
+            let known = set_of(places.iter().filter_map(|it| it.canonicalize().ok()));
             let members = of_unit.map(|db| parent(parent(&db.path)).to_owned());
             places.extend(members.filter(|it| !known.contains(it) && !known.contains(parent(it))));
         }
@@ -190,7 +191,7 @@ impl Node {
         let is_set_aside =
             |path: &Path| path.ancestors().take(2).any(|it| name(it).contains("etcdsnap-"));
         let members = places.into_iter().flat_map(|place| [place.join("member"), place]);
-        BTreeSet::from_iter(members.filter(|it| {
+        set_of(members.filter(|it| {
             datadir::is_member(it) && it.canonicalize().ok() != own && !is_set_aside(it)
         }))
     }
@@ -315,7 +316,7 @@ impl Node {
         self.ask(reading, progress, |store, _| {
             let view = View::at(&KeySpace::open(store)?, None, progress)?;
             let put = logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
-            let all = BTreeSet::from_iter(view.keys(b"").iter().copied().chain(put));
+            let all = set_of(view.keys(b"").iter().copied().chain(put));
             let asked = all.iter().filter(|key| !is_unasked(self.prefix(), key));
             let keys = Vec::from_iter(asked.take(NAMED).map(|key| key.escape_ascii().to_string()));
             Ok(Founding {

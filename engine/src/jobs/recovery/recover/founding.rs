@@ -1,6 +1,7 @@
 //! The id of a recovered cluster depends on its state. So it can later prove which state that was.
 
 use crate::{
+    base::collections::set_of,
     base::{
         ids::{ClusterId, StableHasher},
         progress::Progress,
@@ -96,7 +97,7 @@ pub(in crate::jobs::recovery) fn proof(
     let logged = member.logged_members();
     let pairs =
         logged.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
-    let logged = Vec::from_iter(std::collections::BTreeSet::from_iter(pairs)).join(",");
+    let logged = Vec::from_iter(set_of(pairs)).join(",");
     let gives_id = |members: &str, bump: u64| {
         let token = token(
             (recovered.cluster, &recovered.stored),

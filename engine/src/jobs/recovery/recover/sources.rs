@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::{
+    base::collections::SharedSort,
     input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
     recovery::diagnose::cluster::{Examined, Recovered},
@@ -47,7 +48,7 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Re
     inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
     let is_lender =
         |input: &Examined| recovery.logs.contains(&input.facts.path.display().to_string());
-    inputs.sort_by_key(|input| is_lender(input));
+    inputs.shared_sort_by_key(|input| is_lender(input));
     let source = |input: &&Examined| match &input.facts.wal_dir {
         Some(wal_dir) if is_lender(input) => wal_dir.clone(),
         _ => input.facts.path.clone(),

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::{DataDir, Known};
 use crate::{
+    base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
     error::{Cause, Error},
@@ -138,7 +139,7 @@ fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
         let is_own = |url: &String| member.peer_urls.contains(url);
         // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same URLs.
         let owners = old.iter().map(|one| &one.peer_urls).filter(|urls| urls.iter().any(is_own));
-        let owners = owners.collect::<std::collections::BTreeSet<_>>().len();
+        let owners = owners.collect_set().len();
         if owners > 1 {
             let message = format!(
                 "{:?} has the URLs {} in the initial cluster, which belonged to {owners} members: give each its own name",

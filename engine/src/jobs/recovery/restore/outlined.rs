@@ -4,6 +4,7 @@ use std::{io, path::Path};
 
 use super::running::Restoring;
 use crate::{
+    base::parallel,
     base::{limits::Limits, source::Source, staging::IoError},
     error::Error,
     formats::bolt::{Db, check::used_pages},
@@ -53,8 +54,10 @@ impl Restoring<'_> {
             let sync = scope.spawn(sync);
             let is_sound =
                 Db::from_bytes(source.bytes(), Limits::default()).map_or(Ok(false), |new| {
-                    let (used, is_part) =
-                        rayon::join(|| used_pages(&new, self.progress), || is_part_of(&new, &old));
+                    let (used, is_part) = parallel::join(
+                        || used_pages(&new, self.progress),
+                        || is_part_of(&new, &old),
+                    );
                     used.map(|used| used.is_some() && matches!(is_part, Ok(true)))
                 });
             (is_sound, sync.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::with_suffix;
+use crate::base::collections::CollectTree;
 use crate::base::staging::{IoError, parent};
 
 /// The directories of units. Of two files with one name, that in the earlier directory counts.
@@ -36,7 +37,7 @@ pub(crate) fn units(root: &Path) -> BTreeMap<OsString, PathBuf> {
         let name = path.file_name()?.to_owned();
         (target(&path).file_name() == Some(&name)).then_some((name, path))
     });
-    files.collect()
+    files.collect_map()
 }
 
 /// The drop-ins of the service `name`, whose file or copy is `unit`, in the order in which they apply.

@@ -14,6 +14,7 @@ use super::{
     attempts::{Attempt, is_whole, recovery},
 };
 use crate::{
+    base::collections::SharedSort,
     base::{ids::ClusterId, progress::Progress},
     error::Error,
     input::archive::real_path,
@@ -78,7 +79,7 @@ pub(super) fn without_base(attempt: &Attempt) -> Vec<&Examined> {
             })
     };
     let mut found = Vec::from_iter(all.iter().enumerate().filter(lacks_base).map(|(_, one)| one));
-    found.sort_by_key(|one| {
+    found.shared_sort_by_key(|one| {
         (
             all.iter().filter(|it| one.facts.path.starts_with(&it.facts.path)).count(),
             Reverse((one.facts.modified, &one.facts.path)),
@@ -200,7 +201,7 @@ impl Examiner<'_> {
             !dir.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b"etcdsnap-new"))
         });
-        dirs.sort_by(|one, other| other.file_name().cmp(&one.file_name()));
+        dirs.shared_sort_by(|one, other| other.file_name().cmp(&one.file_name()));
         dirs.extend_from_slice(&self.search.older);
         Ok(dirs)
     }

@@ -10,11 +10,12 @@ use std::{
 };
 
 use memchr::memmem;
-use rayon::prelude::*;
 
 use super::{Finder, Location, Place, Report, records::BATCH, report::Outcome};
 use crate::{
+    base::collections::CollectTree,
     base::limits::Limits,
+    base::parallel,
     error::Error,
     forensics::salvage::{Carved, Carver},
     formats::{
@@ -91,7 +92,7 @@ pub(super) fn search(
     }
     let (mut seen, changes) = (BTreeSet::new(), WalChanges::read(input, finder.progress)?);
     let segments = files.into_iter().flat_map(|files| &files.segments);
-    let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect();
+    let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect_map();
     for path in paths.iter().filter(|path| seen.insert(*path)) {
         match input.open_beside(path, finder.options.reading.access) {
             Ok(source) => {
@@ -211,7 +212,7 @@ impl<'f> File<'f> {
         let behind = log.behind.iter().flat_map(|behind| behind.entries.chunks(BATCH));
         for batch in log.entries.chunks(BATCH).chain(behind) {
             self.finder.progress.go_on()?;
-            let read: Vec<_> = batch.par_iter().map(|logged| self.entry(logged)).collect();
+            let read = parallel::map(batch, |logged| self.entry(logged));
             for (outcomes, parts) in read {
                 parts.into_iter().for_each(|part| self.cover(part));
                 outcomes.into_iter().try_for_each(|outcome| report.add(outcome))?;
@@ -249,7 +250,7 @@ impl<'f> File<'f> {
 
     fn remains(mut self, report: &mut Report<'_>) -> Result<(), Error> {
         let (mut gaps, mut end) = (std::mem::take(&mut self.covered), 0);
-        gaps.par_sort_unstable_by_key(|range| range.start);
+        gaps.sort_unstable_by_key(|range| range.start);
         gaps.push(self.bytes.len()..self.bytes.len());
         for range in &mut gaps {
             (*range, end) = (end..range.start, end.max(range.end));

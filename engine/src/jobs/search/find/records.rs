@@ -6,6 +6,7 @@ use rayon::prelude::*;
 
 use super::{Location, Options, Place, Report, past, report::Outcome};
 use crate::{
+    base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
     input::inventory::Entry,
@@ -161,7 +162,7 @@ impl<'f> Finder<'f> {
     ) -> Result<(), Error> {
         items.chunks(BATCH).try_for_each(|batch| {
             self.progress.go_on()?;
-            let outcomes: Vec<Outcome> = batch.par_iter().filter_map(&search).collect();
+            let outcomes: Vec<Outcome> = parallel::filter_map(batch, &search);
             outcomes.into_iter().try_for_each(|outcome| report.add(outcome))
         })
     }

@@ -7,6 +7,7 @@ use std::{
 
 use super::{Backup, Onset, Shelf, Trace, Traced, Version, lineage::Lineages};
 use crate::{
+    base::collections::CollectTree,
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member::may_share_members,
@@ -73,7 +74,7 @@ impl<V> State<V> {
 
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
         let members = members(&Store::new(input.db()?))?;
-        let members = members.records.iter().map(|member| member.id).collect();
+        let members = members.records.iter().map(|member| member.id).collect_set();
         Ok(Self { input: Some(Input(input.0.clone())), ..Self::new(revision, members) })
     }
 }
@@ -99,7 +100,7 @@ pub(super) fn follow<V: Content, T>(
         progress,
         read: &read,
         describe,
-        members: shelf.members.iter().cloned().enumerate().collect(),
+        members: shelf.members.iter().cloned().enumerate().collect_map(),
         gaps: BTreeMap::new(),
         checked: BTreeSet::new(),
         strays: BTreeMap::new(),

@@ -11,6 +11,7 @@ use super::{
     records::{Chosen, Keys, Reader},
 };
 use crate::{
+    base::collections::CollectTree,
     base::{ids::MemberId, progress::Progress},
     input::member::{BackupFacts, Grouping, group_into_series},
     input::shelf::{Name, shape},
@@ -117,7 +118,7 @@ fn sample(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Option<BTree
         let (revision, record) = seen.writes.last()?;
         Some(hash((&key.0, revision, &record.as_ref()?.value)))
     });
-    Some(hashes.collect())
+    Some(hashes.collect_set())
 }
 
 /// The keys with the lowest hashes, so that similar backups choose the same ones.

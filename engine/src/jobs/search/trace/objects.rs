@@ -104,7 +104,7 @@ struct Objects<'o> {
 impl Objects<'_> {
     fn choose<'k>(&self, keys: &Keys<'k>) -> Result<Chosen<'k>, Error> {
         let Options { arguments, namespace, objects, .. } = self.options;
-        let layout = Layout::survey(keys.sorted, objects.prefix.as_deref(), |some| {
+        let layout = Layout::survey(keys.sorted, objects.prefix.as_deref(), &|some| {
             let mut held = Vec::new();
             for batch in some.chunks(BATCH) {
                 let records = batch.iter().zip((keys.fetch)(batch)?);

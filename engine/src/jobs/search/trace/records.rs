@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::Range, path::Path};
 
 use super::follow::{Content, Seen, State};
 use crate::{
+    base::collections::CollectTree,
     base::progress::Progress,
     error::Error,
     formats::pb::wire::KeyValueRef,
@@ -75,7 +76,7 @@ impl Reader<'_> {
         let sorted = Vec::from_iter(places.iter().map(|(key, _)| key.as_slice()));
         let chosen = (self.choose)(&Keys { sorted: &sorted, fetch: &fetch }).ok()?;
         let records = fetch(&Vec::from_iter(chosen.iter().map(|(key, _)| *key))).ok()?;
-        let mut state = State::new(facts.revision, facts.members.iter().copied().collect());
+        let mut state = State::new(facts.revision, facts.members.iter().copied().collect_set());
         for ((key, object), record) in chosen.into_iter().zip(records) {
             let writes = vec![(record.mod_revision, Some(record))];
             state.keys.insert(key.into(), Seen { object, writes });

@@ -21,6 +21,7 @@ use super::{
     shared::{Archiver, Trouble},
 };
 use crate::{
+    base::collections::SharedSort,
     base::progress::Progress as _,
     error::Error,
     input::continuous::{Base, Made, Piece, Run, uncovered},
@@ -222,7 +223,7 @@ impl Tidier {
                 covered.extend(parts.into_iter().map(|part| part.path));
             }
         }
-        covered.sort();
+        covered.shared_sort();
         archiver.remove(&covered, Removal::Merged)?;
         Ok(groups.last().map_or(from, |merge| merge.whole.end.index))
     }

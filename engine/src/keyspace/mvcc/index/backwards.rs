@@ -3,12 +3,11 @@
 //! In this order, the first record that the index sees of a key is its newest one. So the caller learns which records are
 //! live while their pages are still in the cache, and need not read the file again.
 
-use rayon::prelude::*;
-
 use super::{
     Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, table::AHEAD,
 };
 use crate::{
+    base::parallel,
     base::{progress::Progress, source::prefetch_all},
     formats::bolt::{Bucket, Item, walk::Subtree},
     keyspace::mvcc::{Error, Record, Scan},
@@ -74,24 +73,20 @@ impl<'a> KeyIndex<'a> {
         let (parts, wave) = bucket.map_or((Vec::new(), 1), |bucket| cut(bucket, Scan::Parallel));
         let mut results = Vec::with_capacity(parts.len());
         for wave in parts.rchunks(wave) {
-            let found: Result<Vec<_>, Error> = wave
-                .par_iter()
-                .map(|part| Part::read(part, fingerprints, at, Positions(0), progress))
-                .collect();
+            let found = parallel::try_map(wave, |part| {
+                Part::read(part, fingerprints, at, Positions(0), progress)
+            });
             // Report the first damage in key order, which does not depend on the number of threads.
             let found =
                 found.map_err(|error| Self::build(bucket, at, progress).err().unwrap_or(error))?;
-            let by_shard: Vec<Vec<_>> = tables
-                .par_iter_mut()
-                .enumerate()
-                .map(|(shard, table)| {
+            let by_shard: Vec<Vec<_>> =
+                parallel::map_owned(tables.iter_mut().enumerate(), |(shard, table)| {
                     let (parts, other) =
                         (found.iter().rev(), other.and_then(|it| it.shards.get(shard)));
                     parts.map(|part| take(table, part.slots.of_shard(shard), other)).collect()
-                })
-                .collect();
-            let marked = wave.par_iter().zip(&found).rev().enumerate();
-            results.par_extend(marked.map(|(number, (part, found))| {
+                });
+            let marked = wave.iter().zip(&found).rev().enumerate();
+            results.extend(parallel::map_owned(marked, |(number, (part, found))| {
                 let mut live = vec![None; found.watch.0 as usize];
                 for (position, record) in by_shard.iter().filter_map(|it| it.get(number)).flatten()
                 {

@@ -5,10 +5,9 @@
 
 use std::{fs::File, io};
 
-use rayon::prelude::*;
-
 use super::{Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, take};
 use crate::{
+    base::parallel,
     base::{os::FileExt as _, progress::Progress},
     formats::bolt::{Bucket, Item},
     keyspace::mvcc::{Error, Record, Scan, rules::SMALL},
@@ -72,10 +71,8 @@ where
     let mut spill = Spill::new(scratch);
     let (parts, wave) = cut(bucket, scan);
     for wave in parts.chunks(wave) {
-        let read: Vec<Result<Part<W, W::Kept>, Error>> = wave
-            .par_iter()
-            .map(|part| Part::read(part, fingerprints, i64::MAX, watch(), progress))
-            .collect();
+        let read: Vec<Result<Part<W, W::Kept>, Error>> =
+            parallel::map(wave, |part| Part::read(part, fingerprints, i64::MAX, watch(), progress));
         for part in read {
             let part = part?;
             watched.join(part.watch);
@@ -84,34 +81,31 @@ where
     }
     let runs = spill.finish()?;
     let at_once = (at_once / rayon::current_num_threads().max(1)).max(1);
-    let shards: Vec<Result<(u64, W), Stopped>> = runs
-        .par_iter()
-        .map(|runs| {
-            let (mut watch, mut live) = (watch(), 0);
-            let slots: usize = runs.iter().map(|run| run.slots).sum();
-            let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
-            for round in 0..rounds {
-                let mut table = Table::default();
-                for run in runs {
-                    let mut slots = run.read(scratch)?;
-                    // Use other bits of the fingerprint than those that selected the shard.
-                    slots.retain(|slot| {
-                        let [_, other, _] = slot.fingerprint;
-                        other % rounds == round
-                    });
-                    take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
-                }
-                for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
-                    live += 1;
-                    if wanted(place) {
-                        let item = place.item(bucket)?;
-                        take_live(&mut watch, &item, &Record::decode(&item)?);
-                    }
+    let shards: Vec<Result<(u64, W), Stopped>> = parallel::map(&runs, |runs| {
+        let (mut watch, mut live) = (watch(), 0);
+        let slots: usize = runs.iter().map(|run| run.slots).sum();
+        let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
+        for round in 0..rounds {
+            let mut table = Table::default();
+            for run in runs {
+                let mut slots = run.read(scratch)?;
+                // Use other bits of the fingerprint than those that selected the shard.
+                slots.retain(|slot| {
+                    let [_, other, _] = slot.fingerprint;
+                    other % rounds == round
+                });
+                take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
+            }
+            for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
+                live += 1;
+                if wanted(place) {
+                    let item = place.item(bucket)?;
+                    take_live(&mut watch, &item, &Record::decode(&item)?);
                 }
             }
-            Ok((live, watch))
-        })
-        .collect();
+        }
+        Ok((live, watch))
+    });
     let mut live = 0;
     for shard in shards {
         let (of_shard, watch) = shard?;

@@ -23,6 +23,7 @@ pub use readable::{Readable, readable};
 pub use timeline::{LEAST_STRETCHES, Part, Stretch, Timeline};
 
 use super::{Error, KeyIndex, KeySpace, Scan};
+use crate::base::parallel;
 use crate::{base::progress::Progress, formats::bolt::layout, keyspace::schema::Store};
 use predict::Layout;
 use tally::{Lengths, Tallying};
@@ -187,7 +188,7 @@ pub fn usage<'a>(
         }
         Ok::<_, Error>((to, layout))
     };
-    let (kept, top) = rayon::join(
+    let (kept, top) = parallel::join(
         || compaction.map(kept).transpose(),
         || top::find(space.bucket(), &index, options.most, progress),
     );

@@ -3,6 +3,7 @@
 use hashbrown::HashMap;
 
 use super::{PrefixUse, Tally};
+use crate::base::collections::SharedSort;
 use crate::keyspace::mvcc::has_prefix;
 
 /// How keys are grouped.
@@ -156,7 +157,7 @@ impl<'a> Prefixes<'a> {
                 Some(PrefixUse { prefix, tally: *sums.get(number as usize)? })
             })
             .collect();
-        prefixes.sort_unstable_by_key(|prefix| prefix.prefix);
+        prefixes.shared_sort_by_key(|prefix| prefix.prefix);
         (prefixes, self.depth)
     }
 }

@@ -1,13 +1,12 @@
 //! Reads all readable records of a key space, whatever the state of its tree. It goes through the pages one by one.
 
-use rayon::prelude::*;
-
 use super::{
     Amount, MAX_PREFIXES, PrefixUse, Tally,
     prefix::{Grouping, Table},
     timeline::{History, Stretch, Timeline},
 };
 use crate::{
+    base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
         Bucket, Db, Item, Leaf, PageId,
@@ -68,20 +67,17 @@ pub fn readable<'a>(
         let number = u16::try_from(number).unwrap_or(u16::MAX);
         let parts: Vec<u64> = (0..map.len().div_ceil(PART)).collect();
         for wave in parts.chunks(WAVE) {
-            let read: Vec<Sum<'a>> = wave
-                .par_iter()
-                .map(|part| {
-                    let mut sum = new();
-                    for id in part * PART..(part * PART + PART).min(map.len()) {
-                        if progress.interrupted() {
-                            break;
-                        }
-                        sum.page(db, PageId(id), map.usage(PageId(id)), number);
+            let read: Vec<Sum<'a>> = parallel::map(wave, |part| {
+                let mut sum = new();
+                for id in part * PART..(part * PART + PART).min(map.len()) {
+                    if progress.interrupted() {
+                        break;
                     }
-                    progress.advance(PART * db.page_size());
-                    sum
-                })
-                .collect();
+                    sum.page(db, PageId(id), map.usage(PageId(id)), number);
+                }
+                progress.advance(PART * db.page_size());
+                sum
+            });
             progress.go_on()?;
             read.into_iter().for_each(|part| sum.join(part));
         }

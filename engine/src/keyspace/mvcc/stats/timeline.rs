@@ -5,6 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use crate::base::collections::{CollectTree, SharedSort};
+
 /// Maximum number of non-empty stretches while records are read.
 const HELD: usize = 4096;
 /// Maximum number of breaks in a timeline.
@@ -154,7 +156,7 @@ impl History {
 /// Chooses the stretches at which parts start: those after the longest gaps. A gap becomes a break only if the axis is
 /// too long and the gap is at least a quarter of it.
 fn begins(written: &[i64], most: u64) -> BTreeSet<i64> {
-    let mut begins: BTreeSet<i64> = written.first().copied().into_iter().collect();
+    let mut begins: BTreeSet<i64> = written.first().copied().into_iter().collect_set();
     let ends = written.first().zip(written.last());
     let mut length = ends.map_or(0, |(first, last)| last.abs_diff(*first).saturating_add(1));
     let gap = |pair: &[i64]| match pair {
@@ -162,7 +164,7 @@ fn begins(written: &[i64], most: u64) -> BTreeSet<i64> {
         _ => None,
     };
     let mut gaps: Vec<(u64, i64)> = written.windows(2).filter_map(gap).collect();
-    gaps.sort_by_key(|(empty, behind)| (Reverse(*empty), *behind));
+    gaps.shared_sort_by_key(|(empty, behind)| (Reverse(*empty), *behind));
     for (empty, behind) in gaps.into_iter().take(BREAKS) {
         if length <= most || empty < length / 4 {
             break;

@@ -9,6 +9,7 @@ use super::{
     signers::Signers,
     uses::Uses,
 };
+use crate::base::collections::SharedSort;
 use crate::kubernetes::kube::Object;
 
 /// Maximum length of a name in a place, in characters. Hostile objects have long names, and many certificates.
@@ -72,7 +73,7 @@ impl Certificates {
                 _ => Validity::Valid,
             };
         }
-        found.sort_by_key(|certificate| certificate.expires);
+        found.shared_sort_by_key(|certificate| certificate.expires);
         found
     }
 }

@@ -9,6 +9,7 @@ use super::{
     path::{push_field, push_item, push_place},
     shown::{Shown, hidden, is_hidden},
 };
+use crate::base::collections::CollectTree;
 
 /// Fields that identify the items of a list in Kubernetes, in order of preference.
 const KEYS: [&str; 9] =
@@ -114,7 +115,7 @@ impl Walk {
     }
 
     fn fields(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
-        let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect_set();
         for name in names {
             self.within(|path| push_field(path, name), before.get(name), after.get(name));
         }

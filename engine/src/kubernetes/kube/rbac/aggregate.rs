@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Rule, policy::Role, rule::texts};
+use crate::base::collections::CollectTree;
 
 /// An `aggregationRule`: selectors for the roles whose rules this role combines. The controller manager stores the
 /// combined rules, and an API server only uses those.
@@ -26,8 +27,8 @@ impl Aggregation {
         });
         let key = |rule: &Rule| serde_json::to_string(rule).unwrap_or_default();
         let expected: std::collections::BTreeSet<_> =
-            parts.flat_map(|(_, part)| &part.rules).map(key).collect();
-        expected == role.rules.iter().map(key).collect()
+            parts.flat_map(|(_, part)| &part.rules).map(key).collect_set();
+        expected == role.rules.iter().map(key).collect_set()
     }
 }
 

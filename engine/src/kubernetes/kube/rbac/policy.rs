@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Request, Rule, User, aggregate::Aggregation, rule::Verdict};
+use crate::base::collections::CollectTree;
 use crate::kubernetes::kube::Object;
 
 /// The group whose members may do everything, regardless of roles.
@@ -141,7 +142,7 @@ impl Policy {
         let roles: BTreeMap<_, _> = granted
             .filter_map(|(namespace, binding)| self.role(namespace, &binding.role))
             .map(|role| (std::ptr::from_ref(role), role))
-            .collect();
+            .collect_map();
         roles.into_values().flat_map(|role| &role.rules)
     }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, slice};
 
 use super::{Layout, Question, Run, Store};
 use crate::{
+    base::collections::CollectTree,
     error::{Cause, Error, Hint},
     jobs::{
         kubernetes::{kube_read::Stored, kube_wanted::names},
@@ -33,7 +34,7 @@ impl Question<'_> {
         };
         let past = Past::read(input, space, &is_wanted, self.progress)?;
         let stored = view.keys(b"").iter().copied().filter(|key| is_wanted(key));
-        let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect();
+        let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect_set();
         let keys = Vec::from_iter(
             keys.into_iter().filter_map(|key| Some((key, layout.prefixes.parse(key)?))),
         );

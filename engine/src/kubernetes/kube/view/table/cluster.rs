@@ -13,6 +13,7 @@ use super::{
     labels::{first, or_none},
     name,
 };
+use crate::base::collections::CollectTree;
 use crate::kubernetes::kube::with_group;
 
 pub(super) const KINDS: &[Kind] = &[
@@ -151,7 +152,7 @@ fn roles(o: &Value) -> String {
             None => None,
         })
         .filter(|role| !role.is_empty())
-        .collect();
+        .collect_set();
     or_none(roles.into_iter().collect::<Vec<_>>().join(","))
 }
 

@@ -4,6 +4,8 @@ use std::io::{self, Write};
 
 use rayon::prelude::*;
 
+use crate::base::parallel;
+
 /// Minimum width of a column, including the space after it.
 const LEAST: usize = 6;
 /// Number of spaces between columns.
@@ -63,9 +65,7 @@ impl Layout {
         for parts in parts.chunks(32 * rayon::current_num_threads().max(1)).chain([&[][..]]) {
             let before = std::mem::take(&mut formatted);
             rayon::in_place_scope(|scope| {
-                scope.spawn(|_| {
-                    formatted = parts.par_iter().map(|part| aligned(part, &widths)).collect()
-                });
+                scope.spawn(|_| formatted = parallel::map(parts, |part| aligned(part, &widths)));
                 before.iter().try_for_each(|part| out.write_all(part))
             })?;
         }

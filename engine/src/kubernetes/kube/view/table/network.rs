@@ -10,6 +10,7 @@ use super::{
     labels::{first, labels, or_none, selector},
     name,
 };
+use crate::base::collections::CollectTree;
 
 pub(super) const KINDS: &[Kind] = &[
     Kind("Service", "Name, Type, Cluster-IP, External-IP, Port(s), Age, +Selector", |o, now| {
@@ -74,7 +75,7 @@ fn balancer(o: &Value) -> String {
     let addresses: BTreeSet<&str> = given
         .map(|one| if one.text("ip").is_empty() { one.text("hostname") } else { one.text("ip") })
         .filter(|address| !address.is_empty())
-        .collect();
+        .collect_set();
     addresses.into_iter().collect::<Vec<_>>().join(",")
 }
 

@@ -14,6 +14,7 @@ use super::{
     words::{limit, listed, shorten, step},
 };
 use crate::{
+    base::collections::SharedSort,
     base::{finding::Code, ids::MemberId},
     keyspace::schema::members::Member,
     recovery::diagnose::Verdict,
@@ -56,7 +57,8 @@ impl<'r> Rest<'r> {
         let mut others = self
             .roster
             .sorted(voters.filter(|id| self.stopped().all(|(one, _)| one.member != Some(*id))));
-        others.sort_by_key(|id| self.gathered.facts.iter().all(|one| one.member != Some(*id)));
+        others
+            .shared_sort_by_key(|id| self.gathered.facts.iter().all(|one| one.member != Some(*id)));
         others
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Gathered;
 use crate::{
+    base::collections::{CollectTree, SharedSort, set_of},
     base::ids::MemberId,
     keyspace::schema::members::Member,
     recovery::diagnose::cluster::choice::final_checks::Checked,
@@ -160,7 +161,7 @@ impl Roster {
     /// Sorts ids by the displayed name.
     pub(super) fn sorted(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberId> {
         let mut ids: Vec<MemberId> = ids.into_iter().collect();
-        ids.sort_by_key(|id| (self.display_name(*id), *id));
+        ids.shared_sort_by_key(|id| (self.display_name(*id), *id));
         ids
     }
 
@@ -181,12 +182,11 @@ fn without_replaced(
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
     let conf = gathered.conf();
-    let current =
-        BTreeSet::from_iter(conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)));
-    let taken = BTreeSet::from_iter(current.iter().filter_map(|id| Some(&members.get(id)?.name)));
+    let current = set_of(conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)));
+    let taken = set_of(current.iter().filter_map(|id| Some(&members.get(id)?.name)));
     let kept =
         members.values().filter(|one| current.contains(&one.id) || !taken.contains(&one.name));
-    kept.map(|one| (one.id, one.clone())).collect()
+    kept.map(|one| (one.id, one.clone())).collect_map()
 }
 
 /// Length of all `urls` in one word, in bytes. Each has `more` additional bytes before it and a comma after it.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::best_state::Rule;
 use crate::{
+    base::collections::SharedSort,
     base::finding::{Code, Finding, Severity},
     input::clock::Clock,
     input::member::{self, Opened, Options},
@@ -184,7 +185,7 @@ impl Candidate {
         let log = raft.log();
         let mut backups: Vec<(usize, &Opened)> = Vec::new();
         let mut all = Vec::from_iter(inputs.backups());
-        all.sort_by_key(|(_, one, _)| {
+        all.shared_sort_by_key(|(_, one, _)| {
             (std::cmp::Reverse(one.usable().map(|it| it.contained)), &one.path)
         });
         for (number, _, opened) in all {

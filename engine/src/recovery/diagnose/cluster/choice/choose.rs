@@ -11,6 +11,7 @@ use super::{
     rules::Proposals,
 };
 use crate::{
+    base::collections::SharedSort,
     input::replay::restored::Unsure,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::{
@@ -148,7 +149,7 @@ fn loses(one: &Proposal, other: &Proposal) -> bool {
 /// The proposals that no other equals or beats in every input, with their indexes, the newest first.
 fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Proposal)> {
     let mut sorted = Vec::from_iter(all.iter().enumerate());
-    sorted.sort_by_key(|(_, one)| {
+    sorted.shared_sort_by_key(|(_, one)| {
         let facts = one.candidate.facts(inputs);
         let position = one.position(inputs);
         // Two backups of etcd 3.4 that differ only in leases have the same index.
@@ -254,7 +255,7 @@ impl Best {
             })
         };
         self.choices = rivals.iter().filter_map(choice).collect();
-        self.choices.sort_by_key(|choice| choice.place);
+        self.choices.shared_sort_by_key(|choice| choice.place);
 
         // Logs without a common entry can hide that their members have two histories.
         let is_dir = |place: &usize| inputs.facts.get(*place).is_some_and(|one| !one.is_file);

@@ -2,11 +2,10 @@
 
 use std::cmp::Reverse;
 
-use rayon::prelude::*;
-
 use super::{candidate::Candidate, proposal::Proposal};
 use crate::{
     base::finding::{Code, Finding, Place, Severity, listed},
+    base::parallel,
     base::source::Source,
     forensics::salvage::overwritten,
     formats::pb::wire::EntryRef,
@@ -81,10 +80,10 @@ pub(crate) fn proposals(
         return Ok(Vec::new());
     }
     let (files, progress) = (files(inputs)?, inputs.progress);
-    let (places, copies): (Vec<usize>, Vec<Copy<'_>>) = files
-        .par_iter()
-        .filter_map(|(place, files)| Some((*place, Copy::read(files, progress)?)))
-        .unzip();
+    let (places, copies): (Vec<usize>, Vec<Copy<'_>>) =
+        parallel::filter_map(&files, |(place, files)| Some((*place, Copy::read(files, progress)?)))
+            .into_iter()
+            .unzip();
     inputs.progress.go_on().map_err(mvcc::Error::from)?;
     let mut found = Vec::new();
     for family in Family::all(&copies) {

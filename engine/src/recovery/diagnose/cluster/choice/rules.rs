@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::{candidate::Candidate, joined_candidates, proposal::Proposal};
 use crate::{
+    base::collections::SharedSort,
     input::replay::restored::Unsure,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
@@ -115,7 +116,9 @@ impl<'p> Proposals<'p> {
         let usable =
             self.inputs.all().filter_map(|(place, one, _)| Some((one.usable()?, &one.path, place)));
         let mut usable = Vec::from_iter(usable);
-        usable.sort_by_key(|(state, path, _)| (Reverse((state.revision, state.contained)), *path));
+        usable.shared_sort_by_key(|(state, path, _)| {
+            (Reverse((state.revision, state.contained)), *path)
+        });
         usable.into_iter().map(|(.., place)| place).collect()
     }
 }
@@ -198,7 +201,7 @@ fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
     };
     let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);
     let mut joined = joined_candidates::proposals(inputs, do_differ)?;
-    joined.sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));
+    joined.shared_sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));
     for one in joined {
         let mut others = found.all.iter().chain(&found.salvage);
         let rank = |it: &Proposal| {

@@ -7,6 +7,7 @@ use std::{
 
 use crate::recovery::diagnose::{Difference, compare, records};
 use crate::{
+    base::collections::SharedSort,
     base::progress::Progress,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
     keyspace::mvcc::{Error, KeySpace, Record, View, is_readable},
@@ -164,7 +165,7 @@ impl Contents {
             .into_iter()
             .map(|group| group.into_iter().map(|one| one.place).collect())
             .collect();
-        groups.sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
+        groups.shared_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
         Ok(Self { groups, differences, changed: Vec::new() })
     }
 
@@ -202,7 +203,7 @@ impl Contents {
 /// Sorts by revision, because an older state does not show what differs only later.
 pub(crate) fn newest_first<'s, 'a>(spaces: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
     let mut spaces: Vec<_> = spaces.iter().collect();
-    spaces.sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
+    spaces.shared_sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
     spaces
 }
 

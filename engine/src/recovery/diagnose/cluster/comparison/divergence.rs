@@ -19,6 +19,7 @@ use super::{
     survey::{Kinship, Survey},
 };
 use crate::{
+    base::collections::{CollectTree, SharedSort, set_of},
     base::ids::MemberId,
     keyspace::{mvcc, schema::Store},
     recovery::diagnose::{AgainstError, Difference},
@@ -74,7 +75,7 @@ impl Divergence {
         Self {
             contents: contents.clone(),
             voters: voters.map(|id| MemberId(*id)).collect(),
-            members: members.filter_map(|(place, one)| Some((place, one.member?))).collect(),
+            members: members.filter_map(|(place, one)| Some((place, one.member?))).collect_map(),
             points: BTreeMap::new(),
             shares_wal,
         }
@@ -109,7 +110,7 @@ impl Divergence {
         if snapshots.len() + usize::from(has_dirs) < 2 {
             return Ok(());
         }
-        snapshots.sort_by_key(|(state, content)| (Reverse(state.contained), content.place));
+        snapshots.shared_sort_by_key(|(state, content)| (Reverse(state.contained), content.place));
         if self.voters.is_empty() || !has_dirs {
             let members = snapshots.iter().take(1).flat_map(|(state, _)| &state.members);
             self.voters = members.filter(|one| !one.is_learner).map(|one| one.id).collect();
@@ -173,7 +174,7 @@ impl Divergence {
 
     /// The inputs that belong to a group, in the caller's order.
     pub fn places(&self) -> Vec<usize> {
-        let places = BTreeSet::from_iter(self.contents.groups.iter().flatten().copied());
+        let places = set_of(self.contents.groups.iter().flatten().copied());
         places.into_iter().collect()
     }
 
@@ -329,7 +330,7 @@ fn raft_point(inputs: &Inputs<'_>, state: &StateFacts, content: &Content<'_>) ->
     RaftPoint {
         index,
         term: state.term.filter(|term| *term > 0),
-        members: state.members.iter().map(|member| member.id).collect(),
+        members: state.members.iter().map(|member| member.id).collect_set(),
         first_revision: content.space.current_revision().saturating_sub_unsigned(writes).max(1),
         is_rewritten: has_no_free_page,
     }

@@ -8,9 +8,11 @@ use std::{
 
 use super::facts::{Conf, Facts, LogFacts, Position, StateFacts};
 use crate::{
+    base::collections::CollectTree,
     base::finding::{self, Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::limits::Limits,
+    base::parallel,
     base::progress::{Beside, Progress},
     formats::bolt::{self, ReadError},
     formats::pb::entry::Decoded,
@@ -156,7 +158,7 @@ fn examine(
             let has_times =
                 with_times && verification.as_ref().is_some_and(Verification::is_usable);
             let against;
-            (against, clock) = rayon::join(
+            (against, clock) = parallel::join(
                 || against_log(opened, options, progress),
                 || has_times.then(|| Clock::read(opened, &Beside(progress))),
             );
@@ -402,7 +404,7 @@ fn restored_names(opened: &Opened) -> BTreeMap<MemberId, String> {
         let context: serde_json::Value = serde_json::from_slice(change.context()).ok()?;
         Some((MemberId(change.node_id()), context.get("name")?.as_str()?.to_owned()))
     });
-    named.collect()
+    named.collect_map()
 }
 
 /// The data dir that contains `path`, if that is the db of a member.

@@ -2,13 +2,13 @@
 
 use std::{cell::LazyCell, collections::BTreeMap, hash::Hasher as _, path::PathBuf};
 
-use rayon::prelude::*;
 use serde::Serialize;
 use siphasher::sip::SipHasher13;
 
 use crate::{
     base::finding::{Code, Finding, Severity, counted},
     base::ids::{ClusterId, MemberId},
+    base::parallel,
     formats::pb::{
         entry::Decoded,
         raftpb::{ConfChangeType, EntryType},
@@ -174,7 +174,7 @@ impl LogFacts {
         let sender =
             |it: &LoggedEntry<'_>| Sender::of(it.entry.r#type.unwrap_or_default(), it.entry.data);
         let (marks, senders): (Vec<_>, Vec<_>) =
-            entries.par_iter().map(|logged| (mark(logged), sender(logged))).unzip();
+            parallel::map(&entries, |logged| (mark(logged), sender(logged))).into_iter().unzip();
         let mut proposers = BTreeMap::new();
         for (LoggedEntry { entry, .. }, sender) in entries.iter().zip(senders) {
             if let Some(sender) = sender {

@@ -9,6 +9,7 @@ use super::{
     pair::Pair,
     survey::Survey,
 };
+use crate::base::collections::SharedSort;
 use crate::recovery::diagnose::Way;
 
 impl Survey {
@@ -29,13 +30,13 @@ impl Survey {
             (rank > chosen).then_some((rank, place))
         };
         let mut logs: Vec<_> = (0..facts.len()).filter_map(ranked).collect();
-        logs.sort_by_key(|(rank, place)| (std::cmp::Reverse(*rank), *place));
+        logs.shared_sort_by_key(|(rank, place)| (std::cmp::Reverse(*rank), *place));
         let mut pairs = Vec::new();
         for (_, log) in logs {
             let base = |db: usize| Some((base(facts.get(log)?, facts.get(db)?)?, db));
             let mut bases: Vec<_> =
                 (0..facts.len()).filter(|db| *db != log).filter_map(base).collect();
-            bases.sort_by_key(|(base, place)| (std::cmp::Reverse(*base), *place));
+            bases.shared_sort_by_key(|(base, place)| (std::cmp::Reverse(*base), *place));
             pairs.extend(bases.into_iter().map(|(base, db)| {
                 let after_own = matches!(base, Base::AfterOwn(_));
                 Pair { log, db, after_own }

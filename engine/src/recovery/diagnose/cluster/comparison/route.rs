@@ -5,6 +5,7 @@ use super::{
     inputs::Inputs,
 };
 use crate::{
+    base::collections::SharedSort,
     base::{ids::MemberId, limits::Limits},
     formats::bolt::Db,
     formats::pb::{entry::Decoded, raftpb::ConfChangeType, requestpb::KeyWrite, wire::EntryRef},
@@ -82,7 +83,7 @@ impl<'a> Route<'a> {
             (!entries.is_empty()).then_some((log, entries, forced.is_some()))
         };
         let mut others = Vec::from_iter(inputs.all().map(|(_, one, opened)| (&one.path, opened)));
-        others.sort_by_key(|(path, _)| *path);
+        others.shared_sort_by_key(|(path, _)| *path);
         let (last, entries, is_forced) = match opened.report() {
             Some(_) => part(opened, new.index)?,
             None => others

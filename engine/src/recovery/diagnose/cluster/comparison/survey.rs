@@ -10,6 +10,7 @@ use super::{
     pair::Pair,
 };
 use crate::{
+    base::collections::{CollectTree, SharedSort},
     base::ids::{ClusterId, MemberId},
     recovery::diagnose::{Verdict, Way},
 };
@@ -478,7 +479,7 @@ impl Survey {
                 counted.filter_map(|(one, _)| newest(one)).max()
             })
             .collect();
-        held.sort_unstable_by_key(|index| std::cmp::Reverse(*index));
+        held.shared_sort_by_key(|index| std::cmp::Reverse(*index));
         let held = held.get(quorum.conf.majority().saturating_sub(1)).copied();
         Quorum { majority, outvoted, complete, agreed, held, ..quorum }
     }
@@ -493,7 +494,7 @@ impl Survey {
                 .iter()
                 .filter(voter)
                 .filter(|one| one.log.as_ref().is_some_and(|log| log.votes.contains(&vote)));
-            votes.filter_map(|one| one.member).collect::<BTreeSet<MemberId>>().len()
+            votes.filter_map(|one| one.member).collect_set().len()
         };
         for (one, standing) in facts.iter().zip(&mut self.standings) {
             let (Some(id), Some(log)) = (one.member, one.log.as_ref()) else { continue };
@@ -584,7 +585,7 @@ fn kinship(facts: &[Facts], contents: &Contents) -> Kinship {
     if clusters.len() > 1 {
         // Keep the order of the paths.
         let mut clusters: Vec<_> = clusters.into_iter().collect();
-        clusters.sort_by(|(_, one), (_, other)| one.cmp(other));
+        clusters.shared_sort_by(|(_, one), (_, other)| one.cmp(other));
         return Kinship::Clusters(clusters);
     }
     let mut groups: Vec<Vec<usize>> = Vec::new();
@@ -660,7 +661,7 @@ fn lacks_own_records(facts: &[Facts], one: &Facts) -> bool {
         .filter(|other| other.log.as_ref().is_some_and(|log| log.whole && !log.from_db))
         .filter_map(|other| other.member)
         .filter(|other| *other != id && log.conf.voters.contains(&other.0))
-        .collect();
+        .collect_set();
     let known = logs().map(|log| log.known).max().unwrap_or_default();
     others.len() < log.conf.majority() || log.last().index < known
 }

@@ -8,6 +8,7 @@ use super::{
     Pod,
     fields::{End, Status},
 };
+use crate::base::collections::CollectTree;
 
 const NONE: &str = "<none>";
 
@@ -72,7 +73,7 @@ impl<'a> Pod<'a> {
         }
         // The first condition of a type wins.
         let conditions: BTreeMap<&str, &str> =
-            self.conditions.iter().rev().map(|one| (one.kind, one.status)).collect();
+            self.conditions.iter().rev().map(|one| (one.kind, one.status)).collect_map();
         let open =
             self.readiness_gates.iter().filter(|gate| conditions.get(*gate) == Some(&"True"));
         fraction(open.count(), self.readiness_gates.len())
@@ -133,7 +134,7 @@ impl<'a> Containers<'a> {
     /// Reads the init containers up to the first that has not finished. Returns whether there is one.
     fn initialize(&mut self, pod: &Pod<'a>, of_sidecars: &mut Restarts) -> bool {
         let sidecars: BTreeMap<&str, bool> =
-            pod.init_containers.iter().map(|one| (one.name, one.is_sidecar)).collect();
+            pod.init_containers.iter().map(|one| (one.name, one.is_sidecar)).collect_map();
         for (at, container) in pod.init_statuses.iter().enumerate() {
             let is_sidecar = sidecars.get(container.name).is_some_and(|is_one| *is_one);
             self.restarts.add(container);

@@ -47,11 +47,14 @@ pub(super) fn each_field<'a, const LAST: u64>(
     let mut before = 0;
     macro_rules! expect {
         ($($number:literal)*) => {$(
-            while $number <= LAST && let Some((key, rest)) = key_of($number, message) {
-                let field;
-                (field, message) = value(key.into(), rest)?;
-                take($number, Field { is_repeated: $number == before, ..field })?;
-                before = $number;
+            // As a constant, the condition keeps the unused copies away from the optimiser.
+            if const { $number <= LAST } {
+                while let Some((key, rest)) = key_of($number, message) {
+                    let field;
+                    (field, message) = value(key.into(), rest)?;
+                    take($number, Field { is_repeated: $number == before, ..field })?;
+                    before = $number;
+                }
             }
         )*};
     }

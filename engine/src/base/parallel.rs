@@ -1,0 +1,163 @@
+//! Runs a function on many items in the caller's rayon pool, with little machine code.
+//!
+//! Each parallel iterator compiles rayon's scheduler again. The functions here share one copy, which hands out ranges of items, so
+//! the loop over the items of a range is still inlined. All results have the order of the items.
+
+use std::{
+    ops::Range,
+    sync::{Mutex, PoisonError},
+};
+
+use rayon::prelude::*;
+
+/// The items are divided into this many ranges for each thread, so that a slow range does not leave the other threads idle.
+const RANGES_PER_THREAD: usize = 64;
+
+/// Like `rayon::join`.
+pub(crate) fn join<A: Send, B: Send>(
+    first: impl FnOnce() -> A + Send,
+    second: impl FnOnce() -> B + Send,
+) -> (A, B) {
+    let (mut first, mut second) = (Some(first), Some(second));
+    let (mut a, mut b) = (None, None);
+    run_both(&mut || a = first.take().map(|run| run()), &mut || b = second.take().map(|run| run()));
+    a.zip(b).expect("rayon has run both functions")
+}
+
+#[inline(never)]
+fn run_both(first: &mut (dyn FnMut() + Send), second: &mut (dyn FnMut() + Send)) {
+    rayon::join(first, second);
+}
+
+/// Calls `each` with every number below `count`.
+#[inline(never)]
+pub(crate) fn for_each_number(count: usize, each: &(dyn Fn(usize) + Sync)) {
+    (0..count).into_par_iter().for_each(each);
+}
+
+/// Divides `numbers` into ranges, and returns what `each` makes of each range.
+pub(crate) fn map_ranges<R: Send>(
+    numbers: Range<usize>,
+    each: &(dyn Fn(Range<usize>) -> R + Sync),
+) -> Vec<R> {
+    let range_len = numbers.len().div_ceil(rayon::current_num_threads() * RANGES_PER_THREAD).max(1);
+    let mut results = Vec::new();
+    results.resize_with(numbers.len().div_ceil(range_len), || Mutex::new(None));
+    for_each_number(results.len(), &|at| {
+        let start = numbers.start + at * range_len;
+        let result = each(start..numbers.end.min(start + range_len));
+        *results[at].lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+    });
+    let mut in_order = Vec::with_capacity(results.len());
+    for result in results {
+        let result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
+        in_order.push(result.expect("rayon has run every range"));
+    }
+    in_order
+}
+
+/// Divides `numbers` into ranges, and joins the lists that `each` makes of them.
+pub(crate) fn flat_map_ranges<T: Send>(
+    numbers: Range<usize>,
+    each: &(dyn Fn(Range<usize>) -> Vec<T> + Sync),
+) -> Vec<T> {
+    let lists = map_ranges(numbers, each);
+    let mut all = Vec::with_capacity(lists.iter().map(Vec::len).sum());
+    for mut list in lists {
+        all.append(&mut list);
+    }
+    all
+}
+
+/// Returns the result of `each` for every one of `numbers`.
+pub(crate) fn map_numbers<T: Send>(
+    numbers: Range<usize>,
+    each: impl Fn(usize) -> T + Sync,
+) -> Vec<T> {
+    flat_map_ranges(numbers, &|range| {
+        let mut results = Vec::with_capacity(range.len());
+        for number in range {
+            results.push(each(number));
+        }
+        results
+    })
+}
+
+/// Returns the result of `each` for every item.
+pub(crate) fn map<'a, I: Sync, T: Send>(
+    items: &'a [I],
+    each: impl Fn(&'a I) -> T + Sync,
+) -> Vec<T> {
+    map_numbers(0..items.len(), |at| each(&items[at]))
+}
+
+/// Like [`map`], for a function that consumes or changes its item. Each item costs a lock, so this suits large pieces of work.
+pub(crate) fn map_owned<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    each: impl Fn(I) -> T + Sync,
+) -> Vec<T> {
+    let items = Vec::from_iter(items.into_iter().map(|item| Mutex::new(Some(item))));
+    map(&items, |item| {
+        let item = item.lock().unwrap_or_else(PoisonError::into_inner).take();
+        each(item.expect("each item is taken once"))
+    })
+}
+
+/// Returns the results of `each` that are not `None`.
+pub(crate) fn filter_map<'a, I: Sync, T: Send>(
+    items: &'a [I],
+    each: impl Fn(&'a I) -> Option<T> + Sync,
+) -> Vec<T> {
+    flat_map_ranges(0..items.len(), &|range| {
+        let mut results = Vec::new();
+        for item in &items[range] {
+            results.extend(each(item));
+        }
+        results
+    })
+}
+
+/// Like [`map`], for a function that can fail.
+///
+/// # Errors
+/// The error of the first item that fails, whatever the number of threads is.
+pub(crate) fn try_map<'a, I: Sync, T: Send, E: Send>(
+    items: &'a [I],
+    each: impl Fn(&'a I) -> Result<T, E> + Sync,
+) -> Result<Vec<T>, E> {
+    let lists = map_ranges(0..items.len(), &|range| {
+        let mut results = Vec::with_capacity(range.len());
+        for item in &items[range] {
+            results.push(each(item)?);
+        }
+        Ok(results)
+    });
+    let mut all = Vec::with_capacity(items.len());
+    for list in lists {
+        all.append(&mut list?);
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_and_the_first_error_do_not_depend_on_the_threads() {
+        for (threads, len) in [(1, 0), (1, 65), (2, 1), (2, 129), (8, 511), (8, 10_007)] {
+            let items = Vec::from_iter(0..len);
+            let doubled = Vec::from_iter(items.iter().map(|item| item * 2));
+            let odd = Vec::from_iter(items.iter().filter(|item| *item % 2 == 1));
+            let checked = |item: &usize| if item % 100 == 99 { Err(*item) } else { Ok(item * 2) };
+            rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap().install(|| {
+                assert_eq!(map(&items, |item| item * 2), doubled);
+                assert_eq!(map_owned(items.clone(), |item| item * 2), doubled);
+                assert_eq!(map_numbers(7..7 + len, |number| number - 7), items);
+                assert_eq!(filter_map(&items, |item| (item % 2 == 1).then_some(item)), odd);
+                assert_eq!(try_map(&items, checked), items.iter().map(checked).collect());
+                assert_eq!(join(|| threads, || len), (threads, len));
+            });
+        }
+    }
+}
