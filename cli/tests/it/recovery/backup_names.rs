@@ -119,3 +119,16 @@ fn a_later_restore_does_not_excuse_the_backup_of_a_history_that_was_lost_before_
     std::fs::remove_file(dir.path().join("backups/etcd.db.4")).unwrap();
     said(dir.path(), "recover data backups --dry-run --output o.db", 0);
 }
+
+#[test]
+fn a_wal_does_not_excuse_a_truncated_backup_that_was_compacted_at_a_higher_revision() {
+    let dir = case("set-back-truncated-backup");
+    let answer = said(dir.path(), "recover data backups --dry-run --output o.db", 1);
+    assert_eq!(state(&answer).0, 112);
+    assert_eq!(answer["recovery"]["highestRevision"], 125);
+
+    // Without its root page, the file shows nothing, and the WAL is complete.
+    let file = std::fs::File::options().write(true).open(dir.path().join("backups/etcd.db.1"));
+    file.unwrap().set_len(2 * 4096).unwrap();
+    said(dir.path(), "recover data backups --dry-run --output o.db", 0);
+}

@@ -40,10 +40,21 @@ pub fn copies<'a>(
 
 /// The consistent index, if `item` is the bucket `meta` in a root.
 pub fn index_in(item: &Item<'_>) -> Option<u64> {
+    meta_number(item, meta::CONSISTENT_INDEX).map(u64::from_be_bytes)
+}
+
+/// The revision of the last compaction, if `item` is the bucket `meta` in a root. Of its two marks, the lower one counts, so that
+/// damage to one cannot raise the result.
+pub fn compaction_in(item: &Item<'_>) -> Option<i64> {
+    let mark = |name| meta_number(item, name).map(i64::from_be_bytes);
+    mark(meta::SCHEDULED_COMPACT).min(mark(meta::FINISHED_COMPACT))
+}
+
+/// The first eight bytes of the record `name`, if `item` is the bucket `meta` in a root.
+fn meta_number(item: &Item<'_>, name: &str) -> Option<[u8; 8]> {
     let settings =
         Found::inline(item.page, item.value).filter(|_| item.key == bucket::META.as_bytes())?;
-    let index = settings.items().find(|it| it.key == meta::CONSISTENT_INDEX.as_bytes())?;
-    index.value.first_chunk().copied().map(u64::from_be_bytes)
+    settings.items().find(|it| it.key == name.as_bytes())?.value.first_chunk().copied()
 }
 
 /// Whether `copy`, a part of the file, first differs from `right` in a sector that is visibly not its own: one of zeros, one that

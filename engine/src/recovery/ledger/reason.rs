@@ -109,6 +109,7 @@ pub enum Reason {
     DamagedWithOtherKeys,
     DamagedWithOtherValues,
     DamagedWithUnknownEnd,
+    DamagedAndCompactedLater,
 
     // A log.
     EntriesContained(LogEvidence),
@@ -244,6 +245,7 @@ impl Reason {
             | DamagedWithOtherKeys
             | DamagedWithOtherValues
             | DamagedWithUnknownEnd
+            | DamagedAndCompactedLater
             | EntriesNotFound
             | NoEntryReadable
             | BeginsAfterState

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    leaves::{index_in, is_overwritten},
+    leaves::{compaction_in, index_in, is_overwritten},
     line::{LedgerLine, MAX_LISTED},
     proof::Proof,
     reason::Reason,
@@ -49,6 +49,8 @@ pub struct Remains<'a> {
     has_both_metas: bool,
     /// The highest consistent index in any root page, also in a free one. It may be from before a restore.
     highest_index: Option<u64>,
+    /// The highest revision of a compaction in any root page, also in a free one.
+    pub compacted: Option<i64>,
 }
 
 /// A record of which the damaged file and the state have different copies.
@@ -69,6 +71,7 @@ impl<'a> Remains<'a> {
             for item in leaf.open(&pages).items() {
                 let Ok(key) = Record::key_of(&item) else {
                     remains.highest_index = remains.highest_index.max(index_in(&item));
+                    remains.compacted = remains.compacted.max(compaction_in(&item));
                     continue;
                 };
                 let revision = key.revision.main;
@@ -221,6 +224,11 @@ impl<'a> Remains<'a> {
             && self.with_other_key.is_empty()
             && self.disputed.len() <= FEW
             && self.later_revisions.is_none()
+    }
+
+    /// Whether this damaged file has records with a higher revision than the recovered state has.
+    pub fn has_later_records(&self) -> bool {
+        self.later_revisions.is_some()
     }
 
     /// The raft index of the last entry in this file, if that can be read. If a meta page is lost, a free root page may have a later one.

@@ -83,6 +83,9 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "it is damaged, but nothing shows that the state's other values are the right ones"
         }
         DamagedWithUnknownEnd => "it is damaged, and nothing shows which write was its last",
+        DamagedAndCompactedLater => {
+            "it is damaged, but its last compaction shows a higher revision than the recovered data has"
+        }
 
         EntriesContained(evidence) => log_evidence(*evidence),
         EntriesNotFound => "no entry and no row of revisions shows that the state has them",

@@ -198,7 +198,16 @@ impl<'s> NearbyFiles<'s> {
         } else {
             let remains = Remains::read(self.proof, source.bytes())?;
             let is_covered = self.has_all_writes_of_main_input && self.is_copy_of_main_db(entry);
-            if let Some(revision) = remains.highest_revision {
+            // A truncated backup may have lost all its later records, and still have the root page that names its last compaction.
+            if let Some(compacted) = remains.compacted
+                && entry.kind == EntryKind::Backup
+                && compacted > self.proof.state.revision
+                && !remains.has_later_records()
+            {
+                ledger.note_revision(compacted);
+                ledger.is_top_revision_unknown = true;
+                ledger.add_reason(path, Part::File, Reason::DamagedAndCompactedLater);
+            } else if let Some(revision) = remains.highest_revision {
                 let line = remains.line(self.proof, is_covered)?;
                 ledger.note_revision(revision);
                 ledger.is_top_revision_unknown |= line.may_lack_writes();
