@@ -242,7 +242,11 @@ impl<'a> Iterator for Items<'a> {
                 self.leaf = None;
             }
             match self.leaves.next()? {
-                Ok(leaf) => self.leaf = Some((leaf, 0)),
+                Ok(leaf) => {
+                    // Otherwise the scan waits for the memory once for each element.
+                    leaf.prefetch();
+                    self.leaf = Some((leaf, 0));
+                }
                 Err(error) => return Some(Err(error)),
             }
         }
