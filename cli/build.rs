@@ -1,7 +1,7 @@
 //! Finds the commit for `--version`. Without a git checkout, the variable `ETCDSNAP_COMMIT` can name it.
-//! Also strips the optimised program.
+//! Also strips the optimised program, and lets the linker merge its identical functions.
 
-use std::{env, process::Command};
+use std::{env, fs, path::PathBuf, process::Command};
 
 /// What the program is made of. Cargo compiles the program again after each run of this script, so the script watches these and not
 /// HEAD. After a commit that leaves them alone, the program still names the earlier commit, which has the same code.
@@ -20,6 +20,9 @@ const SOURCES: [&str; 12] = [
     "src",
 ];
 
+/// Generic code leaves many identical functions. lld, gold and mold merge them with this flag, but GNU ld refuses it.
+const MERGE_FUNCTIONS: &str = "-Wl,--icf=all";
+
 fn main() {
     println!("cargo::rerun-if-env-changed=ETCDSNAP_COMMIT");
     let commit = env::var("ETCDSNAP_COMMIT").ok().or_else(head);
@@ -29,7 +32,25 @@ fn main() {
     if is("PROFILE", "release") && is("DEBUG", "false") && is("CARGO_CFG_TARGET_ENV", "gnu") {
         // The compiler driver would put a bare `-s` first, where Cargo's `--strip-debug` overrides it.
         println!("cargo::rustc-link-arg-bins=-Wl,-s");
+        if linker_accepts(MERGE_FUNCTIONS) == Some(true) {
+            println!("cargo::rustc-link-arg-bins={MERGE_FUNCTIONS}");
+        }
     }
+}
+
+/// Whether an empty program links with this `flag`. Returns `None` if that could not be tried.
+fn linker_accepts(flag: &str) -> Option<bool> {
+    let dir = PathBuf::from(env::var_os("OUT_DIR")?);
+    fs::write(dir.join("empty.rs"), "fn main() {}").ok()?;
+    let mut rustc = Command::new(env::var_os("RUSTC")?);
+    rustc.arg(dir.join("empty.rs")).arg("--out-dir").arg(&dir);
+    rustc.arg("--target").arg(env::var_os("TARGET")?).arg(format!("-Clink-arg={flag}"));
+    if let Ok(linker) = env::var("RUSTC_LINKER") {
+        rustc.arg(format!("-Clinker={linker}"));
+    }
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").ok()?;
+    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
+    Some(rustc.output().ok()?.status.success())
 }
 
 fn head() -> Option<String> {
