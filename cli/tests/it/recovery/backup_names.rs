@@ -128,7 +128,10 @@ fn a_wal_does_not_excuse_a_truncated_backup_that_was_compacted_at_a_higher_revis
     assert_eq!(answer["recovery"]["highestRevision"], 125);
 
     // Without its root page, the file shows nothing, and the WAL is complete.
-    let file = std::fs::File::options().write(true).open(dir.path().join("backups/etcd.db.1"));
-    file.unwrap().set_len(2 * 4096).unwrap();
+    let path = dir.path().join("backups/etcd.db.1");
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    let modified = file.metadata().unwrap().modified().unwrap();
+    file.set_len(2 * 4096).unwrap();
+    file.set_modified(modified).unwrap();
     said(dir.path(), "recover data backups --dry-run --output o.db", 0);
 }
