@@ -23,6 +23,9 @@ pub struct Global {
     /// Print no progress and no warnings on stderr.
     #[arg(short, long, global = true, help_heading = HEADING)]
     pub quiet: bool,
+    /// Also print alternatives, counters that are zero, and notes that need no action.
+    #[arg(short, long, global = true, help_heading = HEADING)]
+    pub verbose: bool,
     /// How to show progress on stderr.
     #[arg(long, value_enum, default_value = "auto", global = true, help_heading = HEADING)]
     pub progress: ProgressKind,

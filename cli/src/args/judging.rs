@@ -91,9 +91,6 @@ pub struct Evidence {
     /// The quota of the servers, which the state must fit. [default: that of the manifest, or 2 GiB]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     pub quota_backend_bytes: Option<u64>,
-    /// Also print the notes that ask for no action, and every step.
-    #[arg(short, long)]
-    pub verbose: bool,
 }
 
 /// Arguments of `report`.

@@ -61,10 +61,11 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
-        let text = doctor::render(context.global.format, &found.answer, args.evidence.verbose)?;
+        let text =
+            doctor::render(context.global.format, &found.answer, crate::output::is_verbose())?;
         return Ok(Answer::new(text, Exit::Damage));
     };
-    let mut warnings = found.warnings(args.evidence.verbose);
+    let mut warnings = found.warnings(crate::output::is_verbose());
     if let Some((chosen, time)) = chosen(context, args, &found)? {
         cluster.contents.revision = Some(chosen.revision);
         warnings.extend(
@@ -352,7 +353,7 @@ impl Recovering<'_> {
             );
         }
         for line in
-            self.recovery.ledger.iter().filter(|it| self.args.evidence.verbose && !it.is_open())
+            self.recovery.ledger.iter().filter(|it| crate::output::is_verbose() && !it.is_open())
         {
             text += &wrapped("accounted for: ", &escape(&line.in_words()));
         }

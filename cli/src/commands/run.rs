@@ -27,6 +27,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     ui.catch_signals()?;
     let note = arguments.connection.decide(&arguments.command)?;
     let unpacking = input::unpacking(&arguments.global, &ui)?;
+    output::set_verbose(arguments.global.verbose);
     output::spool_with(unpacking.clone());
     let mut context = Context::new(arguments.global, ui, unpacking);
     context.salvage = arguments.command.reads_damaged_input();

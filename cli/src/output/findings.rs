@@ -10,7 +10,7 @@ use std::{
 
 use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place};
 
-use super::escape;
+use super::{escape, is_verbose};
 use crate::hint;
 
 /// Whether a finding was printed with its code. This is global because many functions print findings.
@@ -43,9 +43,8 @@ pub fn explanation() -> Option<String> {
             codes.join(", ")
         ));
     }
-    WITH_CODE
-        .load(Ordering::Relaxed)
-        .then(|| "`etcdsnap explain CODE` says what a [code] means".to_owned())
+    (WITH_CODE.load(Ordering::Relaxed) && is_verbose())
+        .then(|| "To learn what a [code] means, run `etcdsnap explain CODE`.".to_owned())
 }
 
 /// Formats a finding as one line. Omits the place if the message already contains it.

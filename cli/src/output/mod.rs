@@ -3,6 +3,7 @@
 mod argument;
 mod findings;
 mod guarded;
+mod layout;
 mod planned;
 mod spool;
 mod state;
@@ -15,6 +16,7 @@ pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{cause, coded, explanation, finding, findings, unnamed};
 pub use guarded::Guarded;
+pub use layout::{command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line};
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};

@@ -65,7 +65,7 @@ pub fn within(first: &str, text: &str, columns: Option<usize>) -> String {
 }
 
 /// Returns the width of `text` in columns, without the escape sequences of colours.
-fn width(text: &str) -> usize {
+pub(super) fn width(text: &str) -> usize {
     let mut parts = text.split('\x1b');
     let plain = parts.next().unwrap_or_default().width();
     plain

@@ -50,7 +50,7 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     {
         judged.next_short.clone_from(&judged.next);
     }
-    let mut text = render(context.global.format, &judged, args.evidence.verbose)?;
+    let mut text = render(context.global.format, &judged, context.global.verbose)?;
     if judged.sound && context.global.format == Format::Simple {
         text.extend(objects_check(context, &judged, &options));
     }

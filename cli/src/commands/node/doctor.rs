@@ -95,10 +95,10 @@ pub fn doctor(
         (Format::Json, _) => output::json(&report.json())?,
         (Format::Fields, _) => output::fields(&fields),
         (Format::Table, _) => Table::of_fields(fields).render(),
-        (Format::Simple, Ok(files)) if args.evidence.verbose => {
+        (Format::Simple, Ok(files)) if context.global.verbose => {
             report.text() + &report.checklist() + "\n" + &render(Format::Simple, files, true)?
         }
-        (Format::Simple, _) if args.evidence.verbose => report.text() + &report.checklist(),
+        (Format::Simple, _) if context.global.verbose => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
     Ok(Answer::new(text, if *state == State::Healthy { Exit::Sound } else { Exit::Damage }))
