@@ -1,5 +1,3 @@
-
-use crate::base::collections::SharedSort;
 (function () {
   "use strict";
   document.querySelectorAll("svg.cells").forEach(function (map) {
@@ -24,7 +22,7 @@ use crate::base::collections::SharedSort;
     }
     function what(kinds, count) {
       if (!shares) return names[kinds[0][0]];
-      return kinds.slice().shared_sort(function (a, b) { return b[1] - a[1]; }).map(function (kind) {
+      return kinds.slice().sort(function (a, b) { return b[1] - a[1]; }).map(function (kind) {
         return share(kind[1], count) + " " + names[kind[0]];
       }).join(", ");
     }
