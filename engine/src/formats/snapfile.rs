@@ -17,10 +17,10 @@ use crate::{
 #[non_exhaustive]
 pub enum Error {
     /// The file is empty.
-    #[error("snapfile has no bytes")]
+    #[error("the raft snapshot file has no bytes")]
     NoBytes,
     /// There is no data, or the checksum is 0, which etcd treats as missing.
-    #[error("snapfile is empty: {data_bytes} bytes of data with checksum {stored:08x}")]
+    #[error("the raft snapshot is empty: {data_bytes} bytes of data with checksum {stored:08x}")]
     Empty {
         /// Length of the data in bytes.
         data_bytes: usize,
@@ -28,7 +28,9 @@ pub enum Error {
         stored: u32,
     },
     /// The checksum does not match the data.
-    #[error("snapfile data: stored checksum {stored:08x}, computed {computed:08x}")]
+    #[error(
+        "the raft snapshot does not match its checksum: stored checksum {stored:08x}, computed {computed:08x}"
+    )]
     Checksum {
         /// The stored checksum.
         stored: u32,
@@ -36,10 +38,10 @@ pub enum Error {
         computed: u32,
     },
     /// The file is not a message with a checksum.
-    #[error("not a snapfile")]
+    #[error("not a raft snapshot file")]
     Envelope(#[source] prost::DecodeError),
     /// The checksum is right, but the data is not a raft snapshot.
-    #[error("snapfile data is not a raft snapshot")]
+    #[error("the data in the .snap file is not a raft snapshot")]
     Message(#[source] prost::DecodeError),
 }
 

@@ -96,7 +96,7 @@ pub enum Error {
     #[error(transparent)]
     Changes(#[from] replay::Error),
     /// The snapshot could not be sent.
-    #[error("send the snapshot: {0}")]
+    #[error("cannot send the snapshot: {0}")]
     Snapshot(#[from] snapshot::Error),
     /// A write is larger than etcd's limit.
     #[error("etcdserver: request is too large")]

@@ -26,17 +26,17 @@ pub(super) enum Kind {
 /// The bytes at an offset that show a format which is no text.
 const MAGIC: [(usize, &[u8], &str); 7] = [
     (16, b"\xed\xda\x0c\xed", "a database or a snapshot"),
-    (0, b"age-encryption.org/", "a file that age encrypted"),
-    (0, b"\x28\xb5\x2f\xfd", "a file that zstd compressed"),
-    (1, b"\x2a\x4d\x18", "a file that zstd compressed"),
-    (0, b"\x1f\x8b", "a file that gzip compressed"),
-    (0, b"PK\x03\x04", "a zip archive"),
-    (257, b"ustar\0", "a tar archive"),
+    (0, b"age-encryption.org/", "an age-encrypted file"),
+    (0, b"\x28\xb5\x2f\xfd", "a zstd-compressed file"),
+    (1, b"\x2a\x4d\x18", "a zstd-compressed file"),
+    (0, b"\x1f\x8b", "a gzip-compressed file"),
+    (0, b"PK\x03\x04", "a zip file"),
+    (257, b"ustar\0", "a tar file"),
 ];
 
 /// Words in the first line of a PEM block. The first that matches counts.
 const PEM: [(&str, &str); 7] = [
-    ("AGE ENCRYPTED FILE", "a file that age encrypted"),
+    ("AGE ENCRYPTED FILE", "an age-encrypted file"),
     ("PGP", "a PGP key or message"),
     ("CERTIFICATE REQUEST", "a certificate request"),
     ("CERTIFICATE", "a certificate"),
@@ -54,7 +54,7 @@ const CONFIGURATIONS: [(&[&str], Kind); 5] = [
             "listen-client-urls",
             "listen-peer-urls",
         ],
-        Kind::Settings("a configuration of etcd"),
+        Kind::Settings("an etcd configuration file"),
     ),
     (
         &[
@@ -65,10 +65,10 @@ const CONFIGURATIONS: [(&[&str], Kind); 5] = [
             "token",
             "write-kubeconfig-mode",
         ],
-        Kind::Other("a configuration of k3s or RKE2"),
+        Kind::Other("a k3s or RKE2 configuration file"),
     ),
-    (&["machine"], Kind::Other("a machine configuration of Talos")),
-    (&["nodes"], Kind::Other("a cluster configuration of RKE")),
+    (&["machine"], Kind::Other("a Talos machine configuration")),
+    (&["nodes"], Kind::Other("an RKE cluster configuration")),
     (&["services"], Kind::Other("a Compose file")),
 ];
 
@@ -105,8 +105,9 @@ impl Kind {
         let has_any = |keys: &[&str]| keys.iter().any(|key| fields.contains_key(*key));
         let known =
             CONFIGURATIONS.into_iter().find(|(keys, _)| has_any(keys)).map(|(_, kind)| kind);
-        known
-            .or_else(|| has_any(&["data-dir"]).then_some(Self::Settings("a configuration of etcd")))
+        known.or_else(|| {
+            has_any(&["data-dir"]).then_some(Self::Settings("an etcd configuration file"))
+        })
     }
 
     fn line(line: &str) -> Option<Self> {

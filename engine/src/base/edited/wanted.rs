@@ -24,7 +24,7 @@ impl Wanted {
             Self::Identity => "an age identity",
             Self::Recipients => "a file of public keys",
             Self::Encryption => "EncryptionConfiguration",
-            Self::Manifest => "a manifest of etcd",
+            Self::Manifest => "etcd's static pod manifest",
             Self::Named => "a file with settings",
         }
     }
@@ -45,15 +45,15 @@ impl Wanted {
                 "an SSH key works only without a passphrase, and in a build with the feature `ssh`"
             }
             (Self::Identity, _) => {
-                "give the file that `age-keygen` wrote, with a line that begins with AGE-SECRET-KEY-"
+                "pass the file that `age-keygen` wrote, with a line that begins with AGE-SECRET-KEY-"
             }
-            (Self::Recipients, Kind::SshPrivateKey) => "give the file whose name ends in .pub",
+            (Self::Recipients, Kind::SshPrivateKey) => "pass the file whose name ends in .pub",
             (Self::Recipients, _) => "`age-keygen -y FILE` prints the public key of an identity",
             (Self::Encryption, _) => {
-                "give the file that the API server reads as its encryption-provider-config"
+                "pass the file that the API server reads as its encryption-provider-config"
             }
             (Self::Manifest, _) => {
-                "give the static pod, systemd unit, env file or configuration from which etcd starts"
+                "pass the static pod manifest, systemd unit, env file or configuration file from which etcd starts"
             }
             (Self::Named, _) => "correct the path",
         };

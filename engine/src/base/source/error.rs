@@ -10,7 +10,7 @@ use super::note_shortage;
 #[non_exhaustive]
 pub enum Error {
     /// The file cannot be opened, or its metadata cannot be read.
-    #[error("open {}", path.display())]
+    #[error("cannot open {}", path.display())]
     Open {
         /// The file.
         path: PathBuf,
@@ -18,7 +18,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Reading the file failed.
-    #[error("read {} at offset {offset:#x}", path.display())]
+    #[error("cannot read {} at offset {offset:#x}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -46,7 +46,7 @@ pub enum Error {
         limit_bytes: u64,
     },
     /// The kernel refused to map the file; [`Source::read`](super::Source::read) may still work.
-    #[error("map {} ({len_bytes} bytes); reading it instead may work", path.display())]
+    #[error("cannot map {} ({len_bytes} bytes) into memory; reading it instead may work", path.display())]
     Map {
         /// The file.
         path: PathBuf,
@@ -56,7 +56,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The signal handler cannot watch more maps. [`Source::read`](super::Source::read) has no such limit.
-    #[error("map {}: {limit} files are mapped already; read it instead", path.display())]
+    #[error("cannot map {}: {limit} files are mapped already; read it instead", path.display())]
     TooManyMaps {
         /// The file.
         path: PathBuf,
@@ -78,7 +78,7 @@ pub enum Error {
         len_bytes: u64,
     },
     /// The kernel refused the handler of [`FaultGuard::install`](super::FaultGuard::install).
-    #[error("install the SIGBUS handler that guards mapped files")]
+    #[error("cannot install the SIGBUS handler that guards mapped files")]
     Guard {
         /// The error of the system call.
         source: io::Error,

@@ -51,19 +51,21 @@ pub enum TargetError {
 #[non_exhaustive]
 pub enum Refusal {
     /// A directory, or a path that can only name a directory.
-    #[error("is a directory; name the file to write")]
+    #[error("is a directory; pass the name of a file to write")]
     Directory,
     /// A block device.
-    #[error("is a block device, which this program never writes to; name the file to write")]
+    #[error("is a block device, which etcdsnap never writes to; pass the name of a file to write")]
     BlockDevice,
     /// A socket.
-    #[error("is a socket, which this program cannot write to; name the file to write")]
+    #[error("is a socket, which etcdsnap cannot write to; pass the name of a file to write")]
     Socket,
     /// A mount point, which a rename cannot replace.
-    #[error("is a mount point, which a new file cannot replace; name the file to write")]
+    #[error("is a mount point, which a new file cannot replace; pass the name of a file to write")]
     MountPoint,
     /// Standard output, a FIFO or a device, although the output must be read back.
-    #[error("is not a file: this command reads its output back, so name the file to write")]
+    #[error(
+        "is not a file: this command reads its output back, so pass the name of a file to write"
+    )]
     Stream,
     /// A link that the kernel's `protected_symlinks` does not let this user follow.
     #[error(

@@ -4,7 +4,9 @@
 
 mod size;
 mod visible;
+mod words;
 
 pub use size::size;
 pub(crate) use visible::is_hidden;
 pub use visible::visible;
+pub(crate) use words::whole_words;

@@ -127,8 +127,13 @@ pub fn redact_file(
     copy.check()?;
     if after.damaged && !before.damaged {
         let first = after.findings.into_iter().find(|found| found.severity == Severity::Damage);
-        let unknown =
-            || Finding::damage(Code::Digest, crate::base::finding::Place::File, "its digest");
+        let unknown = || {
+            Finding::damage(
+                Code::Digest,
+                crate::base::finding::Place::File,
+                "its SHA-256 checksum does not match",
+            )
+        };
         return Err(Error::NotSound { finding: Box::new(first.unwrap_or_else(unknown)) });
     }
     let same = |a: &Finding, b: &Finding| match keys {

@@ -74,7 +74,7 @@ impl Reader<'_> {
                     tree.set_expiry(at, Time::parse(&text).and_then(Time::nanos));
                 }
                 "Value" => {
-                    let text: String = self.value("a text")?;
+                    let text: String = self.value("a string")?;
                     tree.edit(at, |node| {
                         if let Content::File(value) = &mut node.content {
                             *value = text.into_bytes();
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(expected(b"[1]"), "an object");
         assert_eq!(expected(br#"{"Root":7}"#), "a node");
         assert_eq!(expected(br#"{"Root":{"Children":{"1":null}}}"#), "a node");
-        assert_eq!(expected(br#"{"Root":{"Value":{}}}"#), "a text");
+        assert_eq!(expected(br#"{"Root":{"Value":{}}}"#), "a string");
         assert_eq!(expected(br#"{"Root":{"CreatedIndex":-1}}"#), "an index");
         assert_eq!(expected(br#"{"Root":{"CreatedIndex":1"#), "a comma or the end of the object");
         assert_eq!(expected(br#"{"Root":{},}"#), "a name");

@@ -25,7 +25,7 @@ pub enum Damage {
     /// A length word is wrong, because intact records follow it. No crash causes this. Servers of 3.5 to 3.7 mistake it
     /// for an interrupted write and silently truncate the segment here, with everything that follows. 3.4 does the same
     /// if the length is below 10 MiB, and otherwise refuses the log.
-    #[error("the length word says {}; {}", length_said(*says, *left), behind_said(*records, *entries))]
+    #[error("a record's length field says {}; {}", length_said(*says, *left), behind_said(*records, *entries))]
     Length {
         /// The length of the record according to the length word, in bytes.
         says: u64,
@@ -40,7 +40,7 @@ pub enum Damage {
     },
     /// The length word of the previous record has a wrong padding count, so it does not lead to the next frame. Servers
     /// treat this like a wrong length, or refuse the log.
-    #[error("the record before has a wrong padding count; {}", behind_said(*records, *entries))]
+    #[error("the previous record has a wrong padding count; {}", behind_said(*records, *entries))]
     Padding {
         /// Number of intact records that follow, in all segments.
         records: u64,
@@ -60,7 +60,7 @@ pub enum Damage {
         entries: Option<(u64, u64)>,
     },
     /// The log ends before an entry that the member had when it wrote a snapfile.
-    #[error("a raft snapshot of entry {snapshot} exists, but the log ends before that entry")]
+    #[error("a raft snapshot of entry {snapshot} exists, but the WAL ends before that entry")]
     LostEnd {
         /// Index of the snapshot's last entry.
         snapshot: u64,
@@ -69,11 +69,11 @@ pub enum Damage {
     #[error("a record is cut short, although more segments follow")]
     Cut,
     /// A segment has no record, not even the first one that every segment has, although more segments follow.
-    #[error("the segment holds no record, although more segments follow")]
+    #[error("the segment contains no record, although more segments follow")]
     Empty,
     /// The checksum at the start of a segment does not match the end of the previous one.
     #[error(
-        "the segment begins with checksum {found:08x}, the one before ends with {expected:08x}"
+        "the segment begins with checksum {found:08x}, but the previous segment ends with {expected:08x}"
     )]
     Chain {
         /// Running checksum at the end of the previous segment.
@@ -88,7 +88,7 @@ pub enum Damage {
         expected: u64,
     },
     /// The segments belong to different members.
-    #[error("the metadata names member {found:x}, earlier segments name {expected:x}")]
+    #[error("the segment belongs to member {found:x}, but earlier segments belong to {expected:x}")]
     Metadata {
         /// The member id in earlier segments.
         expected: u64,
@@ -101,14 +101,14 @@ impl Damage {
     /// What servers do with such a log.
     pub fn servers(&self) -> &'static str {
         match self {
-            _ if self.is_refused() => "a server refuses this log",
+            _ if self.is_refused() => "etcd refuses this WAL",
             // No checksum covers the type.
             Self::Record(Error::WrongKind { .. }) => {
-                "a server refuses this log, or silently misreads the record"
+                "etcd refuses this WAL, or silently misreads the record"
             }
-            Self::LostEnd { .. } => "a server that starts on this log does not notice the loss",
+            Self::LostEnd { .. } => "etcd does not notice the loss when it starts on this WAL",
             // That depends on the release, on the segment, and on how far the db is.
-            _ => "a server either refuses this log, or silently cuts it off at this place",
+            _ => "etcd either refuses this WAL, or silently truncates it here",
         }
     }
 

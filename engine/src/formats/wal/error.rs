@@ -16,7 +16,9 @@ pub enum Error {
         source: WireError,
     },
     /// The checksum of the record does not match the data up to it.
-    #[error("record with stored checksum {stored:08x}, computed {computed:08x}")]
+    #[error(
+        "a record does not match its checksum: stored checksum {stored:08x}, computed {computed:08x}"
+    )]
     Checksum {
         /// Offset of the record's length word.
         offset: u64,

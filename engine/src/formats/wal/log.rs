@@ -120,7 +120,7 @@ pub struct Oversized {
 
 /// Entries are missing from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("entries {expected} to {} are missing from the log", found.saturating_sub(1))]
+#[error("entries {expected} to {} are missing from the WAL", found.saturating_sub(1))]
 pub struct IndexGap {
     /// Index of the first missing entry.
     pub expected: u64,

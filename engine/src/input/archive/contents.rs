@@ -253,13 +253,15 @@ impl Search<'_> {
             is_undecodable && file.contains('.') && names::inner_extension(file).is_none();
         let unknown = |why: &str| Some(Unapplied::unknown(name, why));
         let part = if is_delta(head) {
-            unknown("a delta without the name that places it in a chain")
+            unknown("a delta whose file name does not show its place in a chain")
         } else if foreign(head).is_some_and(|it| it.is_segment()) {
             let member = name.rsplit_once("/wal/").map(|(member, _)| member.to_owned());
             self.renamed_log = self.renamed_log.take().or(member);
-            unknown("a segment of a WAL under another name")
+            unknown("a WAL segment that was renamed")
         } else if file.ends_with(".piece") {
-            unknown("an archive's log file without the folder of its run, whose name it needs")
+            unknown(
+                "a WAL chunk outside the directory of its archiver run, whose name is needed to read it",
+            )
         } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
             Some(Unapplied::ruined(name))
         } else {
@@ -389,9 +391,9 @@ impl Search<'_> {
             (Some((_, why)), _) => return Error::Undecodable(why.clone()),
             (None, Some(closed)) => return closed,
             _ if !self.walk.has_entries.get() => format!("it unpacks to {}", named.concat()),
-            _ if *count == 0 => "the archive has no file".to_owned(),
+            _ if *count == 0 => "the tar or zip file contains no file".to_owned(),
             _ => format!(
-                "the archive has {}: {}{more}",
+                "the tar or zip file contains {}: {}{more}",
                 counted(*count, "other file", "other files"),
                 named.join(", ")
             ),
@@ -425,13 +427,13 @@ impl Search<'_> {
             remarks.push(Finding::note(
                 Code::ArchiveEntry,
                 Place::File,
-                format!("read the {what} {entry} in the archive"),
+                format!("read the {what} {entry} in the tar or zip file"),
             ));
         }
         if !checked.has_loss && !checked.findings.is_empty() {
             self.unapplied.push(Unapplied::unknown(
                 "",
-                "the damaged part of the archive, which may hold more",
+                "the damaged part of the file, which may contain more data",
             ));
         }
         if let Some(error) = self.walk.closed.take() {
@@ -443,8 +445,10 @@ impl Search<'_> {
             if is_proven || !transit.contains(&Transit::LineEnds) {
                 remarks.push(undone(&transit, is_proven));
             } else {
-                let message =
-                    format!("{}; no digest proves the result of undoing that", causes(&transit));
+                let message = format!(
+                    "{}; no SHA-256 checksum confirms that this was undone correctly",
+                    causes(&transit)
+                );
                 checked = Checked {
                     findings: vec![Finding::damage(Code::Transit, Place::File, message)],
                     has_loss: true,
@@ -467,7 +471,7 @@ impl Search<'_> {
                 || (is_series && names::is_within(layer, name))
         };
         let open_end = ((is_member || is_series) && self.walk.is_open_ended.get())
-            .then_some("the tar archive has no end");
+            .then_some("the tar file has no end marker");
         let why = damage.iter().find(|(layer, _)| matters(layer)).map(|(_, why)| why.as_str());
         let Some(why) = why.or(open_end) else { return Ok(Checked::default()) };
         // In an archive, the damage may belong to another entry.
@@ -475,7 +479,7 @@ impl Search<'_> {
             && matches!(kept, Kept::File(file) if end_at_digest(file, access)?);
         let message = match kept {
             Kept::File(_) if is_complete => {
-                format!("the archive is damaged outside the snapshot: {why}")
+                format!("the tar or zip file is damaged outside the snapshot: {why}")
             }
             Kept::File(file) => {
                 let done =
@@ -483,9 +487,11 @@ impl Search<'_> {
                 format!("decompression fails after {done} of the snapshot: {why}")
             }
             Kept::Series(_) => format!(
-                "files of the folder are cut, changed or missing, so it may have gone further: {why}"
+                "files of the backup directory are truncated, changed or missing, so it may have contained later data: {why}"
             ),
-            Kept::Member(..) => format!("files of the data dir are cut, changed or missing: {why}"),
+            Kept::Member(..) => {
+                format!("files of the data dir are truncated, changed or missing: {why}")
+            }
         };
         Ok(Checked {
             findings: vec![Finding::damage(Code::ArchiveCut, Place::File, message)],
@@ -527,7 +533,7 @@ fn causes(transit: &[Transit]) -> String {
 
 fn undone(transit: &[Transit], is_proven: bool) -> Finding {
     let proof = if is_proven {
-        "this was undone, and the digest proves every byte"
+        "this was undone, and the SHA-256 checksum confirms every byte"
     } else {
         "the text was skipped"
     };

@@ -28,7 +28,7 @@ pub enum Error {
     #[error(transparent)]
     Store(io::Error),
     /// The temporary file cannot be written.
-    #[error("write a temporary copy of the snapshot to {} (TMPDIR chooses another directory)", directory.display())]
+    #[error("cannot write a temporary copy of the snapshot to {} (set TMPDIR to choose another directory)", directory.display())]
     Spool {
         /// The temporary directory.
         directory: PathBuf,
@@ -36,7 +36,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The snapshot cannot be written to the file system of the output.
-    #[error("unpack the snapshot to {}", directory.display())]
+    #[error("cannot unpack the snapshot to {}", directory.display())]
     Unpack {
         /// A directory on that file system.
         directory: PathBuf,
@@ -68,20 +68,20 @@ pub enum Error {
     },
     /// An archive has more than this many backups, or files of one member.
     #[error(
-        "the archive has more than {0} databases or files of a member: unpack the one that you need with tar or unzip"
+        "the tar or zip file contains more than {0} databases or member files: unpack the one that you need with tar or unzip"
     )]
     TooMany(usize),
     /// The file can be unpacked, but holds something else. The text says what.
     #[error("there is no etcd database in this file; {0}")]
     NoBackup(String),
     /// An archive has several backups, and the caller chose none.
-    #[error("the archive has {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names, NAMED))]
+    #[error("the tar or zip file contains {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names, NAMED))]
     SeveralEntries {
         /// Their names.
         names: Vec<String>,
     },
     /// An archive does not have the backup that the caller chose.
-    #[error("the archive has no backup {wanted:?}, only {}", listed(names, NAMED))]
+    #[error("the tar or zip file contains no backup {wanted:?}, only {}", listed(names, NAMED))]
     NoSuchEntry {
         /// The caller's choice.
         wanted: String,
@@ -128,7 +128,7 @@ pub enum Error {
     #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
     Truncated,
     /// The caller does not let the content of an encrypted backup go to a temporary file on a disk.
-    #[error("the content of an encrypted backup cannot stay in memory, and would go to {} in clear", directory.display())]
+    #[error("the content of an encrypted backup cannot stay in memory, and would be written to {} unencrypted", directory.display())]
     Plaintext {
         /// The temporary directory.
         directory: PathBuf,

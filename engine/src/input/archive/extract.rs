@@ -48,7 +48,7 @@ pub(super) fn extract(
         }
         Ok(false)
     })?;
-    let open_end = walk.is_open_ended.get().then(|| "the tar archive has no end".to_owned());
+    let open_end = walk.is_open_ended.get().then(|| "the tar file has no end marker".to_owned());
     // Damage inside another entry leaves these as they are.
     let matters =
         |layer: &str| is_within(root, layer) || is_within(layer, root) || keep_as(layer).is_some();

@@ -59,7 +59,7 @@ impl Identities {
         // Only capital letters, as `age-keygen` writes them: `age-secret-key-1.txt` is a likely name for a file.
         if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
             return Err(Error::Key(
-                "an identity is the name of a file, not the secret key itself".to_owned(),
+                "pass the name of an identity file, not the secret key itself".to_owned(),
             ));
         }
         self.files.push(path.to_path_buf());
@@ -199,10 +199,11 @@ fn recipient(word: &str) -> Option<Recipient> {
 
 /// Parses a file with one key on each line. The error names a line by its number, because its text may be a secret.
 fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>, String> {
-    let keys = edited::lines(text)
-        .map(|(number, line)| parse(line).ok_or_else(|| format!("line {number} is no valid key")));
+    let keys = edited::lines(text).map(|(number, line)| {
+        parse(line).ok_or_else(|| format!("line {number} is not a valid key"))
+    });
     let keys: Vec<K> = keys.collect::<Result<_, _>>()?;
-    if keys.is_empty() { Err("it has no key".to_owned()) } else { Ok(keys) }
+    if keys.is_empty() { Err("the file contains no key".to_owned()) } else { Ok(keys) }
 }
 
 fn key_file(path: &Path) -> io::Result<Vec<u8>> {

@@ -27,7 +27,7 @@ pub(crate) enum UnappliedKind {
 impl Unapplied {
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
-        let why = "another backup in the same archive, which may be newer";
+        let why = "another backup in the same tar or zip file, which may be newer";
         Self { kind: UnappliedKind::Declined, ..Self::unknown(path, why) }
     }
 

@@ -202,7 +202,7 @@ fn without_armour(file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
     let spool =
         copy(age::armor::ArmoredReader::new(text), Spool::new()?, &Silent).map_err(|error| {
             match error {
-                Error::Io(why) => Error::Undecodable(format!("the armour of age: {why}")),
+                Error::Io(why) => Error::Undecodable(format!("invalid age armor: {why}")),
                 error => error,
             }
         })?;

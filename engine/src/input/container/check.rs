@@ -106,13 +106,13 @@ impl Container {
         };
         let ranges: Vec<String> = lost.iter().map(range).collect();
         let keys = match (*keys, keys - names.len() as u64) {
-            _ if !knows_keys => "the key index cannot say which keys they held".to_owned(),
-            (0, _) => "they held no value of a live key".to_owned(),
+            _ if !knows_keys => "the key index cannot show which keys they contained".to_owned(),
+            (0, _) => "they contained no value of a live key".to_owned(),
             (keys, unnamed) => {
                 let more = (unnamed > 0).then(|| format!("{unnamed} that are not listed"));
                 let names: Vec<_> = names.iter().cloned().chain(more).collect();
                 let keys = counted(keys, "live key", "live keys");
-                format!("they held {keys}: {}", names.join(", "))
+                format!("they contained {keys}: {}", names.join(", "))
             }
         };
         let message = match ranges.as_slice() {
@@ -132,7 +132,7 @@ impl Container {
         let end = self.frames.end.min(self.file.size());
         if !self.has_table && self.manifest().is_none() {
             let message = format!(
-                "the file has neither a manifest nor a seek table: it was truncated, or its end is damaged; {} of the snapshot come before this place",
+                "the file has neither metadata nor a seek table: it was truncated, or its end is damaged; {} of the snapshot come before this place",
                 counted(self.plain_bytes(), "byte", "bytes")
             );
             findings.push(Finding::damage(Code::ArchiveCut, Place::Offset(end), message));

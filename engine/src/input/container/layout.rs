@@ -65,7 +65,7 @@ impl Section {
             Self::Directory => "the directory of the key index",
             Self::PageSums => "the list of page checksums",
             Self::ChunkSums => "the list of chunk checksums",
-            Self::Manifest => "the manifest",
+            Self::Manifest => "the metadata",
         }
     }
 

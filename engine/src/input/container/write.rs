@@ -197,7 +197,7 @@ impl Writer {
         if let Known::Trailer(stored) = known
             && hashed.seal().0 != stored
         {
-            return Err(io::Error::other("the snapshot does not match its SHA-256"));
+            return Err(io::Error::other("the snapshot does not match its SHA-256 checksum"));
         }
         let trailer = matches!(contents, Contents::Database { .. }).then(|| hashed.seal().0);
         if let Some(Digest(trailer)) = &trailer {

@@ -80,7 +80,7 @@ pub fn seal(
     let plain = [head.as_flattened(), entries].concat();
     if plain.len() > MOST_BYTES {
         return Err(io::Error::other(format!(
-            "entry {} is too long: a block holds {MOST_BYTES} bytes",
+            "entry {} is too long: a block can contain at most {MOST_BYTES} bytes",
             end.index
         )));
     }

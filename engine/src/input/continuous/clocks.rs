@@ -123,7 +123,7 @@ impl Doubt {
         let end = end.map(|end| format!(", and returned by entry {}", end.until.index));
         let (first, last) = self.span();
         format!(
-            "the archiver's clock {what} from {from} to {to} after entry {}{}: the times from {first} to {last} are doubtful",
+            "the archiver's clock {what} from {from} to {to} after entry {}{}: the times from {first} to {last} may be wrong",
             after.index,
             end.unwrap_or_default()
         )

@@ -51,7 +51,7 @@ pub fn disorder(runs: &[Run]) -> Option<String> {
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;
     Some(format!(
-        "the numbers and the times of two runs disagree, as after a late mount or with a wrong clock: {} is read as newer than {}",
+        "the sequence numbers and the start times of two archiver runs disagree, which a late mount or a wrong clock can cause: {} is treated as newer than {}",
         next.path.display(),
         one.path.display()
     ))

@@ -5,7 +5,7 @@ use std::path::Path;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use crate::{
-    base::{raw::Raw, shell},
+    base::{raw::Raw, shell, text::whole_words},
     formats::{snapfile, wal},
 };
 
@@ -78,10 +78,10 @@ impl Foreign {
             (Advice::Unpack(unpack), _) => command("unpack", unpack),
             (Advice::Decrypt(decrypt), _) => command("decrypt", decrypt),
             (Advice::NameDataDir, Some(data_dir)) => {
-                format!("name the data dir instead: {}", data_dir.display())
+                format!("pass the data dir instead: {}", data_dir.display())
             }
             (Advice::NameDataDir, None) => {
-                "name the data dir it belongs to, which contains member/snap and member/wal"
+                "pass the data dir that it belongs to, which contains member/snap and member/wal"
                     .to_owned()
             }
             (Advice::Other(words), _) => words.replace("FILE", &quoted),
@@ -108,14 +108,14 @@ pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
         })
 }
 
-const SEGMENT: &str = "a segment of a WAL";
+const SEGMENT: &str = "a WAL segment";
 const EMPTY: &str = "the copy or download ended before its first byte; `etcdctl snapshot save` writes NAME.part and renames it when it is done: look for another copy";
 const ZEROS: &str =
     "its space was reserved, but its content was never written or was lost: look for another copy";
-const SQLITE: &str = "k3s keeps its state there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
+const SQLITE: &str = "k3s keeps its data there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
 const ANSWERED: &str = "a server sent this instead of the file: download it again";
-const RECODED: &str = "PowerShell's `>` or `|` took the file for text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
-const PART: &str = "put all parts into one folder under the names that `split` gave them, or join them in order with `cat`";
+const RECODED: &str = "PowerShell's `>` or `|` treated the file as text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
+const PART: &str = "put all parts into one directory under the names that `split` gave them, or join them in order with `cat`";
 const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";
 
 /// Compressed and encrypted files, archives, and other databases.
@@ -123,12 +123,12 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
     use Advice::{Decrypt, Other, Unpack};
     const MAGICS: [(&[u8], &str, Advice); 11] = [
         (b"\x1f\x8b", "gzip-compressed", Unpack("gunzip < FILE > OUT")),
-        (b"PK\x03\x04", "a zip archive", Unpack("unzip FILE")),
+        (b"PK\x03\x04", "a zip file", Unpack("unzip FILE")),
         (b"\x28\xb5\x2f\xfd", "zstd-compressed", Unpack("zstd -d < FILE > OUT")),
         (b"\xfd7zXZ\0", "xz-compressed", Unpack("xz -d < FILE > OUT")),
         (b"BZh", "bzip2-compressed", Unpack("bzip2 -d < FILE > OUT")),
         (b"\x04\x22\x4d\x18", "lz4-compressed", Unpack("lz4 -d < FILE > OUT")),
-        (b"7z\xbc\xaf\x27\x1c", "a 7z archive", Unpack("7z x FILE")),
+        (b"7z\xbc\xaf\x27\x1c", "a 7z file", Unpack("7z x FILE")),
         (b"age-encryption.org/", "age-encrypted", Decrypt("age --decrypt -i KEY -o OUT FILE")),
         (
             b"Salted__",
@@ -146,7 +146,7 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
         return Some(Foreign::new(name, *advice));
     }
     if is_tar(bytes) {
-        return Some(Foreign::new("a tar archive", Unpack("tar -xf FILE")));
+        return Some(Foreign::new("a tar file", Unpack("tar -xf FILE")));
     }
     if let Some(name) = open_pgp(bytes) {
         return Some(Foreign::new(name, Decrypt("gpg --output OUT --decrypt FILE")));
@@ -249,7 +249,10 @@ fn raft(bytes: &[u8]) -> Option<Foreign> {
         return Some(Foreign::new(SEGMENT, Advice::NameDataDir));
     }
     if bytes.len() <= LARGE && snapfile::decode(bytes).is_ok() {
-        return Some(Foreign::new("a raft snapfile, which has no keys", Advice::NameDataDir));
+        return Some(Foreign::new(
+            "a raft snapshot (.snap file), which contains no keys",
+            Advice::NameDataDir,
+        ));
     }
     None
 }
@@ -281,7 +284,7 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
             ("GPG-encrypted", Decrypt("gpg --output OUT --decrypt FILE"))
         }
         () if starts("-----BEGIN ") => {
-            ("a PEM file", Other("it holds a key, a certificate or a message"))
+            ("a PEM file", Other("it contains a key, a certificate or a message"))
         }
         () if starts("<!doctype html") || starts("<html") => ("an HTML page", Other(ANSWERED)),
         () if starts("<?xml") || starts("<error") => ("an XML document", Other(ANSWERED)),
@@ -336,7 +339,9 @@ fn words(head: &str) -> String {
     let said: Vec<&str> = said.split_whitespace().collect();
     let said = said.join(" ");
     match said.char_indices().nth(LONG) {
-        Some((end, _)) => format!("{}…", said.get(..end).unwrap_or_default()),
+        Some((end, _)) => {
+            format!("{}…", said.get(..whole_words(said.as_bytes(), end)).unwrap_or_default())
+        }
         None => said,
     }
 }
@@ -451,8 +456,8 @@ mod tests {
         }
         let snapfile = include_bytes!("../../../tests/it/golden/restored-three-3.6.snap");
         let found = foreign(snapfile).unwrap();
-        assert_eq!(found.name, "a raft snapfile, which has no keys");
+        assert_eq!(found.name, "a raft snapshot (.snap file), which contains no keys");
         let said = found.sentence(Path::new("a.snap"), Some(Path::new("/var/lib/etcd")));
-        assert!(said.ends_with("name the data dir instead: /var/lib/etcd"), "{said}");
+        assert!(said.ends_with("pass the data dir instead: /var/lib/etcd"), "{said}");
     }
 }

@@ -149,7 +149,7 @@ impl fmt::Display for Nearby {
             };
             parts.push(match newest.is_opened() {
                 true => format!(
-                    "it contains {}, which is {}{more}: name that file if it is the backup",
+                    "it contains {}, which is {}{more}: pass that file if it is the backup",
                     path.display(),
                     newest.name
                 ),
@@ -378,7 +378,7 @@ mod tests {
         age(&packed.path().join("c.zip"), 100);
         let said = Nearby::of(packed.path()).to_string();
         let expected = format!(
-            "{}, which is a zip archive (1 more such files): name that file if it is the backup",
+            "{}, which is a zip archive (1 more such files): pass that file if it is the backup",
             packed.path().join("d.zip").display()
         );
         assert!(said.ends_with(&expected), "{said}");

@@ -174,7 +174,7 @@ impl<'i> Inventory<'i> {
         } else if Run::format_of(&dir).is_some() {
             EntryKind::Run
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
-            kind_of_unread_folder(&dir, format!("the search ends after {FOLDERS} folders"))
+            kind_of_unread_folder(&dir, format!("the search stops after {FOLDERS} directories"))
         } else if self.unpacking.is_member(&dir) {
             self.snap_dirs.insert(dir.join("snap"));
             self.wal_dirs.insert(dir.join("wal"));

@@ -65,10 +65,10 @@ impl Links {
             let why = match chain.history.cmp(&own.history) {
                 Ordering::Equal => continue,
                 Ordering::Less => {
-                    "written before the revisions went back: to read that history, give its last file"
+                    "written before the revision went backwards: to read that timeline, pass its last file"
                 }
                 Ordering::Greater => {
-                    "written later, after the revisions had gone back: to read that history, give its last file"
+                    "written later, after the revision went backwards: to read that timeline, pass its last file"
                 }
             };
             parts.extend(chain.files().map(|file| Unapplied::unknown(&file.path, why)));
@@ -154,15 +154,15 @@ pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking
         chains.iter().filter(|chain| chain.history == own.history).flat_map(|chain| &chain.deltas);
     let later = Vec::from_iter(deltas.filter(|delta| last(delta) > revision));
     let message = format!(
-        "{} beside this {what}, with the revisions {} to {}: to apply them, give the last one, {}",
-        counted(later.len() as u64, "delta lies", "deltas lie"),
+        "{} next to this {what}, with the revisions {} to {}: to apply them, pass the last one, {}",
+        counted(later.len() as u64, "delta is", "deltas are"),
         revision.saturating_add(1),
         last(later.last()?),
         later.last()?.path.display()
     );
     opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
     opened.unapplied.extend(
-        later.into_iter().map(|delta| part(delta, "a delta after the file that was given")),
+        later.into_iter().map(|delta| part(delta, "a delta after the file that was passed")),
     );
     Some(())
 }
@@ -172,8 +172,7 @@ fn unread_tags(chain: &Chain, unpacking: &Unpacking, path: &Path) -> Option<Find
     let is_object = is_url(&chain.full.path)
         && !path.starts_with("file://")
         && unpacking.series_in(path).is_none();
-    let message =
-        "the tag x-etcd-snapshot-exclude was not read: the state includes objects that have it";
+    let message = "the tag x-etcd-snapshot-exclude was not read: the data includes objects that have this tag";
     is_object.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
@@ -200,7 +199,7 @@ pub(super) fn open(
             .extend(later.map(|delta| part(delta, "a delta that damage or a gap has cut off")));
     }
     if let Some(revision) = revision.filter(|revision| options.to.is_some() && *revision != to) {
-        let message = format!("the chain gives revision {revision}, not {to}");
+        let message = format!("the chain of deltas reaches revision {revision}, not {to}");
         opened.remarks.push(Finding::warning(Code::MomentNotReached, Place::File, message));
     }
     let is_rival = |(one, next): &(&Stored, &Stored)| {
@@ -208,7 +207,7 @@ pub(super) fn open(
         links.is_some_and(|(one, next)| one != next && next.first <= one.last.min(to))
     };
     let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
-    let why = "the revisions that the delta before it has too, which were not compared";
+    let why = "the revisions that the previous delta also contains, which were not compared";
     opened.leave_out(rivals.map(|(_, next)| Unapplied::unknown(&next.path, why)).collect());
     Ok(opened)
 }
@@ -255,7 +254,7 @@ fn apply(
         if let Err(why) = done {
             let (good, all) = (deltas.revision, chain.deltas.last().map_or(0, last));
             let message = format!(
-                "{} {why}; the state ends at revision {good}, and the deltas go on to {all}",
+                "{} {why}; the data ends at revision {good}, although the deltas continue to {all}",
                 name(delta)
             );
             lost = Some((Finding::damage(Code::DeltaLost, Place::File, message), all));

@@ -24,7 +24,7 @@ pub enum Error {
     #[error(transparent)]
     Locate(#[from] datadir::Error),
     /// The database file cannot be opened.
-    #[error("open {}", path.display())]
+    #[error("cannot open {}", path.display())]
     Open {
         /// The file.
         path: PathBuf,
@@ -40,10 +40,10 @@ pub enum Error {
         source: archive::Error,
     },
     /// A segment of the WAL or a snapfile cannot be opened.
-    #[error("open the WAL")]
+    #[error("cannot open the WAL")]
     Wal(#[source] source::Error),
     /// There is not enough memory for the state that the WAL produces.
-    #[error("apply the WAL")]
+    #[error("cannot apply the WAL")]
     Apply(#[source] source::Error),
     /// A file changed while it was read, or part of it could not be read.
     #[error("{}", path.display())]
@@ -69,7 +69,7 @@ pub enum Error {
     },
     /// The digest of a snapshot does not match its database, so no log is applied to it.
     #[error(
-        "{}: the SHA-256 of the snapshot does not match its database: the snapshot is damaged, and no log was applied to it",
+        "{}: the SHA-256 checksum of the snapshot does not match its database: the snapshot is damaged, and no WAL was applied to it",
         path.display()
     )]
     Digest {
@@ -85,7 +85,7 @@ pub enum Error {
         source: Box<replay::Error>,
     },
     /// An option that needs a member's log was used with a file.
-    #[error("{} is a file, which has no log", path.display())]
+    #[error("{} is a single file, so it has no WAL", path.display())]
     NoMember {
         /// The file.
         path: PathBuf,
@@ -196,7 +196,7 @@ fn loss(broken: &replay::Broken) -> String {
         ),
         (true, _) => {
             format!(
-                "the db contains the entries that were lost there: no write up to entry {good_to} is missing, but the log cannot confirm all values"
+                "the db contains the entries that were lost there: no write up to entry {good_to} is missing, but the WAL cannot confirm all values"
             )
         }
         (false, Some((first, last))) if first == last => {

@@ -88,8 +88,11 @@ impl InputKind {
 
     /// The kind of the series that was unpacked from `path`.
     pub(super) fn of_series(path: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
-        let none =
-            || archive::Error::NoBackup("the archive has deltas, but no full snapshot".to_owned());
+        let none = || {
+            archive::Error::NoBackup(
+                "the tar or zip file contains deltas, but no full snapshot".to_owned(),
+            )
+        };
         Self::of_folder(path, unpacking).ok_or_else(|| Error::of_archive(path, none()))
     }
 }

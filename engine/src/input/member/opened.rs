@@ -311,7 +311,9 @@ impl Opened {
         let path = &self.located.db;
         let unpack = |outline: &Outline| {
             if outline.is_continued(self.bytes()) {
-                return Err(archive::Error::Undecodable("unpacking would drop its log".into()));
+                return Err(archive::Error::Undecodable(
+                    "decompressing it would drop the WAL entries that were applied".into(),
+                ));
             }
             let (spool, checked, _) = archive::decompress(
                 &outline.container,

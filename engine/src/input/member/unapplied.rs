@@ -56,14 +56,14 @@ pub(super) fn within(
     };
     let part = |entry: Entry| {
         let what = match entry.kind {
-            EntryKind::Run => "a run of a continuous archive".to_owned(),
+            EntryKind::Run => "an archiver run of a continuous archive".to_owned(),
             EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
             EntryKind::Unread(why) | EntryKind::UnreadCompanion { error: why, .. } => {
                 format!("something that cannot be read ({why})")
             }
             _ => "another backup".to_owned(),
         };
-        Unapplied::unknown(entry.path, format!("{what} in the same folder, which may be newer"))
+        Unapplied::unknown(entry.path, format!("{what} in the same directory, which may be newer"))
     };
     let has_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
     Ok(entries.into_iter().filter(has_data).map(part).collect())
@@ -74,7 +74,7 @@ pub(super) fn unlisted(dir: &Path, error: &archive::Error) -> Unapplied {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     Unapplied::unknown(
         dir,
-        format!("the folder cannot be searched for later deltas or backups ({error})"),
+        format!("the directory cannot be searched for later deltas or backups ({error})"),
     )
 }
 
@@ -90,7 +90,7 @@ pub(super) fn after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
         |_| vec![run.to_owned()],
         |it| it.folders.into_iter().filter(has_later).collect(),
     );
-    let why = "the entries after this base: to apply them, give the folder of the archive";
+    let why = "the entries after this base snapshot: to apply them, pass the directory of the continuous archive";
     folders.into_iter().map(|folder| Unapplied::unknown(folder, why)).collect()
 }
 

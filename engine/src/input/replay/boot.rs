@@ -87,7 +87,7 @@ pub enum BootError {
     Gap(#[from] IndexGap),
     /// The log belongs to another member.
     #[error(
-        "the log belongs to member {member}, which the db does not list: the log or the db is another member's"
+        "the WAL belongs to member {member}, which the db does not list: the WAL or the db comes from another member"
     )]
     Foreign {
         /// The member in the log.
@@ -95,7 +95,7 @@ pub enum BootError {
     },
     /// The log starts after the end of the db: its beginning is missing, or it belongs to another db.
     #[error(
-        "the db contains entries up to {db}, but the log begins after entry {start}: the entries between are in neither"
+        "the db contains entries up to {db}, but the WAL begins after entry {start}: the entries in between are missing from both"
     )]
     DbBehind {
         /// Consistent index of the db.
@@ -105,7 +105,7 @@ pub enum BootError {
     },
     /// There is no usable db, and the log does not start at the first entry.
     #[error(
-        "there is no usable db, and the log lacks its beginning: it begins after entry {start}"
+        "there is no usable db, and the start of the WAL is missing: the WAL begins after entry {start}"
     )]
     NoBase {
         /// Index of the last entry before the log.
@@ -113,7 +113,7 @@ pub enum BootError {
     },
     /// The log was created by a restore, and no entry contains the restored data.
     #[error(
-        "a restore created this log, so no entry contains the restored data, and the db that did is missing, damaged or older"
+        "a restore created this WAL, so no entry contains the restored data, and the db that contained it is missing, damaged or older"
     )]
     RestoredLog {
         /// Index of the last entry that the restore wrote.
@@ -121,8 +121,7 @@ pub enum BootError {
     },
     /// The db has more revisions than the entries of the log can have created.
     #[error(
-        "the db is at revision {revision}, but the entries that it says it contains, up to {consistent_index}, give at most \
-         revision {}: the db was restored, and the log is from before the restore", consistent_index.saturating_add(1)
+        "the db is at revision {revision}, but the entries up to its consistent index {consistent_index} can produce at most revision {}: the db was restored, and the WAL is from before the restore", consistent_index.saturating_add(1)
     )]
     OtherHistory {
         /// Revision of the db.
@@ -132,7 +131,7 @@ pub enum BootError {
     },
     /// The log did not write the newest values in the db.
     #[error(
-        "the log did not write {values} of the newest values in the db: db and log have different histories"
+        "the WAL did not write {values} of the newest values in the db: the db and the WAL have diverged"
     )]
     OtherValues {
         /// How many of the newest values it did not write.
@@ -140,7 +139,7 @@ pub enum BootError {
     },
     /// According to the db, its last entry has a later term than the log says.
     #[error(
-        "the db has entry {index} in term {db}, and the log has it in term {log} at most: db and log have different histories"
+        "the db has entry {index} in term {db}, but the WAL has it in term {log} at most: the db and the WAL have diverged"
     )]
     OtherTerm {
         /// Consistent index of the db.
@@ -152,8 +151,7 @@ pub enum BootError {
     },
     /// The db lacks values that the log wrote before the last entry in the db.
     #[error(
-        "the log wrote {keys} keys up to entry {index}, the last entry in the db, and the db has the logged value of {found} \
-         of them: db and log have different histories"
+        "the WAL wrote {keys} keys up to entry {index}, the last entry in the db, but the db has the WAL's value for {found} of them: the db and the WAL have diverged"
     )]
     NotKin {
         /// Consistent index of the db.
@@ -165,7 +163,7 @@ pub enum BootError {
     },
     /// The db already contains entries after the requested one.
     #[error(
-        "the db already contains entries up to {db}: to show the state at entry {to}, the log must begin at entry 1"
+        "the db already contains entries up to {db}: to show the data at entry {to}, the WAL must begin at entry 1"
     )]
     DbAhead {
         /// Consistent index of the db.
@@ -174,7 +172,7 @@ pub enum BootError {
         to: u64,
     },
     /// The requested entry does not exist.
-    #[error("the log ends at entry {last}; there is no entry {to}")]
+    #[error("the WAL ends at entry {last}; there is no entry {to}")]
     NoEntry {
         /// Index of the log's last entry.
         last: u64,
@@ -183,7 +181,7 @@ pub enum BootError {
     },
     /// The log ends before the last committed entry.
     #[error(
-        "entries up to {committed} were committed, but the log ends at entry {last}: its end is missing, or it belongs to another db"
+        "entries up to {committed} were committed, but the WAL ends at entry {last}: its end is missing, or it belongs to another db"
     )]
     LogBehind {
         /// Index up to which entries are known to be committed.
@@ -192,11 +190,13 @@ pub enum BootError {
         last: u64,
     },
     /// There is no usable db, and the log was begun beside a db that already had data.
-    #[error("etcd began this WAL beside an older db, so it lacks the earlier data")]
+    #[error(
+        "etcd began this WAL next to an older db, so the WAL does not contain the earlier data"
+    )]
     NewLog,
     /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.
     #[deprecated(note = "a damaged log is no error; see `Boot::broken`")]
-    #[error("the log is damaged at {at}: {damage}; entries up to {good_to} are good")]
+    #[error("the WAL is damaged at {at}: {damage}; entries up to {good_to} are good")]
     Damaged {
         /// The place of the damage.
         at: crate::formats::wal::At,

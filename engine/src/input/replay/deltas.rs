@@ -80,9 +80,9 @@ impl<'a> Deltas<'a> {
         let json = delta
             .split_last_chunk::<32>()
             .filter(|(json, digest)| Digest::of(json).0[..] == digest[..]);
-        let (json, _) = json.ok_or("does not match its SHA-256")?;
+        let (json, _) = json.ok_or("does not match its SHA-256 checksum")?;
         let events: Vec<Timed> = serde_json::from_slice(json)
-            .map_err(|error| format!("is no list of events ({error})"))?;
+            .map_err(|error| format!("is not a list of events ({error})"))?;
         match events.last().map(|timed| timed.event.kv.mod_revision) {
             Some(has) if has == last => {}
             has => {

@@ -31,7 +31,7 @@ pub enum Error {
         findings: Vec<Finding>,
     },
     /// A server of this release line exits when it applies this entry, so it cannot have written later entries.
-    #[error("entry {index} is {what}: a server of etcd {line} stops when it applies this entry")]
+    #[error("entry {index} is {what}: etcd {line} stops when it applies this entry")]
     ServerEnds {
         /// Raft index of the entry.
         index: u64,

@@ -42,7 +42,7 @@ pub enum NotableKind {
 
 impl std::fmt::Display for Notable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "entry {}, which is not known to be committed, ", self.index)?;
+        write!(f, "entry {}, which is possibly uncommitted, ", self.index)?;
         match self.what {
             NotableKind::Compaction(revision) => {
                 write!(f, "compacts history up to revision {revision}")
@@ -336,12 +336,10 @@ impl Report {
         match self.entries_uncommitted() {
             0 => None,
             1 => Some(format!(
-                "1 entry after the commit index is included; it is not known to be committed (entry {last}). It may have \
-                 been acknowledged to a client, and the leader of a running cluster may overrule it"
+                "1 entry after the commit index is included, and is possibly uncommitted (entry {last}). It may have been acknowledged to a client, but the leader of a running cluster may overwrite it"
             )),
             count => Some(format!(
-                "{count} entries after the commit index are included; they are not known to be committed (entries {first} to \
-                 {last}). They may have been acknowledged to clients, and the leader of a running cluster may overrule them"
+                "{count} entries after the commit index are included, and are possibly uncommitted (entries {first} to {last}). They may have been acknowledged to clients, but the leader of a running cluster may overwrite them"
             )),
         }
     }

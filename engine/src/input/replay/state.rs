@@ -218,11 +218,7 @@ impl<'a> State<'a> {
                 Err(refusal) => Outcome::Refused(refusal),
             },
             Decoded::Unknown => {
-                return Err(Error::ServerEnds {
-                    index,
-                    line: self.line,
-                    what: "an entry that is no request",
-                });
+                return Err(Error::ServerEnds { index, line: self.line, what: "not a request" });
             }
         };
         self.consistent_index = index;

@@ -56,7 +56,10 @@ impl Plan {
         all().filter(|(_, one)| one.is_new).for_each(|(at, _)| plan.keep(at, "new"));
         // An old snapshot that was compressed only lately has a late time.
         plan.rescue(counted.iter().rev().max_by_key(|(_, one)| one.revision), "highest revision");
-        plan.rescue(counted.iter().find(|(_, one)| one.has_node_files), "newest with node files");
+        plan.rescue(
+            counted.iter().find(|(_, one)| one.has_node_files),
+            "newest with certificates and configuration",
+        );
 
         // A wrong clock can hide a fall, which the order of arrival still shows.
         let mut arrived = Vec::from_iter(all().rev().filter(|(_, one)| one.excluded.is_none()));
@@ -70,9 +73,9 @@ impl Plan {
         plan.falls.shared_sort_by(|one, other| other.cmp(one));
         plan.falls.dedup();
         for (before, after) in plan.falls.clone() {
-            plan.keep(before, "last before the revision fell");
+            plan.keep(before, "last before the revision went backwards");
             // Without it, no fall would be visible once the revision has caught up.
-            plan.keep(after, "first after the revision fell");
+            plan.keep(after, "first after the revision went backwards");
         }
         plan
     }

@@ -7,7 +7,7 @@ use crate::formats::{v2tree::json::NotAStore, wal::IndexGap};
 #[non_exhaustive]
 pub enum Error {
     /// The newest matching snapfile does not contain a v2 store.
-    #[error("the snapfile of entry {index} has no readable v2 store")]
+    #[error("the raft snapshot of entry {index} has no readable v2 store")]
     Json {
         /// Index of the last entry that the snapfile contains.
         index: u64,
@@ -15,10 +15,12 @@ pub enum Error {
         source: NotAStore,
     },
     /// Entries after the snapfile are missing.
-    #[error("the log lacks entries of the v2 store")]
+    #[error("the WAL is missing entries of the v2 store")]
     Gap(#[from] IndexGap),
     /// There is neither a matching snapfile nor the first entry.
-    #[error("the log begins at entry {first}, and no matching snapfile has the earlier state")]
+    #[error(
+        "the WAL begins at entry {first}, and no matching raft snapshot contains the earlier data"
+    )]
     NoBeginning {
         /// Index of the log's first entry.
         first: u64,

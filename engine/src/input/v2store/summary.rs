@@ -36,11 +36,11 @@ impl Summary {
     pub fn finding(&self) -> Option<Finding> {
         let message = match self.content() {
             Some(content) => format!(
-                "{content} of the v2 API are in the snapfile and the log, not in the db: save and restore leave them out, \
+                "{content} of the v2 API are in the raft snapshot and the WAL, not in the db: save and restore leave them out, \
                  export-v2 lists them, and etcd 3.6.16 does not start on these files"
             ),
             None if self.requests > 0 => format!(
-                "the v2 store is empty, but the log has {} of the v2 API: etcd 3.6.16 does not start on these files",
+                "the v2 store is empty, but the WAL has {} of the v2 API: etcd 3.6.16 does not start on these files",
                 counted(self.requests, "request", "requests")
             ),
             None => return None,
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn content_is_counted_in_words() {
-        let where_they_are = "of the v2 API are in the snapfile and the log, not in the db";
+        let where_they_are = "of the v2 API are in the raft snapshot and the WAL, not in the db";
         assert_eq!(said(1, 0, 0, 0), format!("1 key {where_they_are}"));
         assert_eq!(
             said(3, 1, 2, 9),
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(said(0, 2, 0, 0), format!("2 directories {where_they_are}"));
         assert_eq!(
             said(0, 0, 0, 1),
-            "the v2 store is empty, but the log has 1 request of the v2 API"
+            "the v2 store is empty, but the WAL has 1 request of the v2 API"
         );
         assert_eq!(said(0, 0, 0, 0), "");
     }

@@ -57,7 +57,7 @@ pub enum Error {
         current_revision: i64,
     },
     /// Two reads of the same record gave different keys.
-    #[error("the keys change while they are read: stop the program that writes to the file")]
+    #[error("the keys change while they are read: stop the process that writes to the file")]
     Changing,
 }
 

@@ -223,7 +223,7 @@ impl Rules {
         if self.compact < 0 {
             String::new()
         } else {
-            format!(" above the compaction mark {}", self.compact)
+            format!(" after the compacted revision {}", self.compact)
         }
     }
 

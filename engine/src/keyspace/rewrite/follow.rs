@@ -39,7 +39,7 @@ pub enum FollowError {
         page: PageId,
     },
     /// A page refers to a child that is not the next page without a parent.
-    #[error("page {page} names page {child}, which is not the next one without a parent")]
+    #[error("page {page} refers to page {child}, which is not the next one without a parent")]
     Child {
         /// The page that refers to it.
         page: PageId,
@@ -48,7 +48,7 @@ pub enum FollowError {
     },
     /// The metas do not match the written pages, or some pages have no parent.
     #[error(
-        "the metas name root page {root} of {pages} pages, expected {expected} pages and one root"
+        "the meta pages refer to root page {root} of {pages} pages, expected {expected} pages and one root"
     )]
     Metas {
         /// The root page in the metas.

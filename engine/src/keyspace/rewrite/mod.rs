@@ -69,7 +69,7 @@ pub enum Error {
         name: Vec<u8>,
     },
     /// The new file could not be synced.
-    #[error("sync")]
+    #[error("cannot sync the new file")]
     Sync(#[source] io::Error),
     /// The source was different when it was read a second time.
     #[error("the source changed between two reads")]

@@ -42,13 +42,17 @@ pub struct NotEtcd {
 impl fmt::Display for NotEtcd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.buckets.is_empty() {
-            return f.write_str("a bbolt file without buckets: it holds nothing of etcd's");
+            return f.write_str("a bbolt file without buckets: it contains no etcd data");
         }
         let names: Vec<String> =
             self.buckets.iter().map(|name| format!("\"{}\"", name.escape_ascii())).collect();
         let plural = if names.len() > 1 { "s" } else { "" };
         let more = if self.more { " and more" } else { "" };
-        write!(f, "a bbolt file, not etcd's: it has the bucket{plural} {}{more}", names.join(", "))
+        write!(
+            f,
+            "a bbolt file of another application: it has the bucket{plural} {}{more}",
+            names.join(", ")
+        )
     }
 }
 

@@ -144,13 +144,13 @@ pub enum Obstacle {
     #[error("a downgrade to {0} is in progress")]
     Downgrade(String),
     /// It cannot apply the entry with this raft index.
-    #[error("entry {0} of the log is a v2 request")]
+    #[error("entry {0} of the WAL is a v2 request")]
     V2Request(u64),
     /// The v2 store contains keys of users.
-    #[error("the v2 store has keys of users")]
+    #[error("the v2 store contains user data")]
     V2Content,
     /// The entry with this raft index is only known to later releases.
-    #[error("entry {0} of the log is a request of a later version")]
+    #[error("entry {0} of the WAL is a request of a later version")]
     LaterRequest(u64),
     /// It takes the members from the db, which lacks the one with this id.
     #[error("the db does not list member {0:x}")]
@@ -162,7 +162,7 @@ pub enum Obstacle {
     #[error("the db lists so many former voters that no leader is elected")]
     FormerVoters,
     /// It finds the segment for the raft snapshot with this index by its name, and no name fits.
-    #[error("no segment of the log is named for entry {0} or an earlier one")]
+    #[error("no WAL segment has a file name that starts at entry {0} or earlier")]
     NoSegment(u64),
 }
 

@@ -40,7 +40,7 @@ pub enum Error {
     #[error(transparent)]
     Io(#[from] IoError),
     /// Writing to a stream failed.
-    #[error("write the snapshot")]
+    #[error("cannot write the snapshot")]
     Stream(#[source] std::io::Error),
 }
 

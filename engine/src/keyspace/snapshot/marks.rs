@@ -30,7 +30,7 @@ pub(super) fn plausible(meta: &MetaRecords) -> Vec<Finding> {
         findings.push(Finding::damage(Code::CompactionMarks, place(FINISHED_COMPACT), message));
     } else if meta.compaction_pending() {
         let message = format!(
-            "a compaction at {} was started but not finished; a server resumes it when it starts",
+            "a compaction at {} was started but not finished; etcd resumes it when it starts",
             meta.compact_revision()
         );
         findings.push(Finding::note(Code::CompactionPending, place(SCHEDULED_COMPACT), message));
@@ -51,7 +51,7 @@ pub(super) fn plausible(meta: &MetaRecords) -> Vec<Finding> {
         findings.push(Finding::warning(
             Code::ConsistentIndex,
             place(CONSISTENT_INDEX),
-            "consistent index 0: no server writes that",
+            "the consistent index is 0, which etcd never writes",
         ));
     }
     findings
@@ -99,7 +99,7 @@ pub(super) fn record_at_mark(
             );
             return Ok(Some(Finding::warning(Code::MarkRecord, place(SCHEDULED_COMPACT), message)));
         }
-        "a server deletes that record last, and superseded records before it are still here"
+        "etcd deletes that record last, and superseded records before it are still here"
     };
     let message = format!("{missing}: {why}, so records are lost{beyond}; {copied}");
     Ok(Some(Finding::damage(Code::MarkRecord, place(SCHEDULED_COMPACT), message)))

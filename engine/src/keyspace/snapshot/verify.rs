@@ -145,7 +145,7 @@ fn trailer(
     let stored = image.original.and_then(|it| it.digest).map_or(image.trailer(), Trailer::Present);
     let behind = (image.behind() > 0).then(|| {
         let message = format!(
-            "{} the digest; a copy from a block device or a tape, or with `dd conv=sync`, adds such bytes. `etcdutl snapshot restore` expects the digest at the end of the file and refuses this file",
+            "{} the SHA-256 checksum. Copying from a block device or a tape, or with `dd conv=sync`, adds such bytes. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
             counted(image.behind(), "byte follows", "bytes follow")
         );
         Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
@@ -156,7 +156,7 @@ fn trailer(
             let surplus = (image.database().len() as u64).saturating_sub(db.size_bytes());
             if surplus > 0 {
                 let bytes = counted(surplus, "extra byte is", "extra bytes are");
-                let message = format!("{bytes} between the database and its digest");
+                let message = format!("{bytes} between the database and its SHA-256 checksum");
                 findings.push(Finding::note(
                     Code::Surplus,
                     Place::Offset(db.size_bytes()),
@@ -167,40 +167,44 @@ fn trailer(
         }
         (Trailer::Present(stored), computed) => {
             let mut message = format!(
-                "sha256 differs: the trailer says {stored}, the data gives {}",
+                "the SHA-256 checksum does not match: the file stores {stored}, but its data gives {}",
                 computed.map(|digest| digest.to_string()).unwrap_or_default()
             );
             message.push_str(if structure_sound {
-                "; digest differs, structure intact: a value, a free page or the digest itself was changed"
+                ". The structure is intact, so a value, a free page or the checksum itself was changed"
             } else {
-                "; the structure is damaged too, see the other findings"
+                ". The structure is damaged too (see the other findings)"
             });
             if !trailer::is_untouched(db.metas()) {
-                message.push_str("; its meta pages are not those of a fresh snapshot: it was opened for writing after it was saved");
+                message.push_str(". The meta pages show that the snapshot was opened for writing after it was saved");
             }
             let differs = Finding::damage(Code::Digest, place, message);
             ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
         }
         (Trailer::Absent, _) => {
-            let message = "no digest: this is a db file, or its digest was cut off. The structure is checked, but only a WAL can show a changed value";
+            let message = "no SHA-256 checksum: this is a db file, or its checksum was cut off. The structure is checked, but a changed value can only be detected with a WAL";
             let mut findings = vec![Finding::note(Code::NoTrailer, place, message)];
             if image.behind() > 0 {
                 let message = format!(
-                    "the file is {} longer than a multiple of 512: it was changed or cut off. Servers ignore an incomplete page",
+                    "the file is {} longer than a multiple of 512: it was changed or cut off. etcd ignores an incomplete page",
                     counted(image.behind(), "byte", "bytes")
                 );
                 findings.push(Finding::warning(Code::OddLength, Place::File, message));
             }
-            ("no digest: only a WAL can show a changed value".to_owned(), findings)
+            (
+                "no SHA-256 checksum, so a changed value can only be detected with a WAL"
+                    .to_owned(),
+                findings,
+            )
         }
         (Trailer::Odd { .. }, _) if image.digest_part().is_some() => {
             let message = format!(
-                "the file ends after {} of the 32 bytes of its digest: the snapshot was cut off, and a changed value would go unnoticed",
+                "the file ends after {} of the 32 bytes of its SHA-256 checksum: the snapshot was cut off, and a changed value would go unnoticed",
                 image.digest_part().unwrap_or_default()
             );
             let place = Place::Offset(db.size_bytes());
             (
-                "the digest is cut off".to_owned(),
+                "the checksum is cut off".to_owned(),
                 vec![Finding::damage(Code::DigestCut, place, message)],
             )
         }
@@ -402,7 +406,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
             findings.push(Finding::note(
                 Code::UnknownBucket,
                 place,
-                format!("bucket {name:?} is not one of etcd's"),
+                format!("bucket {name:?} is not an etcd bucket"),
             ));
         }
         present.insert(name);
@@ -420,7 +424,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
             Finding::note(
                 Code::BucketMissing,
                 Place::File,
-                message + ": a server creates it when it starts",
+                message + ": etcd creates it when it starts",
             )
         });
     }
@@ -467,7 +471,7 @@ fn key_space(
     if space.last_record() > 0 && space.last_record() < space.compact_revision() {
         // This is normal: the compaction removed the deletions at the end of the history.
         let message = format!(
-            "the last record has revision {}, but history is compacted to {}: the changes between were deletions, and the compaction removed them",
+            "the last record has revision {}, but history is compacted to {}: the changes in between were deletions, and the compaction removed them",
             space.last_record(),
             space.compact_revision()
         );

@@ -19,7 +19,7 @@ pub(super) fn parse(item: &[u8]) -> Result<Value, Error> {
     let mut decoder = Decoder::new(item);
     let read = value(&mut decoder, MAX_DEPTH).and_then(|value| match decoder.position() {
         end if end == item.len() => Ok(value),
-        _ => Err(decode::Error::message("bytes behind the object")),
+        _ => Err(decode::Error::message("bytes after the object")),
     });
     read.map_err(|error| Error::Damaged {
         format: "CBOR",
@@ -58,7 +58,7 @@ fn value(decoder: &mut Decoder<'_>, depth: usize) -> Result<Value, decode::Error
             while more(decoder, &mut left)? {
                 let name = text(decoder)?;
                 if fields.insert(name, value(decoder, depth)?).is_some() {
-                    return Err(decode::Error::message("a field twice"));
+                    return Err(decode::Error::message("a duplicate field"));
                 }
             }
             fields.into()
@@ -90,7 +90,7 @@ fn text(decoder: &mut Decoder<'_>) -> Result<String, decode::Error> {
         return decoder.str_iter()?.collect();
     }
     String::from_utf8(bytes(decoder)?)
-        .map_err(|_| decode::Error::message("a text that is no UTF-8"))
+        .map_err(|_| decode::Error::message("a string that is not UTF-8"))
 }
 
 fn bytes(decoder: &mut Decoder<'_>) -> Result<Vec<u8>, decode::Error> {
@@ -119,7 +119,7 @@ fn number(number: f64) -> Result<Value, decode::Error> {
         return Ok((number as i64).into());
     }
     let number = serde_json::Number::from_f64(number);
-    number.map(Value::from).ok_or(decode::Error::message("a number that JSON does not have"))
+    number.map(Value::from).ok_or(decode::Error::message("a number that JSON cannot represent"))
 }
 
 /// Decodes a 16-bit floating-point number: 1 sign bit, 5 exponent bits, 10 fraction bits.

@@ -11,7 +11,7 @@ pub enum Error {
     Yaml(#[from] yaml::Error),
     /// The file is not the manifest of a Pod.
     #[error(
-        "kind is {found:?}, expected the manifest of a Pod, a systemd unit, an env file or the configuration of etcd"
+        "kind is {found:?}, expected the manifest of a Pod, a systemd unit, an env file or an etcd configuration file"
     )]
     Kind {
         /// Its `kind`; empty if it has none.
@@ -82,7 +82,7 @@ pub enum Error {
         problem: String,
     },
     /// A file that the settings name cannot be read.
-    #[error("it names {}, which cannot be read: {}", path.display(),
+    #[error("it refers to {}, which cannot be read: {}", path.display(),
         if problem.is_empty() { "put a copy of that file beside this one" } else { problem })]
     Named {
         /// The file.

@@ -47,14 +47,16 @@ impl Manifest {
         let refused = |reason: String| Error::Directory { flag, path: path.to_owned(), reason };
         let mounts = self.mounts();
         let mount = innermost(&mounts, path).ok_or_else(|| {
-            refused("no volume is mounted there: etcd keeps its data in the container. Set the flag to the mountPath of its volume, and name the directory of the node in the hostPath".to_owned())
+            refused("no volume is mounted there: etcd keeps its data in the container. Set the flag to the mountPath of its volume, and set the hostPath to the directory on the node".to_owned())
         })?;
         let name = mount["name"].as_str().unwrap_or_default();
         let volumes = self.pod["spec"]["volumes"].as_array().map_or(&[][..], Vec::as_slice);
         let volume = volumes.iter().position(|volume| volume["name"] == name);
         let host_path = volume.and_then(|at| volumes[at]["hostPath"]["path"].as_str());
         let (Some(volume), Some(host_path)) = (volume, host_path) else {
-            return Err(refused(format!("volume {name:?} is no directory of the node (hostPath)")));
+            return Err(refused(format!(
+                "volume {name:?} is not a directory on the node (hostPath)"
+            )));
         };
         if !mount["subPathExpr"].is_null() || !is_plain(host_path) {
             return Err(refused(format!("the path of volume {name:?} is not plain text")));
@@ -65,7 +67,7 @@ impl Manifest {
                 && innermost(&mounts, &other.value).is_some_and(|mount| mount["name"] == name)
         });
         if let Some(other) = others.last() {
-            let reason = format!("volume {name:?} also has the file of {}", other.flag);
+            let reason = format!("volume {name:?} also contains the file of {}", other.flag);
             return Err(refused(reason));
         }
         let mounted_at = mount["mountPath"].as_str().unwrap_or_default();

@@ -9,7 +9,7 @@ use crate::kubernetes::kube::certs::Certificate;
 /// How far gzip may expand what it has read so far, beyond [`STEP_BYTES`]. A bomb reaches 1,000.
 const RATIO: usize = 100;
 const STEP_BYTES: usize = 256 << 10;
-pub(super) const TOO_LARGE: &str = "too large when unpacked";
+pub(super) const TOO_LARGE: &str = "too large when decompressed";
 
 /// Content whose bytes do not show its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -38,7 +38,7 @@ impl Pattern {
         }
         if !is_fixed && count_classes(text) > MOST_CLASSES {
             return Err(format!(
-                "the pattern has more than {MOST_CLASSES} classes of characters: {DIVIDE}"
+                "the pattern has more than {MOST_CLASSES} character classes: {DIVIDE}"
             ));
         }
         // A blank line in a list would match everything.
@@ -95,7 +95,7 @@ fn parse(line: &str, ignores_case: bool) -> Result<Hir, String> {
             regex_syntax::Error::Translate(error) => error.kind().to_string(),
             other => other.to_string(),
         };
-        format!("the pattern is no regular expression: {reason}; put a backslash before the sign, or search for a fixed string")
+        format!("the pattern is not a valid regular expression: {reason}; put a backslash before the special character, or search for a fixed string")
     })
 }
 
@@ -111,7 +111,7 @@ fn compile(lines: &[&str], is_fixed: bool, ignores_case: bool) -> Result<Regex, 
     builder.build().map_err(|error| match error {
         regex::Error::CompiledTooBig(limit) => {
             format!(
-                "the pattern compiles to more than {} MiB: repeat less, or {DIVIDE}",
+                "the pattern compiles to more than {} MiB: use fewer repetitions, or {DIVIDE}",
                 limit >> 20
             )
         }

@@ -139,7 +139,7 @@ impl<'w> Walk<'w> {
     /// Enters a layer that has unpacked to `len` bytes.
     fn layer(&mut self, name: &str, len: usize, inner: impl FnOnce(&mut Self)) {
         if self.scope.layers == LAYERS {
-            return self.unopened(format_args!("packed more than {LAYERS} times"));
+            return self.unopened(format_args!("encoded or compressed more than {LAYERS} times"));
         }
         let left = self.bytes_left;
         self.bytes_left = left.saturating_sub(len);
@@ -295,7 +295,7 @@ impl<'w> Walk<'w> {
         let items = memchr::memchr3_iter(b'{', b'[', b',', bytes).count();
         let Some(left) = self.items_left.checked_sub(items) else {
             if bytes.contains(&b'\\') {
-                self.unopened("JSON with too many fields, whose escapes were not undone");
+                self.unopened("JSON with too many fields, whose escape sequences were not decoded");
             }
             return None;
         };

@@ -136,7 +136,7 @@ impl Document {
             None => self.root = Some(value),
             Some((Collection::List(list), _)) => list.push(value),
             Some((Collection::Mapping(map, key), _)) => {
-                let key = key.take().ok_or("a key that is no text")?;
+                let key = key.take().ok_or("a key that is not a string")?;
                 map.insert(key, value);
             }
         }

@@ -36,7 +36,7 @@ pub(in crate::input::archive) fn tar(
         // The rest of the entry must not count as the next header.
         io::copy(&mut walk.reader(&mut entry, &place.name, false), &mut io::sink())?;
         if has_ended.get() {
-            walk.failed(&place.name, io::Error::other("the tar archive ends within an entry"));
+            walk.failed(&place.name, io::Error::other("the tar file ends within an entry"));
             return Ok(has_kept);
         }
         allowed.set(HEADERS);

@@ -231,7 +231,7 @@ impl Start {
                 let (index, (earliest, latest)) = (entry.index, entry.written);
                 if shown.since(latest) > STEP && !clocks.went_back(run, reached.index) {
                     reached.backwards.get_or_insert_with(|| format!(
-                        "the archiver's clock ran backwards from {shown} to {latest} before entry {index}: the later times are doubtful"
+                        "the archiver's clock ran backwards from {shown} to {latest} before entry {index}: the later times may be wrong"
                     ));
                     if matches!(goal.moment, Some(Moment::Before(_))) {
                         break 'log;
@@ -273,7 +273,7 @@ impl Start {
         progress: &dyn Progress,
     ) -> Result<(Source, Option<RaftIdentity>), Error> {
         let path = self.base.path(&self.run);
-        let damaged = || self.unusable("this base is damaged".to_owned());
+        let damaged = || self.unusable("this base snapshot is damaged".to_owned());
         let explained = |error| match error {
             Error::Archive { source, .. } if source.is_damage() => damaged(),
             Error::Digest { .. } | Error::NotEtcd { .. } => damaged(),
@@ -310,9 +310,9 @@ impl Start {
             | replay::Error::KeySpace(crate::keyspace::mvcc::Error::Interrupted(interrupted)) => {
                 interrupted.into()
             }
-            error => {
-                self.unusable(format!("the entries after this base cannot be applied: {error}"))
-            }
+            error => self.unusable(format!(
+                "the entries after this base snapshot cannot be applied: {error}"
+            )),
         }
     }
 

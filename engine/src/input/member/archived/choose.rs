@@ -45,7 +45,7 @@ pub(in crate::input::member) fn open(
     };
     if options.from_wal {
         return Err(chooser.refused(
-            "the log of an archive always continues a base, and cannot be read alone".to_owned(),
+            "the WAL chunks of a continuous archive always continue a base snapshot, and cannot be read alone".to_owned(),
         ));
     }
     let mut remarks = Vec::from_iter(doubts.into_iter().map(|it| warning(Code::ArchiveClock, it)));
@@ -135,7 +135,7 @@ impl Chooser<'_> {
                     Err(error @ Error::Unusable { .. }) if start.base.made != Made::Mismatch => {
                         remarks.push(warning(
                             Code::ArchiveLost,
-                            format!("{error}; another one takes its place"),
+                            format!("{error}; another base snapshot is used instead"),
                         ));
                         damage = Some(error);
                         continue;
@@ -154,7 +154,7 @@ impl Chooser<'_> {
                     later.filter(|next| next.base.made == Made::Mismatch && reached.applied > 0)
                 {
                     let message = format!(
-                        "by {}, the archive gave other keys than the member had: this state may be wrong",
+                        "by {}, the keys in the continuous archive differed from those of the member, so this data may be wrong",
                         next.base.time
                     );
                     remarks.push(warning(Code::ArchiveMismatch, message));
@@ -190,7 +190,7 @@ impl Chooser<'_> {
                 self.other_histories()
             ),
             None => {
-                "the archive has no base snapshot; the archiver stores one soon after it starts"
+                "the continuous archive has no base snapshot; the archiver stores one soon after it starts"
                     .to_owned()
             }
         })
@@ -201,15 +201,14 @@ impl Chooser<'_> {
         match (&reached.lost, later) {
             (Some(lost), _) => Error::Unusable {
                 path: self.path.to_owned(),
-                why: format!("{lost}; all up to {end} can be read"),
+                why: format!("{lost}; everything up to {end} can be read"),
             },
             (None, Some(Start { base, .. })) => self.refused(format!(
-                "the archive has a gap from {end} to revision {} and entry {}",
+                "the continuous archive has a gap from {end} to revision {} and entry {}",
                 base.revision, base.index
             )),
-            (None, None) => {
-                self.refused(format!("the archive ends at {end}{}", self.other_histories()))
-            }
+            (None, None) => self
+                .refused(format!("the continuous archive ends at {end}{}", self.other_histories())),
         }
     }
 
@@ -217,7 +216,7 @@ impl Chooser<'_> {
         match self.is_numbered() && !self.runs.is_sorted_by(|one, next| one.history == next.history)
         {
             true => {
-                " in its newest history; for an earlier history, give a time or the folder of its run"
+                " in its newest timeline; to read an earlier timeline, pass a time or the directory of its archiver run"
             }
             false => "",
         }
@@ -230,7 +229,7 @@ impl Chooser<'_> {
     fn remarks(&self, start: &Start, reached: &Archived) -> Vec<Finding> {
         let Archived { index, revision, current, .. } = *reached;
         let message = format!(
-            "the archive at revision {revision} (entry {index}, history {}): the base of {} and {}{}",
+            "read the continuous archive at revision {revision} (entry {index}, timeline {}): the base snapshot of {} and {}{}",
             start.run.history,
             start.base.time,
             counted(reached.applied, "entry", "entries"),
@@ -242,7 +241,7 @@ impl Chooser<'_> {
         let mut remarks = vec![Finding::note(Code::ArchiveMoment, Place::File, message)];
         if let Some(lost) = &reached.lost {
             let message = format!(
-                "{lost}; the state ends at entry {index}, and has every write before {current}"
+                "{lost}; the data ends at entry {index}, and includes every write before {current}"
             );
             remarks.push(Finding::damage(Code::ArchiveLost, Place::File, message));
             return remarks;
@@ -264,20 +263,20 @@ impl Chooser<'_> {
             {
                 Some(match next {
                     None if self.runs.last() == Some(&start.run) => {
-                        format!("the archive ends at {current}, before {time}")
+                        format!("the continuous archive ends at {current}, before {time}")
                     }
                     Some(next) => format!(
                         "the next entries may be earlier than {time} too: they were written {}",
                         between(next)
                     ),
                     None => format!(
-                        "the archive lacks whatever was written {}",
+                        "the continuous archive is missing whatever was written {}",
                         between((current, time))
                     ),
                 })
             }
             (None, ..) if self.runs.last() != Some(&start.run) => Some(format!(
-                "the newest run has no base snapshot, so this state is that of {current}"
+                "the newest archiver run has no base snapshot, so this is the data as of {current}"
             )),
             _ => None,
         };

@@ -65,11 +65,12 @@ impl Wal<'_> {
         match self {
             Self::None => {}
             Self::Needless => {
-                let message = "the archive has this point in time, so the WAL was not read";
+                let message =
+                    "the continuous archive contains this point in time, so the WAL was not read";
                 opened.remarks.push(Finding::note(Code::ArchiveMoment, Place::File, message));
             }
             Self::Untimed(dir) => {
-                let why = "the archive ends before the wanted time, and nothing shows which entries of this WAL are earlier: choose by a revision";
+                let why = "the continuous archive ends before the requested time, and it is unknown which entries of this WAL are earlier than that time: pass a revision instead";
                 let message = format!("not applied: {}: {why}", dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
                 opened.unapplied.push(Unapplied::unknown(dir, why));
@@ -90,7 +91,7 @@ fn apply(
     let mut opened = opened.continued(dir, options, progress)?;
     if opened.archived.as_ref().is_some_and(|archived| archived.time_is_in_wal) {
         let message =
-            "the entries of the WAL have no times, so some may be later than the wanted time";
+            "the entries of the WAL have no times, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
     }
     if lost_to.is_none() || !replaces_pieces(&opened, options)? {

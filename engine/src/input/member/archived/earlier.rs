@@ -42,10 +42,10 @@ pub(super) fn histories(
             Some(_) => {
                 format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
             }
-            None => format!("give {}", run.path.display()),
+            None => format!("pass {}", run.path.display()),
         };
         let message = format!(
-            "this state is of history {}, and history {} {what}: to read that, {way}",
+            "this data is from timeline {}, and timeline {} {what}: to read that timeline, {way}",
             own.history, last.history
         );
         findings.push(match is_contained {
@@ -67,7 +67,7 @@ fn compare(
     let (keys, lacking) = lacking(&end, state, progress).map_err(|error| start.failed(error))?;
     end.check()?;
     let what = format!(
-        "{} revision {} with {} ({}), of which this state lacks {lacking}",
+        "{} revision {} with {} ({}), of which this data is missing {lacking}",
         if reached.lost.is_some() { "is damaged after" } else { "ends at" },
         reached.revision,
         counted(keys, "key", "keys"),

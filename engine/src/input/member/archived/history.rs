@@ -50,7 +50,7 @@ pub(super) fn joined(
     if (earlier == 0 || changes.since.is_none())
         && runs.iter().any(|run| run.history < last.run.history)
     {
-        let message = "the changes before the cluster was restored are left out: for them, give an earlier time or the folder of an earlier run";
+        let message = "the changes before the cluster was restored are left out: to see them, pass an earlier time or the directory of an earlier archiver run";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
     }
     let path = &last.run.path;
@@ -169,7 +169,7 @@ impl Joiner<'_> {
                     .cloned(),
             );
             let message = format!(
-                "the archive lacks changes between the revisions {} and {compacted}; a deletion in that gap is shown at its end",
+                "the continuous archive is missing changes between the revisions {} and {compacted}; a deletion in that gap is shown at its end",
                 self.revision
             );
             self.remarks.push(warning(Code::ArchiveGap, message));

@@ -196,7 +196,9 @@ impl<'a> KeyValues<'a> {
             _ if !self.keeps_values => Err(Error::Value { reason: "it was not kept".into() }),
             _ if self.form == ValueForm::Bytes => Ok(()),
             Some(key) if self.is_changed(key) || !self.exists(key)? => Ok(()),
-            _ => Err(Error::Value { reason: "the log needs it unpacked".into() }),
+            _ => Err(Error::Value {
+                reason: "the snapshot must be decompressed to apply the WAL".into(),
+            }),
         }
     }
 

@@ -54,7 +54,7 @@ pub fn against_rest(
     let differing = writes.damaged(&records, &pins, &entries);
     let changed = writes.named(&differing, &entries).map(|(count, named)| {
         format!(
-            "{} from what the log wrote: {named}",
+            "{} from what the WAL wrote: {named}",
             counted(count, "record in the db differs", "records in the db differ")
         )
     });
@@ -69,8 +69,7 @@ pub fn against_rest(
         && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
     {
         let message = format!(
-            "the log has another value for {}: {named}. That is right if the server refused those writes, and the files do not \
-             show whether it did",
+            "the WAL has a different value for {}: {named}. This is correct if etcd refused those writes, but the files do not show whether it did",
             counted(count, "record", "records")
         );
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
@@ -378,7 +377,7 @@ impl Writes {
         let (_, (_, to)) = found.last()?;
         let count = found.iter().map(|(missing, _)| missing).sum();
         Some(format!(
-            "the db lacks {} that the log wrote with entries {from} to {to}",
+            "the db is missing {} that the WAL wrote with entries {from} to {to}",
             counted(count, "revision", "revisions")
         ))
     }
@@ -439,7 +438,7 @@ impl Writes {
         });
         let keys = set_of(needed.flatten().map(|it| &it.key));
         let message = format!(
-            "the db lacks keys that its log wrote, and that no entry deletes: {}",
+            "the db is missing keys that its WAL wrote, and that no entry deletes: {}",
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
@@ -473,7 +472,7 @@ impl Writes {
         });
         let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
         let message = format!(
-            "the db lacks a revision that the log wrote: entry {index} repeats a put, and the db has too few records of it"
+            "the db is missing a revision that the WAL wrote: entry {index} repeats a put, and the db has too few records of it"
         );
         Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
     }

@@ -176,7 +176,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
                 || set_of(lost.iter().map(|it| &it.name)).len() >= MANY;
         let sorted = set_of(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
-            "the db lacks at least {} that its log has, and that the server cannot have refused: {}",
+            "the db is missing at least {} that its WAL contains, and that etcd cannot have refused: {}",
             counted(sorted.len() as u64, "write", "writes"),
             listed(sorted.iter().map(|(index, name)| format!("{name} (entry {index})")), NAMED)
         );

@@ -49,16 +49,16 @@ pub(crate) struct Origin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsure {
     #[error(
-        "its transactions depend on the bump of that restore, and their revisions fit more than one"
+        "its transactions depend on the revision bump of that restore, and their revisions fit more than one bump"
     )]
     Bump,
     #[error("it fits more than one of the backups")]
     Backup,
-    #[error("{} that neither the log nor the backup has: clients were out of date, or this is another backup",
-        counted(*.0 as u64, "compare names a revision", "compares name revisions"))]
+    #[error("{} that neither the WAL nor the backup contains: clients were out of date, or this is the wrong backup",
+        counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]
     Doubts(usize),
     #[error(
-        "its revisions show that the cluster began at revision {0}, which this backup and this bump do not give"
+        "its revisions show that the cluster began at revision {0}, which does not match this backup and this revision bump"
     )]
     Contradicted(i64),
 }

@@ -33,7 +33,7 @@ impl<'a> Field<'a> {
     /// Returns the text, which must not be empty.
     pub(super) fn text(&self) -> Result<&'a str, ConfigurationError> {
         let text = self.value.as_str().filter(|text| !text.is_empty());
-        text.ok_or_else(|| self.wrong("a text"))
+        text.ok_or_else(|| self.wrong("a string"))
     }
 
     pub(super) fn is_present(&self) -> bool {

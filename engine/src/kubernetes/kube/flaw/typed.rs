@@ -113,8 +113,8 @@ fn value(kind: Kind, json: &Value) -> Search {
         Kind::Message(_) => (false, "a map"),
         Kind::Bool => (json.is_boolean(), "true or false"),
         Kind::Integer => (json.is_i64(), "an integer"),
-        Kind::Text => (json.is_string(), "a text"),
-        Kind::IntOrString => (json.is_i64() || json.is_string(), "an integer or a text"),
+        Kind::Text => (json.is_string(), "a string"),
+        Kind::IntOrString => (json.is_i64() || json.is_string(), "an integer or a string"),
         Kind::Bytes => (json.is_array() || text.is_some_and(is_base64), "base64"),
         Kind::Time | Kind::MicroTime => (text.is_some_and(is_time), "a time"),
         Kind::Quantity => {

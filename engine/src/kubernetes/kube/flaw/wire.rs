@@ -99,7 +99,7 @@ fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
         Kind::IntOrString => {
             let [which, ..] = flat(reader, [INTEGER, INTEGER, BYTES], &mut doubt)?;
             if let Some(Stored::Integer(2..)) = which {
-                return Err(Flaw::fatal("neither a number nor a text, so answers in JSON fail"));
+                return Err(Flaw::fatal("neither a number nor a string, so JSON responses fail"));
             }
         }
         Kind::Quantity => {
@@ -115,7 +115,7 @@ fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
                 json::embedded(text).is_some() || cbor::parse(text).is_ok_and(|it| it.is_object())
             };
             if !text.is_empty() && !is_json(text) && !is_cbor() {
-                return Err(Flaw::fatal("damaged JSON, so answers in JSON fail"));
+                return Err(Flaw::fatal("damaged JSON, so JSON responses fail"));
             }
         }
     }

@@ -23,7 +23,7 @@ pub enum Error {
         expected: &'static str,
     },
     /// The text is not a valid field selector.
-    #[error("{0:?} is no field selector: expected FIELD=VALUE or FIELD!=VALUE")]
+    #[error("{0:?} is not a field selector: expected FIELD=VALUE or FIELD!=VALUE")]
     FieldSelector(String),
     /// API servers cannot select objects of this resource by this field.
     #[error("{resource} cannot be selected by {field}, only by {known}")]
@@ -37,7 +37,7 @@ pub enum Error {
     },
     /// There is no such output format.
     #[error(
-        "{0:?} is no output format: expected table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
+        "{0:?} is not an output format: expected table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
     )]
     Format(String),
     /// The text is not a valid JSONPath.
@@ -49,10 +49,10 @@ pub enum Error {
         rest: String,
     },
     /// The text is not a valid `HEADER:PATH`.
-    #[error("{0:?} is no column: expected HEADER:PATH")]
+    #[error("{0:?} is not a column: expected HEADER:PATH")]
     Column(String),
     /// The path selects items of a value that is not a list.
-    #[error("the JSONPath takes an item of {0}, which is no list")]
+    #[error("the JSONPath takes an item of {0}, which is not a list")]
     NoList(String),
     /// The path selects an item that the list does not have.
     #[error("the JSONPath takes item {index} of a list of {length}")]
@@ -66,7 +66,7 @@ pub enum Error {
     #[error("the JSONPath compares {0}")]
     NotComparable(String),
     /// The path selects more values than the limit allows.
-    #[error("the JSONPath leads to more than {0} values: name fields instead of `..`")]
+    #[error("the JSONPath leads to more than {0} values: use field names instead of `..`")]
     TooMany(usize),
     /// No object has the field to sort by.
     #[error("no object has the field {0} to sort by")]

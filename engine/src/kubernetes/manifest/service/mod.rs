@@ -119,7 +119,7 @@ impl Service {
             return Ok(());
         }
         let problem =
-            format!("{what} have more than 2 MiB: give a copy with only the settings of etcd");
+            format!("{what} are larger than 2 MiB: pass a copy with only the settings of etcd");
         Err(Error::Service { problem })
     }
 
@@ -195,7 +195,7 @@ impl Service {
         let whole = Path::new(working.unwrap_or_default()).join(&path);
         if !whole.is_absolute() {
             let reason =
-                "only the unit shows where this relative path leads: give the unit".to_owned();
+                "only the unit shows where this relative path leads: pass the unit file".to_owned();
             return Err(Error::Directory { flag, path, reason });
         }
         Ok(Some(whole.components().collect()))
@@ -241,9 +241,9 @@ impl Service {
             let before = text.get(..place.start).and_then(|before| before.rsplit('\n').next());
             if before.is_some_and(|before| before.trim() == "export") {
                 let taken = if file == 0 {
-                    "are followed as a shell would, but"
+                    "are read as a shell would read them, but"
                 } else {
-                    "are not followed, because"
+                    "are not used, because"
                 };
                 let doubt = format!(
                     "the lines with `export` in {} {taken} systemd ignores them",

@@ -77,7 +77,7 @@ impl Service {
                     if !OFF.iter().any(|off| value.eq_ignore_ascii_case(off)) =>
                 {
                     self.doubts.push(format!(
-                        "{key}={value} is not followed, and may give etcd another directory"
+                        "{key}={value} is not taken into account, and may make etcd use another directory"
                     ));
                 }
                 "User" => unit.user = Some(filled(value)?).filter(|user| !user.is_empty()),
@@ -90,7 +90,7 @@ impl Service {
         }
         if env_files.len() > MOST_ENV_FILES {
             let problem = format!(
-                "the unit names more than {MOST_ENV_FILES} env files: give a copy with only those of etcd"
+                "the unit lists more than {MOST_ENV_FILES} env files: pass a copy with only those of etcd"
             );
             return Err(Error::Service { problem });
         }
@@ -178,7 +178,7 @@ impl Service {
 
 pub(super) fn other_program(program: &str) -> Error {
     let problem = format!(
-        "the unit starts {program:?} and not etcd itself: give the env file or the configuration of etcd"
+        "the unit starts {program:?} and not etcd itself: pass etcd's env file or configuration file"
     );
     Error::Service { problem }
 }

@@ -128,7 +128,7 @@ fn number<'a>(text: &'a str, steps: &mut Vec<Step>) -> Result<&'a str, Error> {
     let (number, rest) = text.split_at(digits.map_or(text.len(), |end| end + 1));
     let whole = number.parse::<i64>().map(Value::from);
     let value = whole.or_else(|_| number.parse::<f64>().map(Value::from));
-    let value = value.map_err(|_| syntax(number, "no number"))?;
+    let value = value.map_err(|_| syntax(number, "an invalid number"))?;
     steps.push(Step::Literal(value));
     Ok(rest)
 }
@@ -168,7 +168,7 @@ fn bracket(text: &str, steps: &mut Vec<Step>) -> Result<(), Error> {
         steps.extend(Path::parse(&format!(".{name}"))?.steps);
         return Ok(());
     }
-    let unknown = || syntax(text, "no index");
+    let unknown = || syntax(text, "an invalid index");
     let index = |text: &str| text.parse::<i64>().map_err(|_| unknown());
     let mut parts = if text == "*" { ":" } else { text }.split(':');
     let (start, end, step) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
@@ -214,7 +214,7 @@ fn filter<'a>(text: &'a str, steps: &mut Vec<Step>) -> Result<&'a str, Error> {
         "<=" => Comparison::LessOrEqual,
         ">" => Comparison::Greater,
         ">=" => Comparison::GreaterOrEqual,
-        _ => return Err(syntax(sign, "no comparison")),
+        _ => return Err(syntax(sign, "an invalid comparison")),
     };
     steps.push(Step::Filter(Path::parse(left)?, Some((comparison, Path::parse(right)?))));
     Ok(rest)

@@ -9,7 +9,7 @@ pub(super) fn unquote(text: &str) -> Result<(String, &str), Error> {
     let mut value = String::new();
     loop {
         match chars.next() {
-            None | Some('\n') => return Err(syntax(text, "an open quote")),
+            None | Some('\n') => return Err(syntax(text, "an unclosed quote")),
             c if c == quote => return Ok((value, chars.as_str())),
             Some('\\') => {
                 value.push(escape(&mut chars).ok_or_else(|| syntax(text, "an unknown escape"))?)

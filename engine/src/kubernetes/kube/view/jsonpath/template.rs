@@ -53,11 +53,11 @@ impl Template {
             let action = after[..end].trim_matches(' ');
             if let Some(path) = word(action, "range") {
                 if open.len() == DEEPEST {
-                    return Err(syntax(action, "too many ranges in each other"));
+                    return Err(syntax(action, "too many nested ranges"));
                 }
                 open.push((Path::parse(path)?, std::mem::take(&mut parts)));
             } else if word(action, "end").is_some() {
-                let nothing = || syntax(action, "no range to end");
+                let nothing = || syntax(action, "`end` without `range`");
                 let (path, outer) = open.pop().ok_or_else(nothing)?;
                 parts = close(path, outer, parts);
             } else {
