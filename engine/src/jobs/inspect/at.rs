@@ -45,11 +45,11 @@ impl At {
         let Self { revision, certain, possible, .. } = *self;
         let uncertain = (certain != Some(possible)).then(|| {
             let first = certain.map_or(1, |certain| certain.saturating_add(1));
-            let message = format!("revision {revision} stands for {time}, but the revisions {first} to {possible} may be earlier or later");
+            let message = format!("revision {revision} is used for {time}, but the revisions {first} to {possible} may have been written before or after that time");
             Finding::warning(Code::MomentUncertain, Place::File, message)
         });
         let short = self.next.is_none().then(|| {
-            let message = format!("the input ends at revision {revision}, and nothing shows that it has every write before {time}");
+            let message = format!("the input ends at revision {revision}, and it is unknown whether it contains every write before {time}");
             Finding::warning(Code::MomentNotReached, Place::File, message)
         });
         uncertain.into_iter().chain(short).collect()
@@ -145,7 +145,7 @@ pub(crate) fn choose(
 Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
         Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
-                "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later; look at their changes, and choose one by its number"
+                "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later. Look at their changes, and choose one by its number"
             );
             refused(Cause::Option(message.into()))
         })?,
@@ -162,7 +162,7 @@ fn too_early(space: &KeySpace<'_>, clock: &Clock, time: Time) -> Cause {
     let since = since.map_or("later".to_owned(), |bound| format!("at {} or later", bound.time));
     let message = if compacted > 0 {
         format!(
-            "no revision of {time} is left: the history is compacted to revision {compacted}, written {since}"
+            "no revision from {time} is left: the history is compacted to revision {compacted}, written {since}"
         )
     } else {
         format!("there was no revision at {time}: the first one was written {since}")

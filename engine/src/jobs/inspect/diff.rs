@@ -218,7 +218,7 @@ pub(crate) fn ask_both<T>(
         && !matches!(InputKind::of(before, &first), Ok(InputKind::Continuous))
     {
         if options.from.is_none() && options.to.is_none() {
-            let message = "both sides are the same: give a revision or a second input";
+            let message = "both sides are the same: pass a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
         let both = member::Options {

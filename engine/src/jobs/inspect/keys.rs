@@ -153,10 +153,10 @@ pub fn keys<T, S: Sink<T>>(
     let question = |input: &Input| list(input, options, progress, &render, &begin);
     let reading = options.reading.at_revision(options.revision).needing(Unpack::Records);
     match options.which {
-        Which::Prefix(_) if options.past => {
-            Err(Cause::Option("the past can only be read for one key, not for a prefix".into())
-                .into())
-        }
+        Which::Prefix(_) if options.past => Err(Cause::Option(
+            "past versions can only be read for one key, not for a prefix".into(),
+        )
+        .into()),
         // If the key is absent, a damaged record may have hidden it, so all records must be verified.
         Which::Key(_) if !options.past => {
             let is_absent = |answer: &Long<Head, S>| answer.head.count == 0;

@@ -149,7 +149,10 @@ pub(crate) fn none(chosen: Option<&str>, others: &[&str]) -> Error {
     let message = match chosen {
         Some(chosen) if others.is_empty() => format!("no Kubernetes objects below {chosen:?}"),
         Some(chosen) => {
-            format!("no Kubernetes objects below {chosen:?}, but below {}", others.join(" and "))
+            format!(
+                "no Kubernetes objects below {chosen:?}, but there are some below {}",
+                others.join(" and ")
+            )
         }
         None => "no Kubernetes objects: no key ends in /namespaces/default".to_owned(),
     };
@@ -230,7 +233,7 @@ impl Store<'_> {
         let path = &self.input.located().path;
         if self.input.is_wal_only() {
             let message =
-                "no record of the db can be read, so only the WAL can have Kubernetes objects";
+                "no record of the db can be read, so only the WAL can contain Kubernetes objects";
             return Err(Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past));
         }
         self.layout.require_objects(path)
@@ -315,7 +318,7 @@ pub(super) fn ask_checked_past_store<T>(
                 let error =
                     Error::new(snapshot::Error::Damaged { findings: vec![damage] }).at(path);
                 Err(error
-                    .while_doing("nothing was written, because the SHA-256 does not match")
+                    .while_doing("nothing was written, because the SHA-256 checksum does not match")
                     .hint(Hint::WrongDigest))
             }
             damage => Ok((question(store)?, damage)),

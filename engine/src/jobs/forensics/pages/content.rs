@@ -115,8 +115,9 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
     let page = db.page_as_it_stands(id).ok_or_else(|| {
         let last = (db.bytes().len() as u64 / db.page_size()).saturating_sub(1);
         let size = db.page_size();
-        let message =
-            format!("page {id} is not in the file: it has pages 0 to {last}, of {size} bytes each");
+        let message = format!(
+            "page {id} is not in the file, which has pages 0 to {last}, of {size} bytes each"
+        );
         Error::new(Cause::Option(message.into()))
     })?;
     let usage = map.usage(id);

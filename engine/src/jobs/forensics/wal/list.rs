@@ -247,7 +247,7 @@ fn end_mark(end: &LogEnd, behind: Option<&Behind<'_>>) -> Option<Mark> {
         LogEnd::Clean(_) => None,
         LogEnd::Torn(at) => {
             let what =
-                "a crash cut this record short; the next server start truncates the segment here";
+                "a crash cut this record short; etcd truncates the segment here at its next start";
             let detail = match behind {
                 Some(behind) => format!("{what}; {}", follow(behind)),
                 None => what.to_owned(),

@@ -38,7 +38,7 @@ impl Since {
             warn(
                 Code::MomentNotReached,
                 format!(
-                    "changes since {time} may be missing: the history is compacted to revision {compacted}, which may be later"
+                    "changes since {time} may be missing: the history is compacted to revision {compacted}, which may have been written after that time"
                 ),
             );
         }
@@ -57,7 +57,7 @@ impl Since {
         if let Some(end) = alone.and_then(|archived| archived.end_before(time)) {
             warn(
                 Code::MomentNotReached,
-                format!("this state of the archive ends at {end}, before {time}"),
+                format!("the data read from the continuous archive ends at {end}, before {time}"),
             );
         }
         Self { first, findings }
@@ -82,7 +82,7 @@ impl Since {
         let mut findings = Vec::new();
         if !begins_earlier && !period.is_complete {
             let message = format!(
-                "changes since {time} may be missing: the WAL begins at entry {}, which may be later",
+                "changes since {time} may be missing: the WAL begins at entry {}, which may have been written after that time",
                 period.first_index
             );
             findings.push(Finding::warning(Code::MomentNotReached, Place::File, message));

@@ -60,7 +60,7 @@ impl Input {
 
 fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
     let mut message = format!(
-        "the keys are those of revision {revision}, but leases, users, alarms and the raft index are those of revision {newest}, so no WAL continues this state"
+        "the keys are those of revision {revision}, but leases, users, alarms and the raft index are those of revision {newest}, so no WAL can be applied to this data"
     );
     if orphans > 0 {
         let keys = counted(orphans as u64, "key has", "keys have");
@@ -78,14 +78,14 @@ pub(crate) fn exactly(
     let Some(moment) = reading.moment else { return Ok(reading.clone()) };
     let refused = |why: String| {
         let message =
-            format!("a db has only its newest leases, users, members and alarms, and {why}");
+            format!("a db contains only the newest leases, users, members and alarms, and {why}");
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
     let entry = ask(path, reading, progress, |input| {
         let revision = match moment {
             Moment::Revision(revision) => revision,
             _ if input.archived.is_some() => return Ok(None),
-            _ => return refused("only a continuous archive knows when they changed: for a WAL, give a revision or an entry".to_owned()),
+            _ => return refused("only a continuous archive records when they changed: for a WAL, pass a revision or a raft index".to_owned()),
         };
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
@@ -94,7 +94,7 @@ pub(crate) fn exactly(
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
             None => refused(format!(
-                "no log shows the entry that wrote revision {revision}: give a backup of that point in time, or a continuous archive"
+                "no WAL contains the entry that wrote revision {revision}: pass a backup of that point in time, or a continuous archive"
             )),
         }
     })?;
@@ -107,7 +107,7 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     if has_it || opened.archived.is_none() {
         return Ok(());
     }
-    let why = "beside other inputs, an archive counts only with its newest state: to go back, give it alone, with the WAL dir of its member if it ends too early";
+    let why = "together with other inputs, only the newest data of a continuous archive is used: to go back in time, pass the continuous archive alone, and add the WAL dir of its member if it ends too early";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
         .while_doing("nothing was written"))

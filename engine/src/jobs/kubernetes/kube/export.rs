@@ -274,7 +274,7 @@ fn create(path: &Path, text: &str) -> io::Result<bool> {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => {
-            Err(io::Error::new(error.kind(), format!("write {}: {error}", path.display())))
+            Err(io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
         }
     }
 }

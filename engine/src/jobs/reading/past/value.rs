@@ -54,10 +54,10 @@ impl<'a> Past<'a> {
             if self.is_absent_before(revision, next) {
                 return Ok(None);
             }
-            return Err("the WAL has no write of it up to that revision".to_owned());
+            return Err("the WAL contains no write to it up to that revision".to_owned());
         };
         if !self.reaches(logged.run, revision) {
-            return Err(format!("the WAL may lack changes after entry {}", logged.index));
+            return Err(format!("the WAL may be missing changes after entry {}", logged.index));
         }
         if logged.is_value_unknown || logged.is_lease_unknown {
             return Err(format!(

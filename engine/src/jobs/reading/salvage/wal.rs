@@ -55,11 +55,11 @@ impl<'r> MemberLog<'r> {
 /// Why a WAL does not continue the db.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Apart {
-    #[error("there is none")]
+    #[error("there is no WAL")]
     NoLog,
     #[error("the db's consistent index is lost, so it is unknown which WAL entry comes next")]
     IndexLost,
-    #[error("it lacks the entries that follow entry {0}, the last one in the db")]
+    #[error("it is missing the entries that follow entry {0}, the last one in the db")]
     Gap(u64),
     #[error("{0}")]
     Refused(String),

@@ -185,8 +185,9 @@ pub fn find<T, S: Sink<T>>(
             && !options.past
             && damage.is_none()
         {
-            let message =
-                format!("no namespace is called {name:?}; if it was deleted, search the past");
+            let message = format!(
+                "no namespace is called {name:?}; if it was deleted, search past versions too"
+            );
             return Err(Error::new(Cause::Option(message.into())).at(path));
         }
         Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))

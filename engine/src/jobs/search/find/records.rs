@@ -78,7 +78,11 @@ impl<'f> Finder<'f> {
         }
         strays.iter().for_each(|entry| report.skip(entry));
         if let keys @ 1.. = input.v2().keys {
-            report.leave("in the v2 store, which only a search of the past reads", keys, None);
+            report.leave(
+                "in the v2 store, which is only read by a search of past versions",
+                keys,
+                None,
+            );
         }
         Ok(revision)
     }

@@ -21,6 +21,6 @@ pub(in crate::jobs) fn of(
 
 /// Why `entry` is not read.
 pub(in crate::jobs) fn reason(entry: &Entry) -> String {
-    let unused = "no server reads it, but it may hold data; give its own path";
+    let unused = "etcd does not use this file, but it may contain data: pass its path to search it";
     entry.read_error().unwrap_or(unused).to_owned()
 }

@@ -52,7 +52,7 @@ impl Shelf {
         let refuse = |why: &'static str| Err(Error::new(Cause::Option(why.into())).at(path));
         if reading.asks_for_log() || reading.moment.is_some() {
             return refuse(
-                "a revision or a part of a WAL belongs to one backup: give its path, or choose backups by time",
+                "a revision or a part of a WAL belongs to one backup: pass the path of that backup, or choose backups by time",
             );
         }
         let facts = describe_items(found.items.iter(), reading, progress);
@@ -76,7 +76,8 @@ impl Shelf {
             .into_iter()
             .filter(|it| !it.is_paired)
             .partition(|it| it.may_hold_data);
-        let archive = |path| (path, "a continuous archive, which is read by its own path");
+        let archive =
+            |path| (path, "a continuous archive, which is only read if you pass its own path");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
         Ok(Some(Self { items, members, unread, companions, options: options.clone() }))
