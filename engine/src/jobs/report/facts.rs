@@ -281,7 +281,7 @@ fn database<'a>(
             Options { grouping: grouping(), revision: None, compaction: None, most: MOST };
         usage(store, &options, progress).map_err(|error| error.to_string())
     } else {
-        Err("The file is damaged: which records are live cannot be said for sure".to_owned())
+        Err("The file is damaged, so it is not certain which records are live".to_owned())
     };
     let readable = readable(db, &map, &grouping(), revision, STRETCHES, progress)?;
     progress.go_on()?;

@@ -19,7 +19,7 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
     html! {
         section id=(scope.id("checks")) {
             h2 { "Checks" }
-            p.lead { "The checks that " code { "etcdsnap verify" } " makes. A skipped check proves nothing." }
+            p.lead { "These are the checks that " code { "etcdsnap verify" } " runs. A skipped check proves nothing." }
             table.wide {
                 tbody {
                     @for check in made { (row(check.name, &result(facts.verification.status(check)), &check.detail)) }
@@ -33,7 +33,7 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
 fn row(name: &str, result: &Markup, detail: &str) -> Markup {
     html! {
         tr {
-            td { b { (label(name)) } " " code { (name) } }
+            td data-check=(name) { b { (label(name)) } }
             td { (result) }
             td.msg { (strange(detail.as_bytes())) }
         }
@@ -42,7 +42,7 @@ fn row(name: &str, result: &Markup, detail: &str) -> Markup {
 
 fn result(status: CheckStatus) -> Markup {
     match status {
-        CheckStatus::Passed => html! { span.ok { "passed" } },
+        CheckStatus::Passed => html! { span.ok { "OK" } },
         CheckStatus::Warning => html! { b.warned { "warning" } },
         CheckStatus::Failed => html! { span.no { "failed" } },
         CheckStatus::Skipped => html! { "skipped" },
@@ -51,19 +51,19 @@ fn result(status: CheckStatus) -> Markup {
 
 fn label(name: &str) -> &'static str {
     match name {
-        "trailer" => "Digest of the snapshot",
+        "trailer" => "SHA-256 checksum",
         "pages" => "Pages of the db",
         "records" => "Leases, alarms and users",
         "keyspace" => "Keys and their history",
         "members" => "List of members",
-        "wal" => "Write-ahead log",
+        "wal" => "Write-ahead log (WAL)",
         "snap" => "Raft snapshots",
-        "received-db" => "The db from the leader",
-        "rebuilt-db" => "The db that the WAL produces",
-        "against-wal" => "Values compared with the log",
+        "received-db" => "The db received from the leader",
+        "rebuilt-db" => "The db rebuilt from the WAL",
+        "against-wal" => "Values compared with the WAL",
         "archive" => "Compression and encryption",
-        "node-files" => "Keys and settings of the node",
-        "strays" => "Other files in the data dir",
+        "node-files" => "Certificates and configuration",
+        "strays" => "Unused files in the data dir",
         "transit" => "Changes in transit",
         "deltas" => "Deltas after the snapshot",
         "parts" => "Parts of the input",
@@ -75,10 +75,10 @@ fn label(name: &str) -> &'static str {
 fn why_omitted(name: &str, input: &Input) -> &'static str {
     match name {
         "replay" => {
-            "this report has one state of the continuous archive; verify checks all of its files"
+            "this report shows one point in time of the continuous archive; etcdsnap verify checks all of its files"
         }
         "wal" | "against-wal" if input.wal().is_none() => "no WAL was read",
-        "against-wal" => "this needs an intact db, and a log that can be applied to it",
+        "against-wal" => "this check needs an intact db, and a WAL that can be applied to it",
         _ => "too little of the db can be read",
     }
 }

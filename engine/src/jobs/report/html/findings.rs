@@ -29,13 +29,13 @@ pub fn findings(
         section id=(scope.id("findings")) {
             h2 { "Findings" }
             p.lead {
-                (several(facts.count(Severity::Damage), "finding of damage", "findings of damage")) ", "
+                (several(facts.count(Severity::Damage), "damage finding", "damage findings")) ", "
                 (several(facts.count(Severity::Warning), "warning", "warnings")) ", "
                 (several(facts.count(Severity::Note), "note", "notes")) ". "
-                code { "etcdsnap explain CODE" } " says what a code means and what to do."
+                code { "etcdsnap explain CODE" } " explains what a code means and what to do."
             }
             table.wide {
-                thead { tr { th { "Severity" } th { "Where" } th { "What" } th { "Code" } } }
+                thead { tr { th { "Severity" } th { "Location" } th { "Description" } th { "Code" } } }
                 tbody {
                     @for (number, (finding, page)) in facts.findings.iter().enumerate().take(LISTED) {
                         tr id={ (scope.id("finding-")) (number) } {
@@ -75,19 +75,19 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
     html! {
         section id=(scope.id("evidence")) {
             h2 { "Evidence" }
-            p.lead { "The files that were read, and how to identify them. No file was changed, locked or renamed." }
+            p.lead { "These files were read. Their SHA-256 checksums identify them. No file was changed, locked or renamed." }
             dl.facts {
                 dt { "Input" } dd { (strange(input.located().path.display().to_string().as_bytes())) }
                 dt { "Kind" } dd { (kind) }
                 @if let Some(file) = &facts.file_pages {
-                    dt { "Transaction" } dd { (file.meta.txid.0) ", meta " (file.meta.slot) }
+                    dt { "Transaction" } dd { (file.meta.txid.0) ", meta page " (file.meta.slot) }
                 }
                 @if let Some(db) = &facts.db {
                     @if let Some(version) = &db.meta.storage_version { dt { "Storage version" } dd { (strange(version.as_bytes())) } }
                     @if let Some(version) = &db.meta.cluster_version { dt { "Cluster version" } dd { (strange(version.as_bytes())) } }
                 }
-                dt { "Report made" } dd { (time(now)) }
-                dt { "Program" } dd { "etcdsnap " (env!("CARGO_PKG_VERSION")) }
+                dt { "Report created" } dd { (time(now)) }
+                dt { "Created by" } dd { "etcdsnap " (env!("CARGO_PKG_VERSION")) }
             }
             div.scroll {
                 table.wide {

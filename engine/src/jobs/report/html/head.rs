@@ -46,7 +46,7 @@ pub fn next(answer: &Answer) -> Markup {
                     }
                 }
                 @if steps.len() < answer.next.len() {
-                    p { "These files need no repair. If the cluster is down, give them to " code { "etcdsnap doctor" } ", which prints the steps." }
+                    p { "These files need no repair. If the cluster is down, pass them to " code { "etcdsnap doctor" } ", which prints the steps." }
                 }
             }
         }
@@ -69,7 +69,7 @@ pub fn decides(input: &Input, db: &DbFacts<'_>) -> Markup {
         section.decides {
             h2 { "Before you start" }
             dl.facts {
-                dt { "Unconfirmed writes" } dd { (uncommitted(input)) }
+                dt { "Possibly uncommitted writes" } dd { (uncommitted(input)) }
                 dt { "Alarms" } dd { (alarms(db)) }
                 dt { "Auth" } dd { (auth(db)) }
             }
@@ -81,20 +81,20 @@ fn uncommitted(input: &Input) -> Markup {
     let Some(report) = input.report() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
-            None => html! { "none: only a WAL can have them" },
+            None => html! { "none: only a WAL can contain them" },
         };
     };
     let (entries, left_out) = (report.entries_uncommitted(), report.left_out());
     let to = report.applied_to();
     html! {
         @if entries > 0 {
-            "No file of this member proves that the cluster committed " b { (several(entries, "entry", "entries")) } ", up to " (grouped(to))
-            ". This page shows the state with "
-            @if entries == 1 { "it: a client may have been told of it, and a leader that runs may overrule it." }
-            @else { "them: a client may have been told of them, and a leader that runs may overrule them." }
+            "No file of this member proves that the cluster committed " b { (several(entries, "entry", "entries")) } ", up to entry " (grouped(to))
+            ". The data in this report includes "
+            @if entries == 1 { "it. It may have been acknowledged to a client, but the leader of a running cluster may overwrite it." }
+            @else { "them. They may have been acknowledged to clients, but the leader of a running cluster may overwrite them." }
         } @else { "none." }
         @if left_out > 0 {
-            " " (several(left_out, "entry", "entries")) " behind " (grouped(to)) @if left_out == 1 { " is" } @else { " are" } " not part of what this page shows."
+            " " (several(left_out, "entry", "entries")) " after entry " (grouped(to)) @if left_out == 1 { " is" } @else { " are" } " not included in this report."
         }
         @if !report.notable.is_empty() {
             ul.plain {
@@ -127,8 +127,8 @@ fn alarms(db: &DbFacts<'_>) -> Markup {
             }
             " of member " code { (format!("{:x}", alarm.member_id)) }
             @match alarm.alarm() {
-                AlarmType::Nospace => ", writes are refused until it is compacted, defragmented and disarmed",
-                AlarmType::Corrupt => ", members differ: reads and writes are refused",
+                AlarmType::Nospace => ": etcd refuses writes until the db is compacted and defragmented, and the alarm is disarmed",
+                AlarmType::Corrupt => ": the members have different data, so etcd refuses reads and writes",
                 AlarmType::None => "",
             }
         }
@@ -174,10 +174,10 @@ pub fn figures(db: &DbFacts<'_>) -> Markup {
             @if let Ok(usage) = &db.usage {
                 (figure("Keys", grouped(usage.total.live.records), format!("in {}", several(db.readable.records.records, "record", "records"))))
             } @else {
-                (figure("Records that can be read", grouped(db.readable.records.records), format!("{} cannot", several(db.readable.unreadable, "place", "places"))))
+                (figure("Records that can be read", grouped(db.readable.records.records), format!("{} cannot be read", several(db.readable.unreadable, "place", "places"))))
             }
             (figure("Database", size(total), format!("{} of {page_size}", several(db.map.len(), "page", "pages"))))
-            (figure("Free", size(free), format!("{} of it", percent(free, total))))
+            (figure("Free", size(free), format!("{} of the database", percent(free, total))))
             @if let Ok(usage) = &db.usage {
                 @let prediction = &usage.prediction;
                 @let after = prediction.compaction.map_or(prediction.rewritten, |_| prediction.compacted);

@@ -121,10 +121,10 @@ pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
         section id=(scope.id("history")) {
             h2 { "Writes over revisions" }
             p.lead {
-                "The records in the file by revision, " (several(timeline.width.unsigned_abs(), "revision", "revisions"))
-                " per bar. Top: bytes, at most " (size(heaviest)) " per bar. Bottom: number of records, at most " (grouped(most)) ". "
-                @if mark > 0 { "History is compacted to " (revision(mark)) ": left of the line, only the newest record of each key is left." }
-                @else if db.meta_known { "History was never compacted." }
+                "The charts show the records in the file by revision, " (several(timeline.width.unsigned_abs(), "revision", "revisions"))
+                " per bar. The upper chart shows bytes, at most " (size(heaviest)) " per bar. The lower chart shows the number of records, at most " (grouped(most)) ". "
+                @if mark > 0 { "The history is compacted to revision " (revision(mark)) ". To the left of the line, only the newest record of each key remains." }
+                @else if db.meta_known { "The history was never compacted." }
             }
             div.line {
                 svg viewBox=(view) preserveAspectRatio="none" role="img" aria-label="bytes written over revisions" {
@@ -150,7 +150,7 @@ pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
             @if timeline.parts.len() > 1 {
                 ul.plain {
                     @for (from, to, _) in axis.breaks() {
-                        li { "The axis is broken: revisions " (revision(from)) " to " (revision(to)) " wrote nothing that is in the file." }
+                        li { "The axis skips revisions " (revision(from)) " to " (revision(to)) ", because the file has no records of them." }
                     }
                 }
             }

@@ -31,7 +31,7 @@ pub fn keys(scope: &Scope, db: &DbFacts<'_>) -> Markup {
                     ol.rank { @for of in &usage.largest { (ranked(of.key, &size(of.value_bytes), of.value_bytes, most)) } }
                 }
                 div {
-                    h3 { "Written most since their creation" }
+                    h3 { "Most often written since creation" }
                     ol.rank.past {
                         @for of in &usage.rewritten {
                             (ranked(of.key, &grouped(times(of)), times(of), often))
@@ -61,7 +61,7 @@ pub fn buckets(scope: &Scope, db: &DbFacts<'_>) -> Markup {
     html! {
         section id=(scope.id("buckets")) {
             h2 { "Buckets" }
-            p.lead { "A large bucket has its own pages. A small one is inline: in the page that lists it." }
+            p.lead { "A large bucket has its own pages. A small bucket is stored inline, in the page that lists it." }
             div.scroll {
                 table {
                     thead { tr { th { "Bucket" } th.num { "Elements" } th.num { "Pages" } th.num { "Filled" } th.num { "Depth" } th.num { "Damaged" } } }

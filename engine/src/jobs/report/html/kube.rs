@@ -96,7 +96,7 @@ fn within(of: &BTreeMap<String, u64>) -> Markup {
 }
 
 fn namespace(name: &str) -> &str {
-    if name.is_empty() { "(whole cluster)" } else { name }
+    if name.is_empty() { "(cluster-scoped)" } else { name }
 }
 
 fn more(length: usize) -> Markup {
@@ -147,9 +147,9 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
         section id=(scope.id("writers")) {
             h2 { "Writes by manager" }
             p.lead {
-                (several(writes, "write", "writes")) " of objects in the history of this file. The manager is the one whose entry in "
-                code { "managedFields" } " shows the change. The highest bar has " (grouped(highest)) "."
-                @if history.times.is_none() { " Nothing in the file says when they happened." }
+                (several(writes, "write", "writes")) " of objects in the history of this file. Each write counts for the field manager whose entry in "
+                code { "managedFields" } " shows the change. The number of writes in the tallest bar is " (grouped(highest)) "."
+                @if history.times.is_none() { " The file does not show when these writes happened." }
             }
             @if let Some((from, to)) = history.times {
                 div.line {
@@ -178,11 +178,11 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
     }
     html! {
         section id=(scope.id("deleted")) {
-            h2 { "Deleted lately" }
+            h2 { "Recently deleted" }
             p.lead {
                 (several(*deletions, "deletion", "deletions")) " in the history of this file"
                 @if *events > 0 { ", and " (several(*events, "event", "events")) " deleted or expired" }
-                ". " @if !deleted.is_empty() { "These objects do not exist now; the last deleted one is the first." }
+                ". " @if !deleted.is_empty() { "These objects no longer exist. The most recent deletion is listed first." }
             }
             @if !deleted.is_empty() {
                 table.wide {
@@ -228,7 +228,7 @@ pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Markup
             h2 { "Certificates" }
             p.lead {
                 (several(all.len() as u64, "certificate", "certificates")) ": "
-                (grouped(expired)) " expired, " (grouped(expiring)) " will within 30 days. Those of kubeadm's files are not in etcd."
+                (grouped(expired)) " expired, " (grouped(expiring)) " expiring within 30 days. The certificates that kubeadm keeps in files are not stored in etcd."
             }
             @if let Some(most) = facts.closed.iter().max_by_key(|closed| closed.objects) {
                 p {
@@ -237,14 +237,14 @@ pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Markup
                 }
             }
             table.wide {
-                thead { tr { th { "Expires" } th { "" } th { "Where it is" } } }
+                thead { tr { th { "Expires" } th { "" } th { "Location" } } }
                 tbody {
                     @for one in all.iter().take(LISTED) {
                         tr {
                             td { (strange(one.not_after.as_bytes())) }
                             td {
                                 @if is_expired(&one) { span.sev.damage { "expired" } }
-                                @else if expires_soon(&one) { span.sev.warning { "soon" } }
+                                @else if expires_soon(&one) { span.sev.warning { "expires soon" } }
                                 @else { span.sev.note { "valid" } }
                             }
                             td.msg {

@@ -33,9 +33,9 @@ pub struct Kind {
 /// All kinds, from the bottom of a strip to the top. The most important ones come last.
 const KINDS: [Kind; 10] = [
     Kind { class: "free", name: "free" },
-    Kind { class: "key", name: "leaf of bucket key" },
+    Kind { class: "key", name: "leaf of the key bucket" },
     Kind { class: "key-more", name: "large value, continued" },
-    Kind { class: "key-branch", name: "branch of bucket key" },
+    Kind { class: "key-branch", name: "branch of the key bucket" },
     Kind { class: "other", name: "leaf of another bucket" },
     Kind { class: "other-branch", name: "branch of another bucket" },
     Kind { class: "meta", name: "meta or freelist" },

@@ -26,12 +26,12 @@ pub fn member(scope: &Scope, input: &Input, db: &DbFacts<'_>) -> Markup {
     let cluster = input.wal().and_then(|wal| wal.metadata).map(|metadata| metadata.cluster_id());
     html! {
         section id=(scope.id("member")) {
-            h2 { "Member and log" }
+            h2 { "Members and WAL" }
             p.lead {
                 (several(db.members.len() as u64, "member is", "members are")) " listed"
                 @if db.members.len() > SHOWN { ", of which " (SHOWN) " are shown" }
                 @if !db.removed.is_empty() { "; " (several(db.removed.len() as u64, "member was", "members were")) " removed" }
-                @if let Some(cluster) = cluster { "; cluster " code { (format!("{cluster:x}")) } }
+                @if let Some(cluster) = cluster { ". The cluster ID is " code { (format!("{cluster:x}")) } }
                 "."
             }
             div.cards {
@@ -55,7 +55,7 @@ fn card(member: &Member, own: Option<u64>, conf: Option<&ConfState>) -> Markup {
     html! {
         div.card.own[is_own] {
             b { @if member.name.is_empty() { i { "unstarted" } } @else { (strange(member.name.as_bytes())) } }
-            @if is_own { span.tag { "this one" } }
+            @if is_own { span.tag { "this member" } }
             @if member.is_learner { span.tag { "learner" } }
             @if votes == Some(false) && !member.is_learner { span.tag { "not in raft's conf state" } }
             p { code { (member.id.to_string()) } }
@@ -75,26 +75,26 @@ fn log(input: &Input, db: &DbFacts<'_>) -> Markup {
                 "The db contains raft entries up to " b { (at(index)) }
                 @if let Some(term) = db.meta.term { ", term " (grouped(term)) }
                 ". "
-                @if input.located().member.is_some() { "Its WAL was not looked at." } @else { "A file alone has no WAL." }
+                @if input.located().member.is_some() { "The WAL was not read." } @else { "The input is a single file, so it has no WAL." }
             }
         };
     };
     html! {
-        h3 { "Write-ahead log" }
+        h3 { "Write-ahead log (WAL)" }
         (entries(input, wal, index))
         @if let Some(why) = input.not_replayed() { p.lead { span.no { "Not applied: " } (strange(why.to_string().as_bytes())) } }
         @match input.report().map(|report| &report.end).or(wal.end.as_ref()) {
-            Some(LogEnd::Torn(at)) if input.report().is_some_and(|report| report.unsynced > 0) => p.lead { "There is a sector of zeros at " (strange(at.to_string().as_bytes())) ", and the entries after it were left out. After a power cut, nobody was told of them." },
-            Some(LogEnd::Torn(at)) if cut_wal_warning(input).is_some() => p.lead { "It ends within a record, at " (strange(at.to_string().as_bytes())) ". The file is shorter than etcd makes it, so later writes may be missing." },
-            Some(LogEnd::Torn(at)) => p.lead { "It ends in a record that a crash cut short, at " (strange(at.to_string().as_bytes())) "; nobody was told of it." },
+            Some(LogEnd::Torn(at)) if input.report().is_some_and(|report| report.unsynced > 0) => p.lead { "There is a sector of zeros at " (strange(at.to_string().as_bytes())) ", and the entries after it were left out. If a power cut caused this, they were never acknowledged to a client." },
+            Some(LogEnd::Torn(at)) if cut_wal_warning(input).is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The file is shorter than the size that etcd allocates, so later writes may be missing." },
+            Some(LogEnd::Torn(at)) => p.lead { "The WAL ends in a record that a crash cut short, at " (strange(at.to_string().as_bytes())) ". That record was never acknowledged to a client." },
             Some(LogEnd::Damaged(at, damage)) => p.lead { span.no { "Damaged" } " at " (strange(at.to_string().as_bytes())) ": " (strange(damage.to_string().as_bytes())) },
             _ => {},
         }
         @if let Some(files) = input.files() {
             p.lead {
                 (several(wal.segments as u64, "segment", "segments")) ", "
-                (several(files.snapfiles.len() as u64, "snapfile", "snapfiles"))
-                @if !files.leftovers.is_empty() { ", " (several(files.leftovers.len() as u64, "file", "files")) " that servers left behind" }
+                (several(files.snapfiles.len() as u64, "raft snapshot", "raft snapshots"))
+                @if !files.leftovers.is_empty() { ", " (several(files.leftovers.len() as u64, "file", "files")) " that etcd left behind" }
                 "."
             }
         }
@@ -105,7 +105,7 @@ fn log(input: &Input, db: &DbFacts<'_>) -> Markup {
 /// be.
 fn entries(input: &Input, wal: &WalFacts, index: Option<u64>) -> Markup {
     let (Some(first), Some(last)) = (wal.first_index, wal.last_index) else {
-        return html! { p.lead { "It holds no entries." } };
+        return html! { p.lead { "The WAL contains no entries." } };
     };
     let (in_db, known) = match input.report() {
         Some(report) => (report.consistent_index, report.target.known),
@@ -115,8 +115,8 @@ fn entries(input: &Input, wal: &WalFacts, index: Option<u64>) -> Markup {
     let counts = Counts::new((first, last), in_db, known);
     let parts = [
         ("live", "in the db", counts.in_db),
-        ("past", "committed, in the log alone", counts.committed),
-        ("free", "not known to be committed", counts.open),
+        ("past", "committed, only in the WAL", counts.committed),
+        ("free", "possibly uncommitted", counts.open),
     ];
     html! {
         div.bar {
@@ -129,10 +129,10 @@ fn entries(input: &Input, wal: &WalFacts, index: Option<u64>) -> Markup {
             @for (class, name, count) in parts {
                 @if count > 0 { li { i class={ "b-" (class) } {} (name) " " span { (several(count, "entry", "entries")) } } }
             }
-            li { span { "this report shows the state at " (grouped(applied)) } }
+            li { span { "this report shows the data at raft index " (grouped(applied)) } }
         }
         @if last < first {
-            p.lead { "Its entries go back: the first has index " (grouped(first)) ", the last " (grouped(last)) "; what was written later counts." }
+            p.lead { "The raft indexes in the WAL go backwards: the first entry has index " (grouped(first)) ", and the last has index " (grouped(last)) ". The entries that were written later take precedence." }
         }
     }
 }

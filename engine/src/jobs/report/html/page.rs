@@ -60,7 +60,7 @@ pub fn page(report: &Report<Section>) -> String {
             let body = html! {
                 (heading(only))
                 @if super::verdict::lacks_majority(answer) {
-                    p { b { "Of its cluster: " (text::short(answer.summary.as_bytes())) "." } }
+                    p { b { "Cluster status: " (text::short(answer.summary.as_bytes())) "." } }
                 }
                 (head::next(answer))
                 @if let Some(content) = content { (content) }
@@ -96,7 +96,7 @@ fn document(title: &str, body: &Markup) -> String {
                     (body)
                 }
                 footer {
-                    "Made by etcdsnap " (env!("CARGO_PKG_VERSION"))
+                    "Created by etcdsnap " (env!("CARGO_PKG_VERSION"))
                     ". This page is one file: it loads nothing and sends nothing."
                 }
                 script { (PreEscaped(SCRIPT)) }

@@ -25,10 +25,10 @@ pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark
             h2 { "Page map" }
             p.lead {
                 @if picture.shares {
-                    "The file from its first page to its last in " (picture.columns) " strips of " (several(picture.per, "page", "pages"))
-                    " of " (page_size) ". The heights are shares of what the pages are; damage is drawn large enough to be seen."
+                    "The map shows the file from its first page to its last, in " (picture.columns) " strips of " (several(picture.per, "page", "pages"))
+                    " of " (page_size) ". In each strip, the colours show the share of each kind of page. Damage is enlarged so that it is visible."
                 } @else { "Every square is a page of " (page_size) ", in file order." }
-                @if !marks.is_empty() { " Frames are findings; they lead to them." }
+                @if !marks.is_empty() { " A frame marks a finding. Click it to read the finding." }
             }
             div.map style=(max) {
                 svg.cells.strips[picture.shares] viewBox={ "0 0 " (picture.columns) " " (picture.height) }
@@ -43,7 +43,7 @@ pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark
                 }
             }
             @if picture.shares { div.axis { span { "page 0" } span { "page " (grouped(picture.pages.saturating_sub(1))) } } }
-            div.read { "Point at a " @if picture.shares { "strip" } @else { "square" } " to see what it is." }
+            div.read { "Point at a " @if picture.shares { "strip" } @else { "square" } " to see what it contains." }
             ul.legend {
                 @for (kind, _, pages) in &picture.layers {
                     li { i class={ "b-" (kind.class) } {} (kind.name) " " span { (several(*pages, "page", "pages")) ", " (percent(*pages, picture.pages)) } }

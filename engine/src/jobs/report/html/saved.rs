@@ -12,11 +12,11 @@ use crate::forensics::salvage::Report;
 pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
     html! {
         section id=(scope.id("saved")) {
-            h2 { "What can be saved" }
-            p.lead { "A backup that passes " code { "etcdsnap verify" } " is better than this. Without one, " code { "etcdsnap salvage" } " names the keys that are doubtful and saves:" }
+            h2 { "What can be salvaged" }
+            p.lead { "Prefer a backup that passes " code { "etcdsnap verify" } ". If you have none, " code { "etcdsnap salvage" } " lists the unverified keys, and saves the following:" }
             @match saved {
                 Some(report) => { (found(report)) }
-                None => p { "nothing: no etcd key space was recognised." }
+                None => p { "Nothing, because no etcd key space was recognised." }
             }
         }
     }
@@ -29,14 +29,14 @@ fn found(report: &Report) -> Markup {
     html! {
         ul.plain {
             li {
-                (several(kept, "record", "records")) " of keys, the newest of revision "
+                (several(kept, "record", "records")) " of keys, up to revision "
                 b { (revision(report.revision)) } ": "
-                (grouped(report.records.tree)) " by way of a tree, " (grouped(report.records.found))
-                " on pages recognised by their content."
+                (grouped(report.records.tree)) " found through the page tree, and " (grouped(report.records.found))
+                " on pages that were recognised by their content."
             }
-            @if pages > 0 { li { (several(pages, "page", "pages")) " that a tree leads to cannot be read." } }
-            @if report.records.lost > 0 { li { (several(report.records.lost, "record", "records")) " can be read in part only and would be left out." } }
-            @if report.keys.hole_count > 0 { li { "History may have holes in " (several(report.keys.hole_count, "place", "places")) "." } }
+            @if pages > 0 { li { (several(pages, "page", "pages")) " of the page tree cannot be read." } }
+            @if report.records.lost > 0 { li { (several(report.records.lost, "record", "records")) " can only be read in part, and would be left out." } }
+            @if report.keys.hole_count > 0 { li { "The history may have gaps in " (several(report.keys.hole_count, "place", "places")) "." } }
             @if report.keys_are_whole() { li { "No record is missing." } }
         }
     }

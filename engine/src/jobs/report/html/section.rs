@@ -88,7 +88,7 @@ fn parts(
     };
     let mut parts = vec![("findings", "Findings", found(grave))];
     if let Some(saved) = &facts.saved {
-        parts.push(("saved", "What can be saved", saved::section(scope, saved.as_ref())));
+        parts.push(("saved", "Salvage", saved::section(scope, saved.as_ref())));
     }
     #[cfg(feature = "kube")]
     if let Some(of) = &facts.kube {
@@ -109,7 +109,7 @@ fn parts(
             ("map", "Page map", map),
             ("history", "History", history::history(scope, db, &facts.clock)),
             ("keys", "Keys", keys::keys(scope, db)),
-            ("member", "Member", member::member(scope, input, db)),
+            ("member", "Members", member::member(scope, input, db)),
             ("buckets", "Buckets", keys::buckets(scope, db)),
         ]);
     }

@@ -38,7 +38,7 @@ pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
                 table.wide.overview {
                     thead { tr {
                         th { "Member" } th { "Verdict" } th { "Role" } th.num { "Revision" } th.num { "Last entry" }
-                        th.num { "Entries behind" } th.num { "Unconfirmed writes" }
+                        th.num { "Entries behind" } th.num { "Possibly uncommitted" }
                     } }
                     tbody {
                         @for (number, (member, part)) in (1..).zip(answer.members.iter().zip(parts)) { (row(number, member, part)) }
@@ -75,11 +75,11 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
             @if let Some(error) = &member.error {
                 td colspan="5" { (strange(error.as_bytes())) }
             } @else {
-                td { (member.role) @if !member.counts && member.role == "voter" { ", does not count" } }
+                td { (member.role) @if !member.counts && member.role == "voter" { ", does not count for quorum" } }
                 (cell("revision", member.revision.map(revision)))
                 (cell("last entry", member.last_index.map(grouped)))
                 (cell("entries behind", member.entries_behind.map(grouped)))
-                (cell("not known to be committed", member.entries_uncommitted.map(grouped)))
+                (cell("possibly uncommitted", member.entries_uncommitted.map(grouped)))
             }
         }
     }
@@ -93,7 +93,7 @@ fn together(answer: &Answer) -> Markup {
     html! {
         @if answer.quorum.is_some() || !findings.is_empty() {
             section #together {
-                h2 { "Together" }
+                h2 { "Cluster" }
                 @if let Some(quorum) = &answer.quorum { (voters(answer, quorum)) }
                 @if !findings.is_empty() {
                     table.wide {
@@ -126,21 +126,21 @@ fn voters(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
     };
     html! {
         dl.facts {
-            dt { "Voters" }
+            dt { "Voting members" }
             dd {
-                (quorum.voters) ", of which " (quorum.here) @if quorum.here == 1 { " is" } @else { " are" } " here and "
-                (quorum.intact) @if quorum.intact == 1 { " is" } @else { " are" } " intact; a majority is " (quorum.needed)
+                (quorum.voters) ", of which " (quorum.here) @if quorum.here == 1 { " is" } @else { " are" } " in this report and "
+                (quorum.intact) @if quorum.intact == 1 { " is" } @else { " are" } " intact. Quorum needs " (quorum.needed)
             }
-            @if !quorum.missing_ids.is_empty() { dt { "Not here" } dd { code { (ids(&quorum.missing_ids)) } } }
+            @if !quorum.missing_ids.is_empty() { dt { "Not in this report" } dd { code { (ids(&quorum.missing_ids)) } } }
             @if !quorum.learner_ids.is_empty() { dt { "Learners" } dd { code { (ids(&quorum.learner_ids)) } } }
-            @if let Some(agreed) = quorum.agreed_index { dt { "All logs agree" } dd { "up to entry " (grouped(agreed)) } }
-            @if let Some(held) = quorum.majority_index { dt { "A majority holds" } dd { "all up to entry " (grouped(held)) } }
+            @if let Some(agreed) = quorum.agreed_index { dt { "All WALs agree" } dd { "up to entry " (grouped(agreed)) } }
+            @if let Some(held) = quorum.majority_index { dt { "A quorum has" } dd { "all entries up to " (grouped(held)) } }
             @if answer.entries_uncommitted > 0 {
-                dt { "Unconfirmed writes" }
-                dd { (several(answer.entries_uncommitted, "entry", "entries")) " of the one to recover from, by its own files" }
+                dt { "Possibly uncommitted" }
+                dd { (several(answer.entries_uncommitted, "entry", "entries")) " of the member to recover from, according to its own files" }
             }
             @if let Some(change) = quorum.pending_change {
-                dt { "Membership" } dd { "entry " (grouped(change)) " changes it and is not known to be committed" }
+                dt { "Membership" } dd { "entry " (grouped(change)) " changes the membership, and is possibly uncommitted" }
             }
         }
     }

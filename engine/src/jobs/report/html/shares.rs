@@ -41,10 +41,10 @@ pub fn shares(db: &DbFacts<'_>) -> Vec<Share> {
             vec![
                 Share::new("live", "live", of.live).records(total.live.records),
                 Share::new("past", "superseded", of.superseded).records(total.superseded.records),
-                Share::new("gone", "of deleted keys", of.deleted).records(total.deleted.records),
+                Share::new("gone", "deleted keys", of.deleted).records(total.deleted.records),
                 Share::new("other", "other buckets", of.other_buckets),
                 Share::new("frame", "structure", of.structure),
-                Share::new("slack", "unused in pages", of.slack),
+                Share::new("slack", "unused space in pages", of.slack),
                 Share::new("free", "free pages", of.free),
                 Share::new("lost", "unreachable pages", of.unreachable),
             ]

@@ -19,8 +19,8 @@ pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {
             h2 { "Space" }
             p.lead {
                 @match &db.usage {
-                    Ok(_) => { "Every byte of the database, once. Live records are the newest ones of keys that exist; history is what a compaction removes; free pages go with a defragmentation." }
-                    Err(why) => { (why) ". Shown is what can be read." }
+                    Ok(_) => { "Every byte of the database is counted once. Live records are the newest records of existing keys. Compaction removes the history, and defragmentation removes the free pages." }
+                    Err(why) => { (why) ". This section shows the part that can be read." }
                 }
             }
             div.bar {
@@ -50,14 +50,14 @@ pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {
                         li {
                             "Compacting to revision " (revision(newest)) " would remove "
                             (several(prediction.removed.records, "record", "records")) " (" (size(prediction.removed.bytes))
-                            "); with a defragmentation the file would have " b { (size(prediction.compacted.defragmented)) } "."
+                            "). After defragmentation, the size of the file would be " b { (size(prediction.compacted.defragmented)) } "."
                         }
-                    } @else { li { "History is compacted already." } }
+                    } @else { li { "The history is already compacted." } }
                     @let back = prediction.bytes.saturating_sub(prediction.rewritten.defragmented);
                     li {
                         @if back > 0 {
-                            "A defragmentation alone would leave " b { (size(prediction.rewritten.defragmented)) } " and give back " (size(back)) "."
-                        } @else { "A defragmentation alone would give back nothing." }
+                            "Defragmentation alone would shrink the file to " b { (size(prediction.rewritten.defragmented)) } " and free " (size(back)) "."
+                        } @else { "Defragmentation alone would free no space." }
                     }
                 }
             }

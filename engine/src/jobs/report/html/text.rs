@@ -7,7 +7,10 @@ use std::{
 
 use maud::{Markup, html};
 
-use crate::base::{text::visible, time::Time};
+use crate::base::{
+    text::{visible, whole_words},
+    time::Time,
+};
 
 /// Maximum number of bytes to show of an untrusted text, so that no file can make the page large.
 const SHOWN: usize = 600;
@@ -77,9 +80,9 @@ pub fn path(path: &Path) -> Markup {
     html! { bdi { (cut(path.display().to_string().as_bytes(), PATH)) } }
 }
 
-/// Truncates untrusted text to `most` bytes, and makes control characters and invisible characters visible.
+/// Truncates untrusted text to at most `most` bytes, and makes control characters and invisible characters visible.
 pub fn cut(text: &[u8], most: usize) -> String {
-    let mut shown = visible(text.get(..most).unwrap_or(text));
+    let mut shown = visible(text.get(..whole_words(text, most)).unwrap_or(text));
     if text.len() > most {
         shown.push('…');
     }

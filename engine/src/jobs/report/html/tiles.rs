@@ -116,10 +116,10 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
             }
         }
         ul.legend {
-            li { i.b-tile {} "prefixes of keys" @if !below.is_empty() { span { " below " bdi { (short(below)) } } } }
-            @if db.usage.is_ok() { li { i.b-past {} "the part of it that is history" } }
+            li { i.b-tile {} "key prefixes" @if !below.is_empty() { span { " below " bdi { (short(below)) } } } }
+            @if db.usage.is_ok() { li { i.b-past {} "history (old revisions)" } }
             @if let Some(rest) = rest { li { i.b-rest {} (rest) } }
-            li { i.b-free {} "no records" }
+            li { i.b-free {} "space without records" }
         }
         (list(prefixes))
     }
@@ -278,7 +278,7 @@ fn about(tile: &Tile, total: Option<u64>) -> String {
         about += &format!(", {}", several(keys, "key", "keys"));
     }
     if past > 0 && total.is_some() {
-        about += &format!(", {} of it history", size(past));
+        about += &format!(", of which {} is history", size(past));
     }
     about
 }

@@ -45,18 +45,20 @@ impl Judgement {
         let mut sentence = match (&answer.recover_from, &answer.reason) {
             (Some(path), Some(reason)) => format!("Recover from {path}: {reason}."),
             (Some(path), None) => format!("Recover from {path}."),
-            (None, _) => "None of them is the right one to recover from.".to_owned(),
+            (None, _) => "None of these inputs is suitable to recover from.".to_owned(),
         };
         if let Some(quorum) = answer.quorum.as_ref().filter(|quorum| quorum.majority)
             && answer.recover_from.is_some()
         {
-            let voters = several(quorum.voters as u64, "voter", "voters");
+            let voters = several(quorum.voters as u64, "voting member", "voting members");
             let (intact, verb) = (quorum.intact, if quorum.intact == 1 { "is" } else { "are" });
             let start = match quorum.damaged {
                 0 => {
-                    format!("{intact} of {voters} {verb} intact, a majority: start what is intact.")
+                    format!(
+                        "{intact} of {voters} {verb} intact, which is enough for quorum. Start the intact members."
+                    )
                 }
-                _ => format!("{}: follow the steps below.", titled_sentence(&answer.summary)),
+                _ => format!("{}. Follow the steps below.", titled_sentence(&answer.summary)),
             };
             sentence = match is_healthy(answer) {
                 true => start,
@@ -93,7 +95,7 @@ impl Judgement {
 /// Returns the number of findings with the worst severity as text, and quotes the first of them.
 fn first(facts: &Facts<'_>) -> String {
     for (severity, one, more) in [
-        (Severity::Damage, "finding of damage", "findings of damage"),
+        (Severity::Damage, "damage finding", "damage findings"),
         (Severity::Warning, "warning", "warnings"),
     ] {
         let findings = || {
@@ -104,8 +106,8 @@ fn first(facts: &Facts<'_>) -> String {
         // A wrong digest only shows that something is wrong. Other findings show what it is.
         if let Some((first, _)) = findings().find(|found| found.0.code != Code::Digest).or(any) {
             let found = several(facts.count(severity), one, more);
-            let lead = if facts.count(severity) == 1 { "It is" } else { "The first" };
-            return format!("{found}. {lead}: {}", short(first.message.as_bytes()));
+            let lead = if facts.count(severity) == 1 { ":" } else { ". The first:" };
+            return format!("{found}{lead} {}", short(first.message.as_bytes()));
         }
     }
     String::new()
@@ -115,23 +117,24 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
     let (class, meaning) = match verdict {
         Verdict::Healthy => match facts.start.as_ref().map(|start| start.outcome) {
             Some(StartOutcome::Starts) => {
-                ("good", "A server starts on these files and has everything.")
+                ("good", "etcd starts on these files with all of its data.")
             }
             None => ("good", "No damage was found."),
             Some(_) => (
                 "warn",
-                "No damage was found, but it is unknown whether a server starts with all data.",
+                "No damage was found, but it is unknown whether etcd starts with all data.",
             ),
         },
         Verdict::Recoverable => (
             "warn",
-            "Everything is there, but something must be done before or after a server starts on it.",
+            "All data is present, but you must take action before or after etcd starts on these files.",
         ),
-        Verdict::RecoverableWithLoss => {
-            ("bad", "A snapshot can be made, but it may lack writes that this member acknowledged.")
-        }
+        Verdict::RecoverableWithLoss => (
+            "bad",
+            "A snapshot can be made, but it may be missing writes that this member acknowledged.",
+        ),
         Verdict::SalvageOnly => ("bad", "The db is damaged: only parts of it can be read."),
-        Verdict::Empty => ("warn", "Nothing was ever stored here."),
+        Verdict::Empty => ("warn", "No data was ever stored in this member."),
     };
     let word = titled(verdict.as_str());
     let sentence = format!("{meaning} {}", first(facts)).trim().to_owned();
@@ -163,14 +166,14 @@ fn of_file(input: &Input, facts: &Facts<'_>) -> Judgement {
     let (class, word) = if facts.count(Severity::Damage) > 0 {
         ("bad", "Damaged")
     } else if facts.count(Severity::Warning) > 0 {
-        ("warn", "Intact, with warnings")
+        ("warn", "OK, with warnings")
     } else {
-        ("good", "Intact")
+        ("good", "OK")
     };
     let sentence = match input.image().trailer() {
         _ if class != "good" => first(facts),
-        Trailer::Present(_) => "Its digest matches: no byte has changed since it was taken. Pages, records, history and members are as a server writes them.".to_owned(),
-        _ => "Pages, records, history and members are as a server writes them. A db has no digest: whether a value was changed cannot be seen.".to_owned(),
+        Trailer::Present(_) => "The SHA-256 checksum matches, so no byte has changed since the snapshot was taken. The pages, records, history and member list are valid.".to_owned(),
+        _ => "The pages, records, history and member list are valid. A db file has no SHA-256 checksum, so a changed value cannot be detected.".to_owned(),
     };
     Judgement { class, word: word.to_owned(), sentence }
 }
