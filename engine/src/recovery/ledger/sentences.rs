@@ -10,165 +10,195 @@ use crate::base::finding::{counted, first_of};
 /// The clause that explains `reason` to a user. In it, "it" or "they" stands for the part of the input.
 pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
-    const SET_BACK: &str = "as after an empty start or on a machine that was set back";
-    const WHICH_IS_WANTED: &str = "nothing shows which history you want";
-    const WHICH_IS_LATER: &str = "the times of the files do not show which is the later one";
+    const SET_BACK: &str = "as happens when etcd starts empty or a machine is rolled back";
+    const WHICH_IS_WANTED: &str = "it is unknown which timeline you want";
+    const WHICH_IS_LATER: &str = "the times of the files do not show which one is later";
     let text: &str = match reason {
-        NoEvidence => "nothing shows that the state has its writes",
-        HasNoWrites => "it holds no write",
+        NoEvidence => "there is no evidence that the recovered data contains its writes",
+        HasNoWrites => "it contains no writes",
         Unreadable { error } => &format!("it cannot be read: {error}"),
-        OtherHistory => "the state has another history",
+        OtherHistory => "the recovered data is on a diverged timeline",
         AbandonedByRestore => {
             "it is from before a restore, and the cluster has been backed up since"
         }
         Diverged(_) => "the members have diverged",
         DroppedByEarlierRecovery(inner) => {
-            &format!("an earlier recovery went on without it ({})", explanation_of(inner))
+            &format!("an earlier recovery already left it out ({})", explanation_of(inner))
         }
 
-        BaseOfState => "the state begins with it",
-        MadeByEntriesOfState => "the state has the entries that made it",
-        ContainedThrough { later_db } => {
-            &format!("{later_db} contains it, and the state contains that")
-        }
+        BaseOfState => "the recovered data is based on it",
+        MadeByEntriesOfState => "the recovered data contains the WAL entries that produced it",
+        ContainedThrough { later_db } => &format!(
+            "{later_db} contains its writes, and the recovered data contains those of {later_db}"
+        ),
         SharesRecords { records, creations } => &shared_records(*records, *creations),
-        SourceOfRestore => "the entries since the restore lead from its keys to those of the state",
+        SourceOfRestore => {
+            "applying the WAL entries since the restore to its keys gives the keys of the recovered data"
+        }
         DiffersOnlyByDamage => {
-            "it differs only in records that a log or most other copies show to be damaged"
+            "it differs only in records that a WAL or most other copies show to be damaged"
         }
         BeforeRestoredBackup => {
-            "the state comes from a restore of a later backup, and no key contradicts it"
+            "the recovered data comes from a restore of a later backup, and no key contradicts that"
         }
-        NewerThanState => "it is newer than the state",
+        NewerThanState => "it is newer than the recovered data",
         AfterRestoredRevision { revision } => {
-            &format!("the state comes from a restore of revision {revision}")
+            &format!("the recovered data comes from a restore of revision {revision}")
         }
         ForksFrom { later_db } => &format!(
-            "it has another history than {later_db}, and the state has compacted the revisions that would show its own"
+            "it has diverged from {later_db}, and the revisions that would show the timeline of the recovered data were compacted"
         ),
         CompactedWithoutTrace => {
-            "the state has compacted its revisions, and nothing that is left shows that both have one history"
+            "its revisions were compacted in the recovered data, so there is no evidence left that both are on the same timeline"
         }
         CompactedAcrossRestore => {
-            "a restore or a forced start may lie between it and the state, which has compacted the revisions that would show its last writes"
+            "a restore or a start with --force-new-cluster may have followed it, and the revisions that would show its last writes were \
+             compacted in the recovered data"
         }
-        EntriesGiveOtherKeys => "with the entries since, these keys are not as the state has them",
-        EntriesGiveOtherRevision { expected, found } => {
-            &format!("the entries since lead to revision {expected}, but the state has {found}")
+        EntriesGiveOtherKeys => {
+            "after the later WAL entries are applied to it, these keys differ from the recovered data"
         }
-        KeysVanished => "the state lacks these keys, and no entry deletes them",
-        LeasesOrUsersAreNewer => "no later write of the state explains the difference",
-        LeasesOrUsersDiffer => "these differ, and nothing shows that the state has the newer ones",
+        EntriesGiveOtherRevision { expected, found } => &format!(
+            "applying the later WAL entries to it leads to revision {expected}, but the recovered data has revision {found}"
+        ),
+        KeysVanished => {
+            "these keys are missing from the recovered data, and no WAL entry deletes them"
+        }
+        LeasesOrUsersAreNewer => {
+            "these differ from the recovered data, and no later write explains the difference"
+        }
+        LeasesOrUsersDiffer => {
+            "these differ from the recovered data, and there is no evidence that the recovered data has the newer ones"
+        }
         RecordDiffersFromMostFiles { revision } => &format!(
-            "the state has another record at revision {revision}, which is not settled: most files agree with it, but a backup has no vote"
+            "the recovered data has a different record at revision {revision}: most files agree with the recovered data, but that is no \
+             proof, because backups do not count towards a quorum"
         ),
         RecordDiffers { revision } => &format!(
-            "the state has another record at revision {revision}, and nothing shows which of them is damaged"
+            "the recovered data has a different record at revision {revision}, and it is unknown which of the two is damaged"
         ),
 
         DamagedButCoveredByLog => {
-            "the state has every entry of its member's log, and none of its pages has a later revision"
+            "the recovered data contains every entry of this member's WAL, and no page of this db has a later revision"
         }
         DamagedButEndsWithState => {
-            "it is damaged, but it ends with the same entry as the state, and has no other records"
+            "it is damaged, but it ends with the same WAL entry as the recovered data, and has no other records"
         }
         DamagedButEarlier => {
-            "it is damaged, but its last record is intact, and the state goes on from there"
+            "it is damaged, but its last record is intact, and the recovered data continues from there"
         }
-        DamagedAndNewer => "it is damaged and newer than the state, and may have had more",
+        DamagedAndNewer => {
+            "it is damaged and newer than the recovered data, and may have contained more writes"
+        }
         DamagedWithOtherKeys => {
-            "it is damaged, and has other keys than the state at the same revisions"
+            "it is damaged, and has different keys than the recovered data at the same revisions"
         }
         DamagedWithOtherValues => {
-            "it is damaged, but nothing shows that the state's other values are the right ones"
+            "it is damaged and has different values than the recovered data, and there is no evidence that the recovered values are the correct ones"
         }
-        DamagedWithUnknownEnd => "it is damaged, and nothing shows which write was its last",
+        DamagedWithUnknownEnd => "it is damaged, so its last write is unknown",
         DamagedAndCompactedLater => {
             "it is damaged, but its last compaction shows a higher revision than the recovered data has"
         }
 
         EntriesContained(evidence) => log_evidence(*evidence),
-        EntriesNotFound => "no entry and no row of revisions shows that the state has them",
-        EntriesNotApplicable => "they cannot be applied to the state",
+        EntriesNotFound => {
+            "neither a WAL entry nor a sequence of revisions shows that the recovered data contains them"
+        }
+        EntriesNotApplicable => "they cannot be applied to the recovered data",
         EntriesDamaged => {
             "some of these entries are damaged or missing, and there may have been more"
         }
         NoEntryReadable => "it is damaged, and none of its entries can be read",
-        BeginsAfterState => "it begins after the state ends, and no input has the entries between",
-        ClientsSawHigherRevisions => "its clients saw higher revisions than the state has",
+        BeginsAfterState => {
+            "it begins after the recovered data ends, and no input contains the entries in between"
+        }
+        ClientsSawHigherRevisions => "its clients saw higher revisions than the recovered data has",
         OverruledByLaterLeader => "the leader of a later term overruled them",
         MissedByLaterLeader => {
-            "the leader of a later term did not have them, and too few voters are here to tell whether they were acknowledged"
+            "the leader of a later term did not have them, and the inputs include too few voting members to tell whether they were acknowledged"
         }
-        FollowedByRestore => "a restore has followed them, and nothing shows whether it kept them",
-        AppliedToOtherHistory => "they were applied to a db of another history",
+        FollowedByRestore => {
+            "the cluster was restored after them, and it is unknown whether the restore kept them"
+        }
+        AppliedToOtherHistory => "they were applied to a db from a diverged timeline",
         AppliedToUnprovenBackup => {
-            "a restore began this log, and no entry shows that it used this backup. If it did, say so by giving the bump of that restore"
+            "this WAL begins with a restore, but no entry shows that the restore used this backup. If it did, pass its --bump-revision \
+             (or 0) as --restored-with-bump"
         }
-        AppliedToUnprovenDb => "they were applied, but nothing shows that they continue this db",
+        AppliedToUnprovenDb => {
+            "they were applied, but there is no evidence that they continue this db"
+        }
         MayBeAppliedTwice => {
             "the db has writes from after its consistent index, so the replay may have applied those entries twice"
         }
-        OverriddenButContained => "a forced start overrode entries, but the state has their writes",
+        OverriddenButContained => {
+            "a start with --force-new-cluster overrode some entries, but the recovered data contains their writes"
+        }
         OverriddenByForcedStart => {
-            "a forced start overrode them, and they may have been acknowledged"
+            "a start with --force-new-cluster overrode them, and they may have been acknowledged"
         }
         OverriddenAndCompacted => {
-            "a forced start overrode them, and the state has compacted the revisions that would show whether its db had them"
+            "a start with --force-new-cluster overrode them, and the revisions that would show whether the db had them were compacted in \
+             the recovered data"
         }
         SegmentContradictsDb => {
-            "the db contradicts this segment, and may have lost writes. Do not move the segment away: copy the data dir, and give the segment its original name and place there"
+            "the db contradicts this WAL segment, and may have lost writes. Do not move the segment away. Copy the data dir, and restore \
+             the segment's original name and location in the copy"
         }
 
-        DeltaOfContainedDb => "the state contains the db that it was applied to",
+        DeltaOfContainedDb => "the recovered data contains the db that it was applied to",
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
-        OtherEntryChosen => "another entry was chosen",
-        OtherRunChosen => "the wanted point in time is in another run",
-        NoBaseReadable => "none of its bases can be read",
-        RevisionFallsInArchive { from, to } => {
-            &format!("the revision in this archive falls from {from} to {to}, {SET_BACK}")
-        }
+        OtherEntryChosen => "another backup in the same file was chosen",
+        OtherRunChosen => "the requested point in time is in another archiver run",
+        NoBaseReadable => "none of its base snapshots can be read",
+        RevisionFallsInArchive { from, to } => &format!(
+            "the revision in this continuous archive went backwards from {from} to {to}, {SET_BACK}"
+        ),
 
         EmptyDirectory => "it is an empty directory",
-        SetAside => "etcdsnap set it aside on request; to use it, give its path",
-        SpecialFile => "it is a device, or a link to nothing new",
-        UnreadableCompanion { error } => {
-            &format!("it cannot be read ({error}), and is no data by its name")
+        SetAside => "etcdsnap moved it away on request. To use it, pass its path",
+        SpecialFile => {
+            "it is a device or another special file, or a link to something that is already listed"
         }
-        HasNoRecordsOrEntries => "it has no records and no entries",
-        NeedsUnpacking => "it is packed, and must be unpacked first",
+        UnreadableCompanion { error } => {
+            &format!("it cannot be read ({error}), but its name suggests that it is not etcd data")
+        }
+        HasNoRecordsOrEntries => "it contains no records and no WAL entries",
+        NeedsUnpacking => "it is in a format that must be unpacked first",
         DeltaWithoutSnapshot => "it is a delta without its full snapshot",
-        NothingReadable => "it looks like a db or a log, but nothing in it can be read",
-        NestedTooDeeply => "it cannot be read: it lies in too many archives",
+        NothingReadable => "it looks like a db or a WAL, but nothing in it can be read",
+        NestedTooDeeply => "it cannot be read: it is nested in too many tar or zip files",
 
         Skipped(cause) => skip_cause(*cause),
         UnusableButPassed => {
-            "it cannot be used, but the state has gone past the revision that it states"
+            "it cannot be used, but the recovered data has gone past the revision that it claims to have"
         }
         UnusableButLogsComplete => {
-            "it cannot be read as a backup, but the logs have every write up to the members' last"
+            "it cannot be read as a backup, but the WALs contain every write up to the members' last one"
         }
-        UnusableAndLater => "it should be a later backup, but nothing in it can be read",
+        UnusableAndLater => "it seems to be a later backup, but nothing in it can be read",
         EarlierBackup { is_sampled: true } => {
-            "it was not compared in full, because a later backup has at least its revision"
+            "it was not compared in full, because a later backup has the same or a higher revision"
         }
         EarlierBackup { is_sampled: false } => {
-            "it was not compared at all, because a later backup has at least its revision"
+            "it was not compared at all, because a later backup has the same or a higher revision"
         }
-        OlderByRevision(inner) => {
-            &format!("it is taken for older by its revision alone; {}", explanation_of(inner))
-        }
-        LaterBackupsHaveOtherHistory => {
-            &format!("the later backups have another history, {SET_BACK}, and {WHICH_IS_WANTED}")
-        }
+        OlderByRevision(inner) => &format!(
+            "it is assumed to be older, only because of its revision ({})",
+            explanation_of(inner)
+        ),
+        LaterBackupsHaveOtherHistory => &format!(
+            "the later backups are on a diverged timeline, {SET_BACK}, and {WHICH_IS_WANTED}"
+        ),
         UnorderedWithOtherHistory => {
-            &format!("it has another history than the state, and {WHICH_IS_LATER}")
+            &format!("it has diverged from the recovered data, and {WHICH_IS_LATER}")
         }
         UnorderedAfterRestore => &format!(
-            "it may be from after a restore that the state does not show, and {WHICH_IS_LATER}"
+            "it may be from after a restore that the recovered data does not show, and {WHICH_IS_LATER}"
         ),
         RevisionFallsInFolder { from, to } => &format!(
-            "the revision in this folder falls from {from} to {to}, {SET_BACK}, and {WHICH_IS_WANTED}"
+            "the revision in this directory went backwards from {from} to {to}, {SET_BACK}, and {WHICH_IS_WANTED}"
         ),
     };
     text.to_owned()
@@ -180,24 +210,30 @@ fn shared_records(records: u64, creations: u64) -> String {
     if creations > 0 {
         shared += &format!(" and the creation of {}", counted(creations, "more key", "more keys"));
     }
-    format!("the state shares {shared} with it, and no key contradicts it")
+    format!("the recovered data shares {shared} with it, and no key contradicts it")
 }
 
 /// Says what shows that the state has the entries of a log.
 fn log_evidence(evidence: LogEvidence) -> &'static str {
     match evidence {
-        LogEvidence::SameEntries => "a log that the state has applied has the same entries",
-        LogEvidence::MemberRemoved => "its cluster has removed this member, and has gone on since",
+        LogEvidence::SameEntries => {
+            "the same entries were applied to the recovered data from another WAL"
+        }
+        LogEvidence::MemberRemoved => {
+            "the cluster removed this member, and has continued without it"
+        }
         LogEvidence::WritesAreRevisions => {
-            "its last writes are revisions of the state, in their order"
+            "its last writes are in the recovered data, in the same order"
         }
         LogEvidence::SegmentRepaired => {
-            "its member repaired this segment, kept the entries before the tear, and has gone on since"
+            "its member repaired this segment, kept the entries before the torn write, and has continued since"
         }
-        LogEvidence::DbContained => "the state contains the db that applied them",
-        LogEvidence::Applied => "the state has applied its entries",
+        LogEvidence::DbContained => {
+            "the recovered data contains the db that these entries were applied to"
+        }
+        LogEvidence::Applied => "its entries were applied to the recovered data",
         LogEvidence::RestoredFromItsEnd => {
-            "the state was restored from the revision at which it ends"
+            "the recovered data comes from a restore of the revision at which this WAL ends"
         }
     }
 }
@@ -206,15 +242,15 @@ fn log_evidence(evidence: LogEvidence) -> &'static str {
 fn skip_cause(cause: SkipCause) -> &'static str {
     match cause {
         SkipCause::OtherCluster => "it is a backup of another cluster",
-        SkipCause::OtherProgram => "it is a file of another program",
+        SkipCause::OtherProgram => "it belongs to another program",
         SkipCause::Unfinished => "it is unfinished",
         SkipCause::LinkToListedFile => {
-            "it is a broken link, and the file that it names is in this folder"
+            "it is a broken link, and the file that it points to is in this directory"
         }
         SkipCause::BeforeRestore => {
-            "it was not read, because the next backup follows a restore and has at least its revision"
+            "it was not read, because the next backup follows a restore and has the same or a higher revision"
         }
-        SkipCause::OlderByTime => "it was not compared, because it is older by its time",
+        SkipCause::OlderByTime => "it was not compared, because its time shows that it is older",
     }
 }
 
@@ -237,7 +273,13 @@ impl LedgerLine {
         } else if self.kind == Part::File {
             path.clone()
         } else {
-            format!("the {} of {path}", self.part)
+            let part = match self.kind {
+                Part::Log => "WAL",
+                Part::DbAndLog => "db and WAL",
+                Part::History => "timeline",
+                _ => self.part,
+            };
+            format!("the {part} of {path}")
         };
         if let Some(writes @ 1..) = self.writes {
             text = format!("{} in {text}", counted(writes, "write", "writes"));
@@ -249,8 +291,7 @@ impl LedgerLine {
         }
         changed.extend(self.others.iter().cloned());
         if !changed.is_empty() {
-            let word = if self.writes.is_some() { "to" } else { "with" };
-            text += &format!(", {word} {}", changed.join(", "));
+            text += &format!(", affecting {}", changed.join(", "));
         }
         format!("{text}: {}", self.reason)
     }

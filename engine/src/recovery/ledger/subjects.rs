@@ -71,7 +71,7 @@ pub fn names(subjects: &BTreeSet<Subject>) -> Vec<String> {
         (bucket::LEASE, Ok(id)) => format!("lease {:x}", u64::from_be_bytes(id)),
         (bucket::AUTH_USERS, _) => format!("user {}", key.escape_ascii()),
         (bucket::AUTH_ROLES, _) => format!("role {}", key.escape_ascii()),
-        _ => "the switch of authentication".to_owned(),
+        _ => "the authentication setting".to_owned(),
     };
     subjects.iter().take(MAX_LISTED).map(name).collect()
 }

@@ -118,8 +118,8 @@ fn only_a_higher_count_of_changes_explains_other_users() {
         ("user:x", "user:x user:y", "user y", true),
         ("user:x user:y", "user:x", "user y", false),
         ("user:x", "user:y", "user x, user y", false),
-        ("", "auth", "the switch of authentication", true),
-        ("auth", "", "the switch of authentication", false),
+        ("", "auth", "the authentication setting", true),
+        ("auth", "", "the authentication setting", false),
     ] {
         let (one, other) = (stored(old).subjects, stored(new).subjects);
         assert_eq!(
