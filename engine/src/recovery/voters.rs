@@ -71,7 +71,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         let reason = if !votes && one.is_learner {
             "it is a learner"
         } else if !votes {
-            "raft does not count it as a voter"
+            "raft does not count it as a voting member"
         } else if !has_run && (keeps_starts || stored.watched.contains(&one.id)) {
             "it was added, but no input shows that it ever started"
         } else if one.peer_urls.iter().any(|url| taken.contains(url)) {
@@ -154,12 +154,12 @@ impl Decided {
                 let name = &address.name;
                 if stays && *is_from_joining {
                     return Err(format!(
-                        "the data has {name} at {old}, and the manifest at {new}, which may date from when this node joined: give \
+                        "the data has {name} at {old}, but the manifest has it at {new}, which may date from when this node joined: pass \
                          the manifests of all nodes, or all members of the new cluster"
                     ));
                 }
                 self.moved.push(format!(
-                    "{name} moves from {old} to {new}: every node must be given that address, and print the same cluster id"
+                    "{name} moves from {old} to {new}: use that address on every node, and check that all nodes print the same cluster id"
                 ));
             }
             (member.name, member.peer_urls) = (address.name.clone(), address.urls.clone());
@@ -176,7 +176,8 @@ impl Decided {
         if !is_different || was_dropped || all.len() < self.members.len() {
             let names: Vec<&str> = self.members.iter().map(|one| one.name.as_str()).collect();
             return Err(format!(
-                "the old cluster had no member {:?} that voted, only {}: name one of these, or give all members of the new cluster",
+                "the old cluster had no member {:?} among its voting members, which were {}: choose one of these, or pass all members of \
+                 the new cluster",
                 own.name,
                 names.join(", ")
             ));

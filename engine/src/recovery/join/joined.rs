@@ -113,10 +113,11 @@ fn built<'a>(
             verify(&Image::without_trailer(db.bytes()), Limits::default(), progress)?;
         let wrong = verification.findings.iter().find(|it| it.hinders(Purpose::Serving));
         if mending.holes.is_empty() {
-            let revoked = (!held_still).then_some("keys have a lease that the log revokes");
+            let revoked =
+                (!held_still).then_some("some keys are attached to a lease that the WAL revokes");
             let why = wrong.map(|it| it.message.as_str()).or(revoked);
             mending.holes.extend(
-                why.map(|why| hole(format!("the joined records contradict each other: {why}"))),
+                why.map(|why| hole(format!("the combined records contradict each other: {why}"))),
             );
         }
         if verification.is_usable() {
@@ -165,9 +166,9 @@ impl Mending {
             format!("no input has all records of {it}: keys that were written there may be missing")
         });
         let entries = ranges("entry", "entries", &plan.lost_entries)
-            .map(|it| format!("no log has {it}: what was written there may be missing, and later transactions may take the wrong branch"));
+            .map(|it| format!("no WAL contains {it}: what was written there may be missing, and later transactions may take the wrong branch"));
         let start = plan.start.is_guess.then(|| {
-            format!("nothing shows which entry follows revision {}: later writes may be missing or repeated", plan.start.revision)
+            format!("it is unknown which WAL entry follows revision {}: later writes may be missing or repeated", plan.start.revision)
         });
         mending.holes.extend([records, entries, start].into_iter().flatten().map(hole));
         for chosen in &plan.tables {
@@ -213,14 +214,16 @@ impl Mending {
     fn name(&mut self, doubt: Doubt, keys: &BTreeSet<&[u8]>) {
         let why = match doubt {
             Doubt::Version => {
-                "the log proves the value, but not the version and the create revision"
+                "the WAL proves the value, but not the version and the create revision"
             }
             Doubt::Disputed => {
-                "intact copies differ, and neither a log nor a majority of members decides"
+                "intact copies differ, and neither a WAL nor a quorum of members shows which is correct"
             }
             Doubt::Torn => "every copy of the value looks damaged",
-            Doubt::Discredited => "only a file whose checksum fails has the record",
-            Doubt::Contradicted => "the log does not give the record that a db has",
+            Doubt::Discredited => "the record is only in a file whose checksum does not match",
+            Doubt::Contradicted => {
+                "replaying the WAL does not produce the record that a db contains"
+            }
             Doubt::Guessed => "the last change is likely, but not proven",
             Doubt::Outdated => "a later change or deletion may be lost",
         };

@@ -87,7 +87,7 @@ pub enum Error {
     },
     /// Raft has a member that the db does not list.
     #[error(
-        "raft has member {member}, but the db does not list it: its name and addresses are in no file"
+        "raft has member {member}, but the db does not list it, so no file contains its name and addresses"
     )]
     Unlisted {
         /// Its id.

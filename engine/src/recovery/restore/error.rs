@@ -82,7 +82,7 @@ pub enum Error {
         orphans: Vec<Orphan>,
     },
     /// The name of a member is not a valid directory name.
-    #[error("member {name:?}: the name cannot be a directory of {}", root.display())]
+    #[error("member {name:?}: this name cannot be used for a directory in {}", root.display())]
     DirectoryName {
         /// The name.
         name: String,
@@ -125,7 +125,7 @@ pub enum Error {
     UnknownRelease,
     /// The data has something that the wanted release does not know.
     #[error(
-        "the data has {what}, which etcd {release} lacks: use a backup from before the upgrade, or stay on the release that wrote it"
+        "the data has {what}, which etcd {release} does not support: use a backup from before the upgrade, or stay on the release that wrote it"
     )]
     ReleaseLacks {
         /// The wanted release.

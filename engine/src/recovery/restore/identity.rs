@@ -39,8 +39,7 @@ pub enum IdentityError {
     },
     /// The member advertises other URLs than it has in the initial cluster.
     #[error(
-        "member {name:?} has {} in the initial cluster and advertises {}; \
-         host names are compared as text, without DNS",
+        "member {name:?} has {} in the initial cluster, but advertises {} (host names are compared as text, without DNS)",
         initial.join(","), advertised.join(",")
     )]
     Advertised {
@@ -75,7 +74,9 @@ pub enum IdentityError {
         second: String,
     },
     /// The member's id is 0, which raft uses for "no member". The chance of this is one in 2^64.
-    #[error("member {name:?} gets id 0, which means no member; another token helps")]
+    #[error(
+        "member {name:?} gets id 0, which raft reserves for no member: use another cluster token"
+    )]
     ZeroId {
         /// The member.
         name: String,
@@ -392,8 +393,8 @@ mod tests {
         let error = identify("a", "a=http://h:2,a=http://h:10", "t", "http://h:10").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "member \"a\" has http://h:10,http://h:2 in the initial cluster and advertises \
-             http://h:10; host names are compared as text, without DNS"
+            "member \"a\" has http://h:10,http://h:2 in the initial cluster, but advertises \
+             http://h:10 (host names are compared as text, without DNS)"
         );
     }
 

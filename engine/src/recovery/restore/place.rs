@@ -249,7 +249,7 @@ pub(crate) fn obstacle(error: &Error) -> Option<String> {
         return None;
     };
     let Ok(entries) = fs::read_dir(path) else {
-        return Some(format!("{} is no directory", path.display()));
+        return Some(format!("{} is not a directory", path.display()));
     };
     let entries = entries.flatten().filter(|entry| entry.file_name() != LOST_AND_FOUND);
     let mut names: Vec<String> = entries.map(|entry| entry.path().display().to_string()).collect();

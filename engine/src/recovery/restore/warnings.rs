@@ -123,7 +123,7 @@ fn lower_revision(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Findin
     let highest = highest.max(source_revision);
     (revision < highest).then(|| {
         let message = format!(
-            "the revision goes back from {bound}{highest} to {revision}: restart all clients that saw a newer one (API servers, \
+            "the revision goes backwards from {bound}{highest} to {revision}: restart all clients that saw a newer one (API servers, \
              controllers, watches), or raise the revision by {} and mark it as compacted",
             highest.abs_diff(revision).saturating_add(plan.bump_revision).saturating_add(1)
         );
@@ -144,7 +144,7 @@ fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
             Some(LeaseOrphans::DropKeys) => "dropped",
             Some(LeaseOrphans::Detach) => "written without a lease",
             Some(LeaseOrphans::Keep) | None => {
-                "kept unchanged; servers log an error for each and never expire it"
+                "kept unchanged, so etcd logs an error for each key and never expires it"
             }
         };
         let message = format!(
@@ -217,7 +217,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
         .map(|user| user.name.escape_ascii().to_string())
         .collect();
     let message = format!(
-        "auth is enabled: clients need a user and its old password; users: {}",
+        "auth is enabled: clients need a user and its old password. The users are: {}",
         names.join(", ")
     );
     found.push(Finding::warning(
@@ -252,7 +252,7 @@ fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> 
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
     let refusing = servers::refusing(starts)?;
     let mut message =
-        format!("of the tested servers, these do not start on the restored data: {refusing}");
+        format!("these tested etcd releases do not start on the restored data: {refusing}");
     if !accepting.is_empty() {
         message += &format!("; these do: {}", accepting.join(", "));
     }

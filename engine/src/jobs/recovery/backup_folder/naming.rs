@@ -88,11 +88,11 @@ impl BackupFolder {
         let count = counted(self.backup_count() as u64, "backup", "backups");
         let mut phrase = format!("it contains {count}");
         if let Some(description) = &description {
-            phrase += &format!("; {description}");
+            phrase += &format!(", and {description}");
             let unusable = siblings.iter().filter(|it| matches!(it.role, SiblingRole::Unusable(_)));
             let paths = Vec::from_iter(unusable.rev().map(|it| it.entry.path.display()));
             if !paths.is_empty() {
-                phrase += &format!("; newer, but unusable: {}", listed(paths, NAMED));
+                phrase += &format!(". Newer, but unusable: {}", listed(paths, NAMED));
             }
         } else {
             let paths = timeline.backups.iter().rev().map(|backup| backup.path.display());
@@ -101,7 +101,7 @@ impl BackupFolder {
         let rivals = self.paths_with_other_writes(&siblings, unaccounted_paths);
         if !rivals.is_empty() {
             let paths = listed(rivals.iter().map(|path| path.display()), NAMED);
-            phrase += &format!("; but {paths} may have other writes");
+            phrase += &format!(". However, {paths} may contain different writes");
             return Recommendation { backup: None, phrase, has_rivals: true };
         }
         let backup = description.map(|_| timeline.backups[position].path.clone());

@@ -16,7 +16,7 @@ impl BackupFolder {
     pub(super) fn finding_about_choice(&self, taken: &Path, timeline: &Timeline<'_>) -> Finding {
         let count = self.backup_count();
         let mut message = format!(
-            "took {} of the {} in {}",
+            "chose {} from the {} in {}",
             taken.display(),
             counted(count as u64, "backup", "backups"),
             self.path.display()
@@ -24,14 +24,14 @@ impl BackupFolder {
         let of_other_clusters = (count - timeline.backups.len()) as u64;
         if of_other_clusters > 0 {
             let belong = counted(of_other_clusters, "belongs", "belong");
-            message += &format!("; {belong} to other clusters");
+            message += &format!(" ({belong} to other clusters)");
         }
         if timeline.unusable.is_empty() {
             return Finding::note(Code::BackupChosen, Place::File, message);
         }
         let unusable = timeline.unusable.iter().rev();
         let paths = unusable.map(|position| timeline.backups[*position].path.display());
-        message += &format!("; damaged or unreadable: {}", listed(paths, NAMED));
+        message += &format!(". Damaged or unreadable: {}", listed(paths, NAMED));
         Finding::warning(Code::BackupChosen, Place::File, message)
     }
 
@@ -42,9 +42,9 @@ impl BackupFolder {
             Some(backup.path.display())
         });
         let have_ids = self.series.iter().all(clusters::has_ids);
-        let plural = if have_ids { "clusters" } else { "clusters or series" };
+        let plural = if have_ids { "clusters" } else { "clusters or backup series" };
         let message = format!(
-            "it contains backups of {}, and no data dir shows which one you want, so choose one; the newest of each: {}",
+            "it contains backups of {}, and no data dir shows which one you want. Choose one backup. The newest of each: {}",
             counted(self.series.len() as u64, "cluster", plural),
             listed(newest, NAMED)
         );

@@ -206,13 +206,13 @@ impl Node {
             let store = Store::new(input.sound_db(progress)?);
             let Some(identity) = input.raft_identity(reading).filter(|_| !input.is_running())
             else {
-                return Err(refused("it has no WAL, or a server uses it").at(data_dir));
+                return Err(refused("it has no WAL, or a running server is using it").at(data_dir));
             };
             let mut own = Voter::all(known_voters::in_db(&store)?);
             own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
             if let Some(other) = self.others(own, None).first() {
                 let why = format!(
-                    "this is the data of {:?}, and this node is {:?}",
+                    "this is the data of {:?}, but this node is {:?}",
                     other.name, self.name
                 );
                 return Err(refused(why).at(data_dir));

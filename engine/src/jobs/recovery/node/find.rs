@@ -39,7 +39,9 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
     let launcher = Launcher::read(&path)?;
     let mut node = match &launcher {
         Launcher::Pod(..) if unit.is_some() => {
-            return Err(refused("the kubelet runs this pod: name no unit").at(&path));
+            return Err(
+                refused("the kubelet runs this pod, so do not pass a systemd unit").at(&path)
+            );
         }
         Launcher::Pod(pod, _) => {
             let node = Node::read(&path, &launcher)?;
@@ -123,7 +125,7 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
         .filter(|_| !files.iter().any(|it| is_named(it)))
     {
         return Err(refused(format!(
-            "the kubelet cannot read this manifest: {why}. Only a person can correct that"
+            "the kubelet cannot read this manifest: {why}. Correct the file by hand"
         ))
         .at(file));
     }
@@ -148,7 +150,7 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
             .hint(Hint::ManifestOrNodeFiles)
         })),
         several => Err(refused(format!(
-            "this node has several etcds ({})",
+            "this node has several etcd instances ({})",
             listed(several.iter().map(|file| file.display()), 5)
         ))
         .hint(Hint::Manifest)),
@@ -165,7 +167,7 @@ fn in_kubelet(node: Node, name: &str, kubelet: &mut Kubelet) -> Result<Node, Err
     let same = Vec::from_iter(kubelet.others.extract_if(.., |pod| pod.name == name));
     let [pod] = same.as_slice() else {
         return Err(refused(format!(
-            "the kubelet may run any of these as the pod {name:?}: {}; move all but one out of that directory",
+            "the kubelet may run any of these manifests as the pod {name:?}: {}. Keep only one of them in that directory",
             listed(same.iter().map(|pod| pod.file.display()), 5)
         )));
     };
@@ -198,7 +200,7 @@ fn installed(given: &Node, node: Node) -> Result<Node, Error> {
     {
         let file = node.manifest.display();
         let why = format!(
-            "this node runs {file}, which has other directories or addresses: give that file"
+            "this node runs {file}, which has different directories or addresses: pass that file"
         );
         return Err(refused(why).at(&given.manifest));
     }

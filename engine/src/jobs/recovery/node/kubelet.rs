@@ -134,7 +134,7 @@ impl Kubelet {
             other => {
                 let why = other.map_or_else(
                     |error| error.to_string(),
-                    |_| "it lacks `kind: Pod` or `spec.containers`".to_owned(),
+                    |_| "it does not contain `kind: Pod` or `spec.containers`".to_owned(),
                 );
                 return self.unusable.push((file.to_owned(), why));
             }

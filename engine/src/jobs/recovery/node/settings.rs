@@ -28,7 +28,7 @@ impl Node {
             Launcher::Service(service, ..) => service.directory(flag),
         };
         let unset =
-            || refused("--data-dir is not set: set it, or give the file that does").at(path);
+            || refused("--data-dir is not set: set it, or pass the file that sets it").at(path);
         let data_dir = directory("--data-dir").map_err(of)?.ok_or_else(unset)?;
         let peer_urls =
             PeerUrl::parse_list(&or("--initial-advertise-peer-urls", DEFAULT_PEER_URL)?).map_err(
@@ -134,7 +134,7 @@ impl Node {
         }
         if kubelet.reserves.is_none() {
             self.warnings.push(
-                "the kubelet's settings were not found, so its reserve on the disk is not checked"
+                "the kubelet's settings were not found, so the free disk space that the kubelet needs is not checked"
                     .to_owned(),
             );
         }
@@ -157,7 +157,8 @@ impl Node {
         let parts = ["member", "member/snap", "member/snap/db", "member/wal"]
             .map(|it| self.data_dir.join(it));
         if let Some(fixed) = parts.iter().find(|part| part.is_symlink() || is_mount_point(part)) {
-            let why = "a link or a mount point cannot move with `member`: put the data dir on that disk, or name the disk with etcd's --wal-dir";
+            let why = "this is a link or a mount point, so it cannot be moved together with `member`: put the whole data dir on that disk, or \
+             point etcd's --wal-dir at the disk";
             return Err(refused(why).at(fixed));
         }
         self.require_mounted()
@@ -177,7 +178,7 @@ impl Node {
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
         match points.find(|point| point.parent().is_some() && holds_data(point) && !is_mount_point(point)) {
             Some(point) => Err(refused(
-                "/etc/fstab has a disk for this directory, which is not mounted: mount it, or remove its line",
+                "/etc/fstab lists a disk for this directory, but it is not mounted: mount it, or remove its line",
             )
             .at(point)),
             None => Ok(()),

@@ -63,7 +63,7 @@ impl Need {
             ),
         };
         let message = format!(
-            "the disk is too full: free {lacking} bytes ({}). It has {}, etcd needs {}{kubelet}",
+            "the disk is too full: free {lacking} bytes ({}). It has {} free, and etcd needs {}{kubelet}",
             size(lacking),
             size(free),
             size(*for_etcd)

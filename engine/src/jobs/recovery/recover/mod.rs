@@ -131,8 +131,9 @@ pub(super) fn find_beside(
     }
     let mut running = recovered.answer.members.iter().filter(|member| member.running);
     if let Some(running) = running.find(|member| served != Some(member.path.as_ref())) {
-        let cause =
-            Cause::Option("nothing was written, because its server may still accept writes".into());
+        let cause = Cause::Option(
+            "nothing was written, because the server that uses it may still accept writes".into(),
+        );
         return Err(Error::new(cause).at(running.path.as_ref()).hint(Hint::StopServer));
     }
     #[cfg(feature = "kube")]
@@ -227,7 +228,7 @@ impl Found {
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {
             let message = format!(
-                "no log continues {}: the members may have had later writes",
+                "there is no WAL that continues {}: the members may have had later writes",
                 recovery.base
             );
             warnings.push(Finding::warning(Code::NoMajority, Place::File, message));
@@ -318,7 +319,7 @@ impl Found {
         let (state, recovery) = self.state()?;
         if state.outline().is_some() {
             return Err(Cause::Option(
-                "the state was read for data dirs only: find it again for a snapshot".into(),
+                "the recovered data was read only for writing data dirs: run the recovery again to write a snapshot".into(),
             )
             .into());
         }
@@ -356,7 +357,8 @@ impl Found {
 
     pub(super) fn state(&self) -> Result<(&Input, &Recovery), Error> {
         let none = || {
-            Cause::Option("nothing was written: the inputs give no state to recover".into()).into()
+            Cause::Option("nothing was written: no data can be recovered from the inputs".into())
+                .into()
         };
         self.state.as_ref().zip(self.answer.recovery.as_ref()).ok_or_else(none)
     }

@@ -105,12 +105,12 @@ impl<'h> Handover<'h> {
 pub(crate) fn old_wal_dir(old: Option<&Path>, restored: &[DataDir]) -> Option<Finding> {
     let (old, new) = old.filter(|old| !old.ends_with("member/wal")).zip(restored.first())?;
     let or_none = match new.wal_dir.ends_with("member/wal") {
-        true => ", or remove the setting wal-dir",
+        true => ", or remove the wal-dir setting",
         false => "",
     };
     let message = format!(
-        "the log was in {}: etcd would apply it again to the new db, and serve wrong values. On every node, move the old WAL dir \
-         away. Then move the member's new one, such as {}, into its place{or_none}",
+        "the WAL was in {}: etcd would apply it again to the new db, and serve wrong values. On every node, move the old WAL dir away. \
+         Then move the member's new WAL dir, such as {}, into its place{or_none}",
         old.display(),
         new.wal_dir.display()
     );
@@ -142,7 +142,7 @@ fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
         let owners = owners.collect_set().len();
         if owners > 1 {
             let message = format!(
-                "{:?} has the URLs {} in the initial cluster, which belonged to {owners} members: give each its own name",
+                "{:?} has the URLs {} in the initial cluster, but they belonged to {owners} members: use a separate name for each member",
                 member.name,
                 member.peer_urls.join(" and "),
             );

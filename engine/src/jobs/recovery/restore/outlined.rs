@@ -30,8 +30,9 @@ impl Restoring<'_> {
         let Some((layout, file, path)) = begun.map_err(restore_error)? else { return Ok(()) };
         let failed = |error| IoError::at("write", path)(error);
         if !outline.ahead.as_ref().is_some_and(|ahead| has_adopted && ahead.has(&layout)) {
-            let filling = Filling::new(&layout, file)
-                .ok_or_else(|| failed(io::Error::other("the records overlap, or are too many")))?;
+            let filling = Filling::new(&layout, file).ok_or_else(|| {
+                failed(io::Error::other("the records overlap, or there are too many"))
+            })?;
             outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
             filling.finish().map_err(failed)?;
         }
@@ -64,7 +65,8 @@ impl Restoring<'_> {
         });
         synced.map_err(IoError::at("write", path))?;
         source.check()?;
-        let differs = "the written data reads back differently; the disk cannot be trusted";
+        let differs =
+            "the data read back differs from what was written, so the disk cannot be trusted";
         match is_sound? {
             true => Ok(()),
             false => Err(IoError::at("write", path)(io::Error::other(differs)).into()),

@@ -39,7 +39,7 @@ impl Launcher {
         let (what, release) = (edited::describe(text.as_bytes()), release_in(&text));
         let pod = Manifest::parse(text).map_err(|error| match (error, what) {
             (error @ manifest::Error::NoEtcd, Some(what)) => {
-                format!("{error}: this is {what}; give the manifest of etcd")
+                format!("{error}: this is {what}. Pass etcd's manifest instead")
             }
             (error, _) => error.to_string(),
         });

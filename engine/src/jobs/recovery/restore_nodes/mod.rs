@@ -391,7 +391,7 @@ pub(crate) fn restore_with(
 fn target(nodes: &[Node], options: &Options) -> Result<Target, Error> {
     let Some(root) = &options.root else {
         let [one] = nodes else {
-            return Err(refused("the data dirs of several nodes need a directory to go to"));
+            return Err(refused("the data dirs of several nodes need an output directory"));
         };
         return Ok(Target::One {
             name: one.name.clone(),
@@ -411,7 +411,7 @@ fn wal_root(nodes: &[Node], options: &Options) -> Result<Option<PathBuf>, Error>
         (0, None) => Ok(None),
         (0, Some(_)) => Err(refused(NO_WAL_DIR)),
         (some, _) if some < nodes.len() => {
-            Err(refused("some of the manifests have --wal-dir: restore each node by itself"))
+            Err(refused("only some of the manifests have --wal-dir: restore each node separately"))
         }
         (_, given) => Ok(Some(given.clone().unwrap_or_else(|| with_suffix(root, "-wal")))),
     }

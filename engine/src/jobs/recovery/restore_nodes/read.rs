@@ -146,7 +146,7 @@ impl Read {
             && !node.old_data_dir.join("member").exists()
         {
             node.warnings.push(format!(
-                "{} has no member here: unless the node lost its data, etcd uses another directory than these settings say",
+                "{} contains no member directory: unless the node lost its data, etcd uses a different directory than these settings say",
                 node.old_data_dir.display()
             ));
         }

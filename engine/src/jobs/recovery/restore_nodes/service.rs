@@ -25,7 +25,7 @@ pub(super) fn read(
 ) -> Result<(Service, Option<String>), Error> {
     if Distribution::named_in(&text).is_some() {
         return Err(refused(
-            "k3s or rke2 writes this file at every start, and restores only from a snapshot: let the doctor list the steps for its data dir",
+            "k3s or rke2 writes this file at every start, and restores only from a snapshot: run `etcdsnap doctor` on its data dir to list the steps",
         ));
     }
     let path = &std::path::absolute(path).map_err(IoError::at("find", path))?;
@@ -46,7 +46,7 @@ pub(super) fn read(
     };
     if let Some(flag) = ["--data-dir", "--wal-dir"].into_iter().find(differs) {
         return Err(refused(format!(
-            "{} gives etcd another {flag}: give that unit",
+            "{} sets a different {flag} for etcd: pass that unit",
             unit.display()
         )));
     }
@@ -105,7 +105,7 @@ fn read_unit(
     let installed = systemd::root_of(path);
     let loaded = installed.and_then(|root| systemd::units(root).remove(path.file_name()?));
     if let Some(loaded) = loaded.filter(|loaded| !is_same(loaded, path)) {
-        return Err(refused(format!("systemd loads {} instead: give that unit", loaded.display())));
+        return Err(refused(format!("systemd loads {} instead: pass that unit", loaded.display())));
     }
     let root = installed.or(site.root());
     let mut len_bytes = text.len();
@@ -185,7 +185,7 @@ pub(super) fn move_service(
     let Some(old) = service.directory("--data-dir").map_err(of)?.or_else(|| given_data.clone())
     else {
         return Err(refused(
-            "--data-dir is not set here: give the unit that sets it, or name the new data dir",
+            "--data-dir is not set here: pass the unit that sets it, or pass the new data dir",
         ));
     };
     let new = given_data.unwrap_or_else(|| site.staged(&old));

@@ -45,7 +45,7 @@ pub(super) fn steps(nodes: &[Node], made: Option<&Made<'_>>, site: &Site<'_>) ->
         flags.extend(node.wal_dir.as_deref().map(|wal_dir| ("--from-wal", wal_dir)));
         flags.push(("--aside", &old));
         let why = format!(
-            "set the old data aside, start etcd on the new data in {}, check it, and start its clients. If this is interrupted, repeat it.",
+            "move the old data away, start etcd on the new data in {}, check it, and start its clients. If this is interrupted, repeat it.",
             node.old_data_dir.display()
         );
         Some((why, vec![start(node, &flags)]))
@@ -63,7 +63,8 @@ pub(super) fn afterwards(
     let others = match left_out {
         // The manifest of a cluster's first node does not list members that joined later.
         [] => is_alone.then(|| {
-            "If the old cluster had other members, run `etcdsnap node rejoin` on each.".to_owned()
+            "If the old cluster had other members, run `etcdsnap node rejoin` on each of them."
+                .to_owned()
         }),
         others => {
             Some(format!("Run `etcdsnap node rejoin` on {}, one at a time.", others.join(" and ")))
@@ -78,7 +79,7 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
     let starts = each(nodes, |node| {
         let (old, undone) =
             (old_data(node, site)?, aside(&node.old_data_dir, "undone", &site.stamp));
-        let why = "set the new data aside, and start etcd on the old data.".to_owned();
+        let why = "move the new data away, and start etcd on the old data.".to_owned();
         Some((why, vec![start(node, &[("--from", &old), ("--aside", &undone)])]))
     });
     if starts.is_empty() {
@@ -93,7 +94,7 @@ fn stop(node: &Node) -> Option<(String, Vec<String>)> {
         false => "",
     };
     let why = format!(
-        "{first}stop etcd and its clients. Do so on every node of the cluster before you go on."
+        "{first}stop etcd and its clients. Do so on every node of the cluster before you continue."
     );
     Some((why, vec![format!("etcdsnap node stop --yes {}", node.selector)]))
 }
@@ -113,10 +114,11 @@ fn old_data(node: &Node, site: &Site<'_>) -> Option<PathBuf> {
 fn restart_clients(nodes: &[Node]) -> Step {
     let on = nodes.iter().map(|node| node.name.clone()).collect();
     if nodes.iter().any(|node| node.installed.is_some()) {
-        let why = "The revision goes back, so restart every client that watches: in Kubernetes, all API servers, controllers and kubelets.";
+        let why = "Restart every client that watches keys, because the revision goes backwards. In Kubernetes, these are all API servers, \
+         controllers and kubelets.";
         return Step { why: why.to_owned(), commands: Vec::new(), on };
     }
-    let why = "On every node, the workers too: restart the kubelet, because the revision goes back. Restart other controllers as well.";
+    let why = "Restart the kubelet on every node, including the workers, because the revision goes backwards. Restart other controllers as well.";
     Step { why: why.to_owned(), commands: vec!["systemctl restart kubelet".to_owned()], on }
 }
 
@@ -124,7 +126,7 @@ fn restart_clients(nodes: &[Node]) -> Step {
 fn settings(node: &Node) -> Option<(String, Vec<String>)> {
     let (mut what, mut commands) = (Vec::new(), Vec::new());
     if let Some(installed) = node.installed.as_ref().filter(|_| node.needs_copy) {
-        what.push("install the changed copy, because the settings name no data dir (the old file gets a number)".to_owned());
+        what.push("install the changed copy of the settings, because the current ones set no data dir (the old file is kept as a numbered backup)".to_owned());
         let copy = shell::quote(on_node(node, node.suffix()));
         commands.push(format!("cp -p --backup=numbered {copy} {}", shell::quote(installed)));
     }
@@ -132,7 +134,7 @@ fn settings(node: &Node) -> Option<(String, Vec<String>)> {
         node.overruled.iter().map(|it| format!("{} to {}", it.what, it.after)).collect();
     if !changes.is_empty() {
         what.push(format!(
-            "set {} in the settings and in whatever writes them, with the addresses to listen on and the certificates that go with it",
+            "set {} in the settings and in any tool that generates them, together with the matching listen addresses and certificates",
             changes.join(" and ")
         ));
     }

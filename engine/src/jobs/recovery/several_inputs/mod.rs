@@ -494,5 +494,5 @@ pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Res
 }
 
 fn no_path() -> Error {
-    Cause::Option("no path was given".into()).into()
+    Cause::Option("no path was passed".into()).into()
 }
