@@ -124,13 +124,15 @@ impl Disagreement {
         let (id, own) = (self.own.member_id, position(&self.own));
         let verdict = match self.right {
             Right::Others => {
-                format!("member {id} has diverged from a quorum, so its snapshot has wrong data")
+                format!(
+                    "member {id} has diverged from a quorum of members, so its snapshot contains wrong data"
+                )
             }
             Right::Sender => {
                 format!("another member has diverged, while a quorum agrees with member {id}")
             }
             Right::Unknown => format!(
-                "member {id} has diverged from another member, and no quorum shows whether its snapshot is right"
+                "member {id} has diverged from another member, and there is no quorum that shows whether its snapshot is correct"
             ),
         };
         Finding::warning(

@@ -44,7 +44,7 @@ pub fn convert(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     let no_file = || {
-        let message = "only a file can be converted: save a snapshot of a data dir instead";
+        let message = "only a file can be converted: for a data dir, use `etcdsnap save`";
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
     if path.is_dir() {

@@ -126,10 +126,19 @@ impl Metrics {
             OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
         let of_folder = [
             (
-                ("revision_falls", "Backups that stay because a later one has a lower revision."),
+                (
+                    "revision_falls",
+                    "Backups that are kept because a later backup has a lower revision.",
+                ),
                 self.falls,
             ),
-            (("uncounted_backups", "Backups that stay and count for no rule."), self.uncounted),
+            (
+                (
+                    "uncounted_backups",
+                    "Backups that are kept, but do not count for any retention rule.",
+                ),
+                self.uncounted,
+            ),
         ];
         let of_folder =
             of_folder.into_iter().filter_map(|(about, count)| Some((about, count?.to_string())));
@@ -155,15 +164,18 @@ impl Metrics {
                     ("unverified_backups", "Backups that could not be read."),
                     Some(counts.unverified),
                 ),
-                (("stale_jobs", "Jobs without a recent intact backup."), counts.stale_jobs),
                 (
-                    ("failed_rehearsals", "Backups that etcd did not serve."),
+                    ("stale_jobs", "Backup series without a recent intact backup."),
+                    counts.stale_jobs,
+                ),
+                (
+                    ("failed_rehearsals", "Backups whose test restore failed."),
                     counts.failed_rehearsals,
                 ),
             ]
         });
         let counted = counted.filter_map(|(about, count)| Some((about, count?.to_string())));
-        let of_run = self.of_run("Whether the last run found everything in order.", is_success);
+        let of_run = self.of_run("Whether the last run found no problems.", is_success);
         self.write("verify", of_run.into_iter().chain(counted))
     }
 
@@ -211,9 +223,9 @@ impl Labels {
             && !name.starts_with("__");
         let why = match () {
             () if !is_name => {
-                "needs a name of letters, digits and underscores that begins with neither a digit nor two underscores"
+                "has an invalid name: use only letters, digits and underscores, and do not start with a digit or two underscores"
             }
-            () if self.0.iter().any(|(other, _)| other == name) => "is given twice",
+            () if self.0.iter().any(|(other, _)| other == name) => "was passed twice",
             () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
             () => {
                 let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");

@@ -81,7 +81,7 @@ impl std::fmt::Display for Span {
         let Self { from, to, first_revision, first_index, last_index, history, .. } = self;
         write!(
             f,
-            "{from} to {to} (history {history}, from revision {first_revision}, entries {first_index} to {last_index})"
+            "{from} to {to} (timeline {history}, from revision {first_revision}, entries {first_index} to {last_index})"
         )
     }
 }
@@ -123,8 +123,8 @@ pub(super) fn verify(
     let is_sound = found.is_sound();
     let files = format!(
         "{} and {}",
-        counted(found.bases, "base", "bases"),
-        counted(found.pieces, "log file", "log files")
+        counted(found.bases, "base snapshot", "base snapshots"),
+        counted(found.pieces, "WAL chunk", "WAL chunks")
     );
     verification.add("archive", format!("the checksums of {files}"), found.findings);
     found.spans.iter().for_each(|span| verification.add("moments", span.to_string(), Vec::new()));
@@ -162,8 +162,10 @@ pub(super) fn verify(
         }
     }
     let detail = match states {
-        Some(states) => format!("the entries after {}", counted(states, "base", "bases")),
-        None => "not replayed, because no identity was given".to_owned(),
+        Some(states) => {
+            format!("the WAL entries after {}", counted(states, "base snapshot", "base snapshots"))
+        }
+        None => "not replayed, because no identity was passed to decrypt it".to_owned(),
     };
     verification.add("replay", detail, failed);
     Ok(verification)
@@ -187,7 +189,7 @@ fn replay(
         next.filter(|next| next.revision != reached.revision && next.made != Made::Mismatch);
     let differs = |next: &Base| {
         format!(
-            "the entries before {} lead to revision {}",
+            "replaying the WAL entries before {} leads to revision {}, which is not the revision of that base snapshot",
             next.path(&start.run).display(),
             reached.revision
         )
@@ -234,8 +236,8 @@ impl Survey<'_> {
         for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {
                 () if one.history != next.history => "the cluster was restored or replaced",
-                () if one.run != next.run => "the member's WAL did not have the entries any more",
-                () => "a log file is lost",
+                () if one.run != next.run => "the member's WAL no longer contained the entries",
+                () => "a WAL chunk is lost",
             };
             let message = format!("a gap from {} to {}: {why}", one.to, next.from);
             found.findings.push(Finding::warning(Code::ArchiveGap, Place::File, message));
@@ -243,7 +245,7 @@ impl Survey<'_> {
         if found.spans.last().is_none_or(|span| runs.last().is_some_and(|run| run.path != span.run))
         {
             let newest = runs.last().map_or(path, |run| &run.path).display();
-            found.findings.push(lost(format!("{newest} has no intact base snapshot; an archiver that has just begun is still taking one")));
+            found.findings.push(lost(format!("{newest} has no intact base snapshot (an archiver that has just started is still taking its first one)")));
         }
         Ok(found)
     }
@@ -280,7 +282,7 @@ impl Survey<'_> {
                 (base.made, contents.bases.get(place.wrapping_sub(1)))
             {
                 let message = format!(
-                    "the states from {} to {} are doubtful: they led to other keys than the member had",
+                    "the data from {} to {} may be wrong: replaying the WAL chunks gave different keys than the member had",
                     before.time, base.time
                 );
                 found.findings.push(Finding::damage(Code::ArchiveMismatch, Place::File, message));

@@ -55,9 +55,10 @@ pub struct Options {
 impl Options {
     fn require_rule(&self) -> Result<(), Error> {
         match self.policy.is_empty() {
-            true => {
-                Err(Cause::Option("no rule keeps a backup, so nothing was removed".into()).into())
-            }
+            true => Err(Cause::Option(
+                "no retention rule keeps a backup, so nothing was removed".into(),
+            )
+            .into()),
             false => Ok(()),
         }
     }
@@ -182,15 +183,15 @@ pub fn prune_beside(
     let refused = |why: &str| {
         Error::new(Cause::Option(format!("{why}, so nothing was removed").into())).at(path)
     };
-    let (new, dir) = Name::of(path)
-        .zip(path.parent())
-        .ok_or_else(|| refused("the name of the backup has no time, cluster and revision"))?;
+    let (new, dir) = Name::of(path).zip(path.parent()).ok_or_else(|| {
+        refused("the name of the backup does not contain a time, a cluster and a revision")
+    })?;
     if let Some(suspect) = new.suspect {
         return Err(refused(&format!("the new backup is {}", suspect.as_str())));
     }
     #[cfg(feature = "kube")]
     if saved.node_files.as_ref().is_some_and(|kept| kept.problem.is_some()) {
-        return Err(refused("the new backup lacks its node files"));
+        return Err(refused("the new backup is missing its certificate and configuration bundle"));
     }
     let read_back =
         if saved.output.dry_run { Ok(true) } else { is_stored(saved, reading, progress) };
@@ -542,7 +543,7 @@ impl<'i> Judged<'i> {
             Backup { damaged: true, .. } => "damaged",
             Backup { withheld: true, .. } => "withheld by the store",
             Backup { problem: Some(_), .. } => "cannot be read",
-            _ => "no readable manifest",
+            _ => "no readable metadata",
         };
         (self.removed, self.reasons) = (false, vec![reason]);
     }
@@ -563,7 +564,7 @@ fn remove(file: &Stored, reading: &member::Options) -> Result<(), Error> {
     if !is_own
         && reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file)
     {
-        let message = "the file was replaced after its manifest was read, so it was not removed";
+        let message = "the file was replaced after its metadata was read, so it was not removed";
         return Err(Error::new(Cause::Option(message.into())).at(path));
     }
     Ok(fs::remove_file(path).or_else(ignore_missing).map_err(IoError::at("remove", path))?)

@@ -291,7 +291,7 @@ impl Transfer<'_> {
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
-            let message = "the snapshot that arrived does not match its SHA-256";
+            let message = "the received snapshot does not match its SHA-256 checksum";
             let findings = vec![Finding::damage(Code::Digest, Place::File, message)];
             return Err(Error::new(snapshot::Error::Damaged { findings })
                 .at(label)
@@ -385,7 +385,7 @@ fn refuse_worse(
             _ => return Ok(()),
         };
     let message = format!(
-        "the existing file {why} than {revision}, and {}: ask {better}, or choose another name",
+        "the existing file {why} than {revision}, and {}: take the snapshot from {better}, or choose another name",
         doubt.message
     );
     Err(Error::new(Cause::Option(message.into())).at(path).while_doing("nothing was written"))

@@ -187,7 +187,7 @@ fn of_state(
     let (mut verification, is_usable) = of_input(input, known, &options.reading, progress)?;
     if options.against_log && verification.checks.iter().all(|check| check.name != AGAINST_WAL) {
         verification
-            .skip(AGAINST_WAL, "not compared: there is no log that can be applied to the db");
+            .skip(AGAINST_WAL, "not compared: there is no WAL that can be applied to the db");
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
@@ -212,7 +212,7 @@ fn of_strays(
     match unread {
         None => verification.add(
             "strays",
-            "other files in the data dir may hold more".to_owned(),
+            "other files in the data dir may contain more writes".to_owned(),
             strays,
         ),
         Some(_) => verification.add_findings(strays),
@@ -264,10 +264,10 @@ fn remarks(input: &Input, verification: &mut Verification) {
     let of_deltas = match worst_of_deltas {
         Some(Code::DeltaLost) => "one is missing or damaged",
         Some(Code::DeltasLeftOut) => "not read",
-        _ => "no gap, all digests right",
+        _ => "no gap, all checksums match",
     };
     for (name, detail, findings) in [
-        ("transit", "the file was changed on its way", transit.collect()),
+        ("transit", "the file was changed in transit", transit.collect()),
         ("deltas", of_deltas, deltas),
         (
             "parts",
@@ -310,7 +310,7 @@ fn of_input(
     let detail = match (has_loss, is_sound) {
         (true, _) => "a part of the snapshot is lost",
         (false, false) => "damaged, but the snapshot in it is complete",
-        (false, true) => "unpacked, all checksums right",
+        (false, true) => "unpacked, all checksums match",
     };
     verification.add("archive", detail.to_owned(), findings);
     Ok((verification, is_usable))

@@ -156,14 +156,17 @@ pub(crate) fn compare(
     let sha256 = hashed.digest().to_string();
     let checks = [
         (has_index, "the key index does not list the live keys of the snapshot"),
-        (has_sums, "the page checksums are not those of the snapshot"),
-        (facts == manifest.facts, "the numbers in the manifest are not those of the snapshot"),
-        (sha256 == manifest.sha256, "the SHA-256 in the manifest is not that of the snapshot"),
+        (has_sums, "the page checksums do not match the snapshot"),
+        (facts == manifest.facts, "the numbers in the metadata do not match the snapshot"),
+        (
+            sha256 == manifest.sha256,
+            "the SHA-256 checksum in the metadata does not match the snapshot",
+        ),
     ];
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
     let damage = failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text));
     let note = states.filter(|states| states != hashed.states()).map(|_| {
-        let message = "the states of SHA-256 in the manifest are wrong, which only makes the check of the digest slower";
+        let message = "the intermediate SHA-256 states in the metadata are wrong, which only makes verifying the checksum slower";
         Finding::note(Code::DigestStates, Place::File, message)
     });
     Ok(damage.chain(note).collect())

@@ -71,7 +71,7 @@ pub fn file_target(
 pub fn directory(given: &Path) -> Result<PathBuf, Error> {
     refuse_url(given)?;
     if given == Path::new("-") {
-        let message = "a data dir cannot be written to standard output: name a directory";
+        let message = "a data dir cannot be written to standard output: pass a directory";
         return Err(Cause::Option(message.into()).into());
     }
     followed(given).map_err(|error| Error::new(error).while_doing("nothing was written"))
@@ -90,7 +90,8 @@ pub fn new_directory(
     apart(sources, &directory)?;
     report_remains(&directory, progress);
     if fs::symlink_metadata(&directory).is_ok() {
-        let message = format!("{} exists; name a directory that does not", given.display());
+        let message =
+            format!("{} exists: choose a directory that does not exist yet", given.display());
         return Err(Cause::Option(message.into()).into());
     }
     check_parent(&directory)?;
@@ -118,7 +119,8 @@ pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error
 
 fn refuse_url(out: &Path) -> Result<(), Error> {
     if is_url(out) {
-        let message = "only a snapshot or a db can go to an object store: name a local path";
+        let message =
+            "only a snapshot or a db can be written to an object store: pass a local path";
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(())

@@ -51,7 +51,8 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 /// Asks whether the plain output of an encrypted input may be staged for the object `out`.
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     unpacking.plaintext.require_disk().map_err(|_| {
-        let message = "an output for an object store always passes through a temporary file, in clear: write it to a file that you trust, and `convert` that";
+        let message = "output for an object store always passes through an unencrypted temporary file: write the output to a file in a place that you \
+         trust, then upload it with `etcdsnap convert`";
         Error::new(Cause::Option(message.into())).at(out)
     })
 }

@@ -76,9 +76,9 @@ impl Sieve<'_> {
             let backup = backup_of(&path).unwrap_or_default();
             let is_paired = others.contains(&backup);
             let reason = if is_paired {
-                "the node files of a backup"
+                "the certificate and configuration bundle of a backup"
             } else {
-                "node files without their backup"
+                "a certificate and configuration bundle without its backup"
             };
             if (self.is_wanted)(&backup) {
                 taken
@@ -109,10 +109,10 @@ impl Sieve<'_> {
             + usize::from(self.depth == Depth::Everything && (name == "snap" || name == "wal"));
         Some(match () {
             () if Link::of_chunks(path).is_some() => ("the chunks of an upload", false),
-            () if self.depth == Depth::Top => ("a subfolder", true),
-            () if is_hidden && self.depth != Depth::Everything => ("a hidden folder", true),
+            () if self.depth == Depth::Top => ("a subdirectory", true),
+            () if is_hidden && self.depth != Depth::Everything => ("a hidden directory", true),
             () if final_name(name).is_some() => (UNFINISHED, true),
-            () if level > most => ("a folder that lies too deep", true),
+            () if level > most => ("a directory that is nested too deeply", true),
             () => return None,
         })
     }

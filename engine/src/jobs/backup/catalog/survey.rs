@@ -220,7 +220,9 @@ impl Survey<'_> {
                 let reason = "a part of a continuous archive, which is verified on its own";
                 self.add_companion(path, reason, false);
             }
-            (EntryKind::SetAside, _) => self.add_companion(path, "data that was set aside", true),
+            (EntryKind::SetAside, _) => {
+                self.add_companion(path, "data that etcdsnap moved away", true)
+            }
             (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {
                 self.add_companion(path, "a copy of the v2 store without keys", false);
             }
@@ -297,6 +299,6 @@ fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
         EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
         EntryKind::Unfinished => Err(UNFINISHED),
         EntryKind::UnreadCompanion { .. } => Err(UNREAD),
-        _ => Err("holds no database"),
+        _ => Err("contains no database"),
     }
 }

@@ -43,7 +43,7 @@ impl NodeFiles {
         }
         node.files.pods().iter().try_for_each(|pod| node.pod(pod))?;
         node.files.validate().map_err(|why| {
-            refused(root, format!("this is no whole control plane node of kubeadm: {why}"))
+            refused(root, format!("this is not a complete kubeadm control plane node: {why}"))
         })?;
         Ok(node.files)
     }
@@ -165,7 +165,7 @@ impl Collector<'_> {
             return Err(refused(
                 path,
                 format!(
-                    "the node has more than {MOST_ENTRIES} files of configuration: move the others away"
+                    "the node has more than {MOST_ENTRIES} configuration files: move away those that it does not need"
                 ),
             ));
         }
@@ -202,7 +202,7 @@ impl Collector<'_> {
             refused(
                 path,
                 format!(
-                    "with this file, the node's configuration exceeds {}: move it away",
+                    "with this file, the node's configuration exceeds {}: move the file away",
                     size(MOST_BYTES)
                 ),
             )
@@ -243,7 +243,7 @@ impl Collector<'_> {
             let next = normal(&done.join(part));
             match next.parent().and_then(|_| fs::read_link(below(self.root, &next)).ok()) {
                 Some(_) if links == MOST_LINKS => {
-                    return Err(io::Error::other("its links form a circle"));
+                    return Err(io::Error::other("its symbolic links form a loop"));
                 }
                 Some(target) => {
                     links += 1;

@@ -56,7 +56,10 @@ pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> O
     let keys: BTreeSet<(String, String)> = keys.into_iter().flatten().collect_set();
     let names =
         keys.iter().map(|(provider, name)| format!("{} key {name:?}", provider.escape_debug()));
-    let message = format!("the backup lacks {}: keep the node files with it", listed(names, NAMED));
+    let message = format!(
+        "the backup does not contain {}: keep the node's certificates and configuration with the backup",
+        listed(names, NAMED)
+    );
     (!keys.is_empty()).then(|| Finding::note(Code::KeyNotKept, Place::File, message))
 }
 

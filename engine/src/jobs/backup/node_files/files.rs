@@ -91,7 +91,7 @@ impl NodeFiles {
         all.retain(|path| Manifest::running(&self.document(path), "etcd").is_some());
         let [path] = all[..] else {
             return Err(format!(
-                "the node files have {} manifests of etcd, and not one",
+                "the certificate and configuration bundle contains {} etcd manifests instead of one",
                 all.len()
             ));
         };
@@ -117,12 +117,12 @@ impl NodeFiles {
                 self.0.get(*above).is_some_and(|it| it.content != Content::Directory)
             };
             if let Some(above) = path.ancestors().skip(1).find(is_file) {
-                return Err(format!("{path:?} lies behind the link or file {above:?}"));
+                return Err(format!("{path:?} is below {above:?}, which is a link or a file"));
             }
             if let Content::Link(target) = &entry.content
                 && link_target(path, target).is_none()
             {
-                return Err(format!("the link {path:?} leads out of {}", HOMES.join(" and ")));
+                return Err(format!("the link {path:?} points outside {}", HOMES.join(" and ")));
             }
         }
         if settings::of_api_server(&self.pods()).is_none() {

@@ -123,14 +123,14 @@ impl Keys {
                 in_pem(object.json()["data"][field].as_str().unwrap_or_default().as_bytes());
             let Some((last, _)) = named.last() else { continue };
             let message = format!(
-                "the node's CA is that of another cluster: the store names {:?} of {} in the ConfigMap {name}",
+                "the node's CA belongs to another cluster: the data has the CA {:?} of {} in the ConfigMap {name}",
                 last.subject, last.not_before
             );
             let fits = named.iter().any(|(_, key)| self.authorities.contains(key));
             return Ok((!fits).then(|| Finding::damage(Code::NodeAuthority, Place::File, message)));
         }
         let message = format!(
-            "the node's CA was not checked: no readable ConfigMap below {:?} names one",
+            "the node's CA was not checked: no readable ConfigMap below {:?} contains a CA",
             self.prefix
         );
         Ok(Some(Finding::warning(Code::NodeAuthority, Place::File, message)))
@@ -169,12 +169,12 @@ impl Keys {
                 Unopened::Closed(why) => Finding::damage(
                     Code::NodeKey,
                     Place::File,
-                    format!("the node's keys do not open {objects}: {why}"),
+                    format!("the node's encryption keys cannot decrypt {objects}: {why}"),
                 ),
                 Unopened::Kms(why) => Finding::warning(
                     Code::NodeKey,
                     Place::File,
-                    format!("the key of {objects}, was not checked: {why}"),
+                    format!("the encryption key of {objects}, was not checked: {why}"),
                 ),
             }
         });
@@ -194,7 +194,7 @@ impl Keys {
     fn unopened(&self, key: &[u8], value: &[u8]) -> Option<Unopened> {
         if Encrypted::parse(value).is_none() && self.refuses_plain(key) {
             return Some(Unopened::Closed(
-                "not encrypted, and the encryption configuration lacks the provider `identity`"
+                "not encrypted, and the encryption configuration does not contain the provider `identity`"
                     .to_owned(),
             ));
         }

@@ -12,7 +12,7 @@ use crate::{base::time::Time, input::container};
 
 pub(super) const IS_BUILT: bool = true;
 /// The library's own errors quote the bytes that it met, which may be a key.
-const BROKEN: &str = "the tar is cut off or damaged";
+const BROKEN: &str = "the tar file is truncated or damaged";
 const END: [u8; 1024] = [0; 1024];
 const LONGEST_PATH: usize = 4096;
 
@@ -46,7 +46,8 @@ pub(super) fn unpack(compressed: &[u8]) -> io::Result<Result<NodeFiles, String>>
     Ok(match decoder.and_then(|it| it.take(most).read_to_end(&mut plain)) {
         Err(error) if error.kind() == io::ErrorKind::OutOfMemory => return Err(error),
         _ if plain.len() as u64 == most => {
-            Err("the tar is far larger than the files of a node".to_owned())
+            Err("the tar file is far too large for a node's certificates and configuration"
+                .to_owned())
         }
         Ok(_) if plain.ends_with(&END) => read_tar(&plain),
         _ => Err(BROKEN.to_owned()),
@@ -59,7 +60,7 @@ fn read_tar(plain: &[u8]) -> Result<NodeFiles, String> {
         let mut entry = entry.or(Err(BROKEN))?;
         let name = entry.path().or(Err(BROKEN))?.into_owned();
         if !is_possible(&name) || files.0.len() > 2 * MOST_ENTRIES {
-            return Err("the tar has an impossible path, or too many".to_owned());
+            return Err("the tar file contains an invalid path, or too many paths".to_owned());
         } else if !name
             .components()
             .all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
@@ -68,7 +69,7 @@ fn read_tar(plain: &[u8]) -> Result<NodeFiles, String> {
         }
         let entry = read_entry(&mut entry).map_err(|why| format!("{name:?} {why}"))?;
         if name.file_name().is_some() && files.0.insert(normal(&name), entry).is_some() {
-            return Err(format!("the tar has {name:?} twice"));
+            return Err(format!("the tar file contains {name:?} twice"));
         }
     }
     Ok(files)

@@ -32,8 +32,7 @@ use crate::{
     keyspace::snapshot::{Digest, Verification},
 };
 
-const UNENCRYPTED: &str =
-    "node files are the keys to the cluster, so they need a recipient or a passphrase";
+const UNENCRYPTED: &str = "the certificates and configuration give full access to the cluster, so they must be encrypted: pass a recipient or a passphrase";
 
 /// The node files that were saved with a snapshot, or would be.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -57,7 +56,7 @@ pub(in crate::jobs) fn require_output(output: &Output, options: &Options) -> Res
         Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
         Some(_) if output.file.is_none() && !is_url(&output.path) => Err(refused(
             &output.path,
-            "node files cannot lie beside a stream: name a file, a folder or a bucket",
+            "the certificate and configuration bundle cannot be stored next to a stream: save to a file, a directory or a bucket",
         )),
         _ => Ok(()),
     }
@@ -114,7 +113,7 @@ pub(in crate::jobs) fn check(
 ) -> Result<Verification, Error> {
     let mut checks = Verification::default();
     if !packed::IS_BUILT {
-        checks.skip(NODE_FILES, "not read: this build cannot open a tar");
+        checks.skip(NODE_FILES, "not read: this build cannot open tar files");
         return Ok(checks);
     }
     let stored = fetch(path, unpacking, progress)?;
@@ -130,7 +129,7 @@ pub(in crate::jobs) fn check(
             let finding = Finding::warning(
                 Code::NodeFiles,
                 Place::File,
-                "the node files were not checked, because that needs their identity",
+                "the certificate and configuration bundle was not checked, because no identity was passed to decrypt it",
             );
             checks.skip(NODE_FILES, "not read");
             checks.add_findings([finding]);
@@ -144,7 +143,7 @@ pub(in crate::jobs) fn check(
     };
     let count = counted(files.paths().count() as u64, "file", "files");
     let compared = if input.is_some() { "compared" } else { "not compared" };
-    let detail = format!("{count}, {compared} with the store; sha256 {digest}");
+    let detail = format!("{count}, {compared} with the data; sha256 {digest}");
     checks.add(NODE_FILES, detail, files.findings(input, progress)?);
     Ok(checks)
 }
@@ -164,7 +163,8 @@ impl NodeFiles {
         if !is_beside(backup, unpacking)? {
             return Err(refused(
                 path,
-                "the node files are missing or may not be read: name one backup that was saved with them, not its folder, and keep both files together",
+                "the certificate and configuration bundle is missing or not accessible: pass one backup that was saved with a bundle, \
+                 not its directory, and keep both files together",
             ));
         }
         let stored = fetch(path, unpacking, progress)?;
@@ -173,7 +173,8 @@ impl NodeFiles {
             return Err(refused(
                 path,
                 format!(
-                    "its sha256 is {digest}, not the required one: either that is not the `node files sha256` of this backup, or somebody has replaced the tar"
+                    "its SHA-256 checksum is {digest}, not the required one: either the checksum that you passed is not that of this \
+                     backup's certificate and configuration bundle, or somebody has replaced the bundle"
                 ),
             ));
         }
@@ -211,7 +212,8 @@ impl NodeFiles {
         };
         if let Err(why) = self.etcd_manifest() {
             let message = format!(
-                "the node files cannot bring this node back by themselves: {why}. Keep etcd's settings and certificates in another way"
+                "the certificate and configuration bundle is not enough to rebuild this node: {why}. Back up etcd's settings and \
+                 certificates in another way"
             );
             findings.push(Finding::warning(Code::NodeFiles, Place::File, message));
         }
@@ -232,12 +234,17 @@ fn fetch(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> Result<
 fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles, Error> {
     let stored: Arc<dyn ReadAt> = Arc::new(stored);
     let unusable = |why: String| {
-        refused(path, format!("the node files cannot be used: {why}; take those of another backup"))
+        refused(
+            path,
+            format!(
+                "the certificate and configuration bundle cannot be used: {why}. Use the bundle of another backup"
+            ),
+        )
     };
     let decrypted = unpacking.decrypt(&stored).and_then(|plain| Ok(plain.read(0..plain.size())?));
     let compressed = decrypted.map_err(of_archive(path)).map_err(|error| match error.kind() {
         ErrorKind::Cannot | ErrorKind::Interrupted => error,
-        _ => unusable("the encrypted file is cut off or damaged".to_owned()),
+        _ => unusable("the encrypted file is truncated or damaged".to_owned()),
     })?;
     let files = packed::unpack(&compressed).map_err(of_archive(path))?;
     files.and_then(|files| files.validate().map(|()| files)).map_err(unusable)

@@ -75,7 +75,7 @@ impl NodeFiles {
         }
         if !outside.is_empty() {
             let message = format!(
-                "the node files would write outside {}: {}",
+                "the certificate and configuration bundle would write outside {}: {}",
                 HOMES.join(" and "),
                 listed(outside, 50)
             );
@@ -103,7 +103,7 @@ impl Placement<'_> {
             // The machine may have changed while the user read the plan.
             let (change, path) = (change(self.root, path, entry)?, below(self.root, path));
             if change == Change::Replace {
-                set_aside.push(move_aside(&path).map_err(IoError::at("set aside", &path))?);
+                set_aside.push(move_aside(&path).map_err(IoError::at("move away", &path))?);
             }
             if matches!(change, Change::Create | Change::Replace) {
                 create(&path, entry).map_err(IoError::at("write", &path))?;
@@ -122,7 +122,8 @@ fn change(root: &Path, path: &Path, entry: &Entry) -> Result<Change, Error> {
         if above.symlink_metadata().is_ok_and(|it| !it.is_dir()) {
             return Err(refused(
                 &above,
-                "this is no directory, and node files are never written through a link: put a directory or a bind mount in its place",
+                "this is not a directory, and certificates and configuration are never written through a link: replace it with a \
+                 directory or a bind mount",
             ));
         }
     }

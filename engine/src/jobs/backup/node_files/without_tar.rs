@@ -6,7 +6,8 @@ use super::NodeFiles;
 use crate::base::time::Time;
 
 pub(super) const IS_BUILT: bool = false;
-const LACKING: &str = "node files need the features `archives` and `zstd`";
+const LACKING: &str =
+    "certificate and configuration bundles need a build with the features `archives` and `zstd`";
 
 pub(super) fn pack(_: &NodeFiles, _: Time) -> io::Result<Vec<u8>> {
     Err(io::Error::other(LACKING))

@@ -58,7 +58,10 @@ impl Packed {
             return Ok(());
         }
         archiver.remove(std::slice::from_ref(&path), Removal::Unfinished)?;
-        Err(refused(&path, "the base reads back differently; the store cannot be trusted"))
+        Err(refused(
+            &path,
+            "the base snapshot read back differs from what was written, so the store cannot be trusted",
+        ))
     }
 }
 
@@ -94,7 +97,8 @@ impl<'m, 'a> Maker<'m, 'a> {
         match replayed {
             Ok(Some(packed)) => Ok(packed),
             Ok(None) => {
-                archiver.report(Incident::Mismatch, "the archive gives another HashKV than the member, so the states since the last base are doubtful; taking a snapshot from the member: compare its HashKV with that of the other members");
+                archiver.report(Incident::Mismatch, "the continuous archive has a different HashKV than the member, so its data since the last base snapshot may be wrong. \
+                 Taking a snapshot from the member instead. Compare the member's HashKV with that of the other members");
                 self.sent(Made::Mismatch)
             }
             Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {
@@ -125,7 +129,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         if self.caught_up()?.index < index || applied.identity.cluster != self.run.cluster {
             return Err(refused(
                 &self.run.path,
-                "the member's snapshot does not belong to this run",
+                "the member's snapshot does not belong to this archiver run",
             ));
         }
         let time = self.time(index, taken)?;
@@ -174,7 +178,10 @@ impl<'m, 'a> Maker<'m, 'a> {
     /// A time by which the entry `index` was committed. Readers take it for one of the clock that this entry has.
     fn time(&self, index: u64, taken: Now) -> Result<Time, Error> {
         if self.archiver.now().has_stepped(self.began) {
-            return Err(refused(&self.run.path, "the clock has stepped meanwhile"));
+            return Err(refused(
+                &self.run.path,
+                "the clock jumped while the base snapshot was being made",
+            ));
         }
         let steps = &self.archiver.shared().turn.steps;
         let later = steps.iter().filter(|step| step.index >= index && step.is_back());
@@ -215,7 +222,10 @@ impl<'m, 'a> Maker<'m, 'a> {
             }
             (self.wait)();
         }
-        Err(refused(&self.run.path, "the log of this run does not reach the member's state"))
+        Err(refused(
+            &self.run.path,
+            "the WAL chunks of this archiver run have not caught up with the member",
+        ))
     }
 
     fn pack(

@@ -34,7 +34,10 @@ impl<'d> Dest<'d> {
         let path =
             given.to_str().and_then(|url| url.strip_prefix("file://")).map_or(given, Path::new);
         if path == Path::new("-") || path.is_file() || Run::format_of(path).is_some() {
-            return Err(refused(given, "an archive needs a directory or a prefix of its own"));
+            return Err(refused(
+                given,
+                "a continuous archive needs a directory or a prefix of its own",
+            ));
         }
         let stores = unpacking.stores_for(path).map_err(of_archive(path))?;
         if stores.is_none() {
@@ -51,7 +54,7 @@ impl<'d> Dest<'d> {
 
     pub fn take(&self) -> Result<Seen, Error> {
         self.lock.take().map_err(|error| match error.kind() {
-            io::ErrorKind::Unsupported => refused(&self.path, "this store cannot exclude a second writer: use one with conditional writes, or a directory with locks"),
+            io::ErrorKind::Unsupported => refused(&self.path, "this store cannot lock out a second writer: use a store with conditional writes, or a directory that supports file locks"),
             _ => of_archive(&self.path)(error),
         })
     }
@@ -149,7 +152,9 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     match other.filter(|_| folder.folders.iter().all(|one| Run::format_of(one).is_none())) {
         Some(name) => Err(refused(
             path,
-            format!("this is no archive, and it has {name:?}: choose an empty directory or prefix"),
+            format!(
+                "this is not a continuous archive, and it contains {name:?}: choose an empty directory or prefix"
+            ),
         )),
         None => Ok(()),
     }

@@ -73,7 +73,7 @@ impl Expirer {
         };
         if is_pinned {
             let text = format!(
-                "the end of history {history} stays until it is released, because the next history is not known to have its keys: {}",
+                "the end of timeline {history} is kept until you release it, because the next timeline is not known to contain its keys: {}",
                 path.display()
             );
             archiver.report(Incident::HistoryKept { history: *history }, &text);
@@ -113,7 +113,7 @@ fn require_sound(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), 
         true => Ok(()),
         false => Err(refused(
             &path,
-            "this base is damaged, so all before it stays until the next base is old enough",
+            "this base snapshot is damaged, so all older files are kept until the next base snapshot is old enough",
         )),
     }
 }

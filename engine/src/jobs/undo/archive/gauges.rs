@@ -107,8 +107,10 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
         }
         Role::Standby => Ok("standby"),
         Role::Waiting | Role::Leaving => Err("the archiver has no lock, and sees no other writer"),
-        Role::Writer if shared.newest.is_none() => Err("the archive has no base snapshot yet"),
-        Role::Writer if overdue > 2 * IDLE => Err("the archive lags behind the member"),
+        Role::Writer if shared.newest.is_none() => {
+            Err("the continuous archive has no base snapshot yet")
+        }
+        Role::Writer if overdue > 2 * IDLE => Err("the continuous archive lags behind the member"),
         Role::Writer => Ok("writer"),
     }
 }
@@ -137,13 +139,17 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
         ),
         (
             "base_timestamp_seconds",
-            "When the newest base was made.",
+            "When the newest base snapshot was made.",
             seconds(shared.turn.based.as_ref().map(|(_, time)| *time)),
         ),
-        ("gaps", "How often the archive could not go on, and began anew.", number(shared.gaps)),
+        (
+            "gaps",
+            "How often the continuous archive could not be continued, and restarted after a gap.",
+            number(shared.gaps),
+        ),
         (
             "mismatches",
-            "How often the archive gave another HashKV than the member.",
+            "How often the continuous archive had a different HashKV than the member.",
             number(shared.mismatches),
         ),
     ];
@@ -151,7 +157,7 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
         ("writer", "Whether this archiver has the lock.", number((role == Role::Writer).into())),
         (
             "clock_steps",
-            "How many steps of the clock this archiver has noted.",
+            "How many clock jumps this archiver has detected.",
             number(shared.clock_steps),
         ),
     ];

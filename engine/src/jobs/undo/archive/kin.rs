@@ -37,7 +37,7 @@ pub(super) fn admit(
     let snapshot = bases::snapshot(archiver)?;
     let own = members_of(snapshot.db()?)?;
     let is_shared = |members: Vec<String>| members.iter().any(|member| own.contains(member));
-    let mut what = "no id, member name or data with the archive";
+    let mut what = "no id, member name or data with the continuous archive";
     for (run, base) in &ends {
         if About::read(archiver, run, base)?.is_some_and(|about| is_shared(about.members)) {
             return Ok(());
@@ -46,12 +46,17 @@ pub(super) fn admit(
             Some(end) if is_shared(members_of(end.db()?)?) => return Ok(()),
             Some(end) if overlap(archiver, &end, &snapshot)?.common > 0 => return Ok(()),
             Some(_) => {}
-            None => what = "nothing with the part of the archive that this archiver can read",
+            None => {
+                what = "nothing with the part of the continuous archive that this archiver can read"
+            }
         }
     }
     archiver
         .report(Incident::OtherCluster { cluster }, &format!("cluster {cluster} shares {what}"));
-    Err(refused(&dest.path, "this is the archive of another cluster: choose another destination"))
+    Err(refused(
+        &dest.path,
+        "this is the continuous archive of another cluster: choose another destination",
+    ))
 }
 
 /// Whether the base `later` is known to have most of the keys with which the run of `end` ends, as after a restore.

@@ -121,9 +121,9 @@ pub fn archive(
     tell: &(dyn Fn(Event<'_>) + Sync),
 ) -> Result<(), Error> {
     if member::is_continuous(path, &options.reading.unpacking) {
-        return Err(refused(path, "this is the archive: give the data dir first"));
+        return Err(refused(path, "this is the continuous archive: pass the data dir first"));
     }
-    let no_member = || refused(path, "this is a file: give the data dir of the running member");
+    let no_member = || refused(path, "this is a file: pass the data dir of the running member");
     let (_, member_dir) = datadir::locate(path)?.member.ok_or_else(no_member)?;
     let wal_dir = &options.reading.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
     let identity = datadir::raft_identity(wal_dir)

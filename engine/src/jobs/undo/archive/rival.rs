@@ -45,13 +45,14 @@ pub(super) fn watch(
         }
     }
     let text = format!(
-        "another cluster went on writing while cluster {own} was running; the archive ends with cluster {}",
+        "another cluster continued to write while cluster {own} was running, so the continuous archive ends with cluster {}",
         run.cluster
     );
     archiver.report(Incident::OtherCluster { cluster: own }, &text);
     Err(refused(
         &dest.path,
-        "two clusters use this archive, as after a restore drill: stop the archiver of the copy, or give it another destination",
+        "two clusters use this continuous archive, as can happen after a test restore: stop the archiver of the copy, or choose another \
+         destination for it",
     ))
 }
 

@@ -237,7 +237,7 @@ impl Shipper {
         match self.short_since.is_some_and(|since| now.since(since) > PATIENCE) {
             true => Err(refused(
                 wal_dir,
-                "the WAL does not end where the member is: it is damaged, or the member uses another data dir",
+                "the WAL does not end at the member's current entry: it is damaged, or the member uses another data dir",
             )),
             false => Ok(followed),
         }
@@ -270,10 +270,11 @@ impl Shipper {
         let End { index, current, .. } = end;
         match why {
             Break::Gap => archiver.report(Incident::Gap { after: index }, &format!(
-                "the WAL does not continue entry {index}, because it was purged or the leader sent a snapshot: the archive has a gap from {current} until the next base"
+                "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot: the continuous \
+                 archive has a gap from {current} until the next base snapshot"
             )),
             Break::Restored => archiver.report(Incident::HistoryEnded { history }, &format!(
-                "the cluster was restored or replaced, or has started empty: history {history} ends at {current}, and a new history begins"
+                "the cluster was restored or replaced, or has started empty: timeline {history} ends at {current}, and a new timeline begins"
             )),
         }
         Ok(())
@@ -320,13 +321,15 @@ fn alert(archiver: &Archiver<'_>, step: &Step) {
     let is_long = to.since(from).saturating_sub(archiver.options.interval) > PAUSE;
     let text = match (step.is_back(), step.is_measured) {
         (true, _) => format!(
-            "the clock went back from {from} to {to}: check the clocks of all archivers, and choose the states near these times by revision"
+            "the clock went back from {from} to {to}: check the clocks of all archivers. To restore data from near these times, choose it by revision"
         ),
         (false, true) => format!(
-            "the clock jumped from {from} to {to}: check it; files age by the archiver's running time, so the jump removes nothing"
+            "the clock jumped from {from} to {to}: check the clock. The age of files is measured in the archiver's running time, so the \
+             jump removes nothing"
         ),
         (false, false) if is_long => format!(
-            "the archive ends at {from}, and the clock says {to}: no archiver ran, or the clock jumped; files do not age by that interval"
+            "the continuous archive ends at {from}, but the clock says {to}: no archiver ran, or the clock jumped. That interval does \
+             not count towards the age of files"
         ),
         (false, false) => return,
     };

@@ -45,7 +45,7 @@ impl Difference {
     fn describe(self, applied: &Applied) -> String {
         let name = |one: RaftIdentity| format!("member {} of cluster {}", one.member, one.cluster);
         match self {
-            Self::Gone => "it is gone, but the member runs".to_owned(),
+            Self::Gone => "it is gone, but the member is running".to_owned(),
             Self::Owner(owner) => format!(
                 "it belongs to {}, but the endpoint is {}",
                 name(owner),
@@ -89,7 +89,8 @@ impl Lookout {
             return Ok(());
         }
         let why = format!(
-            "this is no longer the member's WAL: {}; start the archiver again on the member's present directory, which a container then mounts anew",
+            "this is no longer the member's WAL: {}. Restart the archiver on the member's current directory (in a container, the restart \
+             mounts it again)",
             difference.describe(&applied)
         );
         Err(refused(archiver.wal_dir, why))

@@ -120,14 +120,14 @@ fn turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
             .is_none_or(|(run, _)| archiver.dest.contents(&run).is_ok_and(|it| it.bases.is_empty()))
     {
         let text =
-            "no base snapshot was stored yet, so the member's present state cannot be restored";
+            "no base snapshot was stored yet, so the member's current data cannot be restored";
         archiver.report(Incident::NoBase, text);
     }
     Ok(())
 }
 
 fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
-    let mut storing = Trouble::new("storing the log");
+    let mut storing = Trouble::new("storing the WAL");
     let is_stopped = || {
         let shared = archiver.shared();
         shared.has_last_mark || shared.has_ended

@@ -58,10 +58,10 @@ impl Tidier {
             newest: None,
             unsent: None,
             has_damage: false,
-            basing: Trouble::new("making a base"),
+            basing: Trouble::new("making a base snapshot"),
             next_base: Duration::ZERO,
             pause: PAUSES.0,
-            tidying: Trouble::new("tidying the archive"),
+            tidying: Trouble::new("cleaning up the continuous archive"),
             tidied: None,
             expirer: Expirer::default(),
             merged: HashMap::new(),
@@ -110,9 +110,13 @@ impl Tidier {
         self.unsent.as_mut().map_or(Ok(()), |packed| packed.store(archiver))?;
         let Some(Packed { run, base, about, .. }) = self.unsent.take() else { return Ok(None) };
         let (Base { index, revision, .. }, from_member) = (&base, base.made != Made::Replayed);
-        let from =
-            if from_member { "the member" } else { "the archive; its HashKV is the member's" };
-        let text = format!("stored a base at revision {revision} (entry {index}) from {from}");
+        let from = if from_member {
+            "the member"
+        } else {
+            "the continuous archive (its HashKV matches the member's)"
+        };
+        let text =
+            format!("stored a base snapshot at revision {revision} (entry {index}) from {from}");
         archiver.report(Incident::Base { revision: *revision, from_member }, &text);
         self.know(archiver, Newest { run, base: Some(base), about: Some(about) });
         let turn = &mut archiver.shared().turn;
@@ -233,7 +237,10 @@ impl Tidier {
         archiver.go_on()?;
         let bytes = piece.read_sound(archiver.dest.unpacking).map_err(of_archive(&piece.path))?;
         if bytes.is_none() {
-            archiver.report(Incident::Damage, &format!("{}; a new base follows", piece.damaged()));
+            archiver.report(
+                Incident::Damage,
+                &format!("{}; a new base snapshot will be made", piece.damaged()),
+            );
             self.has_damage = true;
         }
         Ok(bytes)

@@ -106,8 +106,7 @@ impl Candidate {
         let runs = archiver.dest.runs()?;
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
-            let why =
-                "the archive is gone: mount it again, or restart the archiver to begin a new one";
+            let why = "the continuous archive is gone: mount it again, or restart the archiver to begin a new one";
             return Err(of_archive(&archiver.dest.path)(io::Error::other(why)));
         }
         Ok(runs)
@@ -158,7 +157,7 @@ fn begin(archiver: &Archiver<'_>, cluster: ClusterId, runs: &[Run]) -> Result<Sh
         }
         let Some(base) = contents.bases.last().filter(|_| stored.is_some()) else { continue };
         if base.is_encrypted && archiver.options.recipients.is_none() {
-            let why = "the archive is encrypted, and would go on in clear: give its recipient";
+            let why = "the continuous archive is encrypted, but new files would be unencrypted: pass its recipient";
             return Err(refused(&dest.path, why));
         }
         break;
@@ -175,11 +174,11 @@ pub(super) fn is_over(archiver: &Archiver<'_>) -> bool {
     let (incident, text) = match shared.role {
         Role::Writer if !is_held => (
             Incident::LockLost,
-            "the lock is lost: it was removed or taken over, or the destination is another directory now; looking at the archive again".to_owned(),
+            "the lock is lost: it was removed or taken over, or the destination is now a different directory. Checking the continuous archive again".to_owned(),
         ),
         Role::Writer if lets_go(shared.turn.began, failing.into_iter().flatten().min(), now) => (
             Incident::LetGo,
-            format!("the member could not be followed for {PATIENCE:?}: letting go of the archive, so that the archiver of another member can go on"),
+            format!("the member could not be followed for {PATIENCE:?}: releasing the lock, so that the archiver of another member can take over"),
         ),
         role => return role != Role::Writer,
     };

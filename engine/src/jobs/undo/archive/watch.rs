@@ -37,15 +37,18 @@ impl Applied {
     pub fn of(status: &StatusResponse) -> Result<Self, Error> {
         if status.is_learner {
             return Err(Cause::Option(
-                "a learner cannot prove that it is current: archive a voting member".into(),
+                "a learner cannot prove that it is up to date: archive a voting member".into(),
             )
             .into());
         }
         let header = status.header.unwrap_or_default();
         let unknown = || {
             Cause::Option(
-                format!("the server has the version {:?}, which is none of etcd's", status.version)
-                    .into(),
+                format!(
+                    "the server reports the version {:?}, which is not a known etcd version",
+                    status.version
+                )
+                .into(),
             )
         };
         Ok(Self {
@@ -64,7 +67,7 @@ impl Applied {
             .map(|one| format!("member {} of cluster {}", one.member, one.cluster));
         let why = || {
             format!(
-                "this is the WAL of {own}, but the endpoint is {other}: give the data dir and the endpoint of one member"
+                "this is the WAL of {own}, but the endpoint is {other}: pass the data dir and the endpoint of the same member"
             )
         };
         (owner == self.identity).then_some(()).ok_or_else(|| refused(wal_dir, why()))
@@ -92,8 +95,9 @@ pub(super) fn ask(archiver: &Archiver<'_>) -> Result<(), Error> {
         Applied::of(&status)
     });
     let (applied, answered) = (status.as_ref().ok().copied(), archiver.now());
-    let proof =
-        status.and(read.map_err(|error| error.while_doing("it cannot prove that it is current")));
+    let proof = status.and(
+        read.map_err(|error| error.while_doing("the member cannot prove that it is up to date")),
+    );
     let mut shared = archiver.shared();
     shared.current = applied.filter(|_| proof.is_ok()).map(|applied| (asked.running, applied));
     shared.unproven.take_if(|_| proof.is_ok());

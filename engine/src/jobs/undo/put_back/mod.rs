@@ -178,8 +178,12 @@ impl Taken {
         };
         let mut objects = self.objects();
         let Some((first, _)) = objects.next() else { return Ok(()) };
-        let keys = counted(1 + objects.count() as u64, "key holds an object", "keys hold objects");
-        let why = format!("{keys} of Kubernetes, such as {}", visible(first));
+        let keys = counted(
+            1 + objects.count() as u64,
+            "key contains a Kubernetes object",
+            "keys contain Kubernetes objects",
+        );
+        let why = format!("{keys}, such as {}", visible(first));
         Err(Error::new(Cause::Option(why.into()))
             .while_doing("nothing was written")
             .hint(Hint::ApiServer))

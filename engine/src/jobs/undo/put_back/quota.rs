@@ -31,11 +31,11 @@ impl fmt::Display for QuotaDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SizeUnknown => f.write_str(
-                "the quota was not checked: the server does not tell the size of its db",
+                "the quota was not checked: the server does not report the size of its db",
             ),
             Self::NearDefault(bytes) => write!(
                 f,
-                "the db may grow to {}, and the server does not tell its quota, which is 2 GiB by default",
+                "the db may grow to {}, and the server does not report its quota, which is 2 GiB by default",
                 size(*bytes)
             ),
         }
@@ -88,7 +88,8 @@ fn judge(
                 let [growth, now, used, quota] =
                     [growth, now, member.db_size_in_use.unsigned_abs(), quota].map(size);
                 let why = format!(
-                    "the keys need up to {growth}, and the db has {now} ({used} in use) of its quota of {quota}, beyond which etcd refuses the writes of all clients"
+                    "the keys need up to {growth}, and the db has {now} ({used} in use) of its quota of {quota}. Above the quota, etcd \
+                     refuses the writes of all clients"
                 );
                 return Err(Error::new(Cause::Option(why.into()))
                     .while_doing("nothing was written")
