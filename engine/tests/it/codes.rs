@@ -69,25 +69,32 @@ fn only_the_engine_creates_findings() {
 fn document() -> String {
     let mut text = String::from(
         "# Findings\n\n\
-         Every kind of finding, with the code that scripts read, what it means and what to do. `etcdsnap explain CODE` \
-         prints\nthe same in a terminal, with commands. Severities: `damage` means that data is wrong or missing, `warning` works but needs attention, \
-         `note` is worth knowing.\n\n\
-         This page is generated from `src/base/finding/catalogue.rs`, and a test checks that it is up to date.\n",
+         This page lists every kind of finding, with its code, its meaning and what to do about it. `etcdsnap explain CODE` prints the \
+         same\ntext in a terminal, together with the commands to run.\n\n\
+         A finding has one of three severities:\n\n\
+         - `damage`: data is wrong or missing, or etcd would refuse the files.\n\
+         - `warning`: the data can be used, but something needs your attention.\n\
+         - `note`: something is worth knowing.\n\n\
+         This page is generated from `src/base/finding/catalogue.rs`.\n",
     );
     for area in Area::ALL {
         let modules: Vec<String> =
             area.modules().iter().map(|module| format!("`{module}`")).collect();
         let modules = modules.join(" and ");
-        let _ = write!(text, "\n## {}\n\nFound by {modules}.\n", area.title());
+        let _ = write!(
+            text,
+            "\n## {}\n\nThese findings come from {modules} in the engine.\n",
+            area.title()
+        );
         for code in Code::ALL.iter().filter(|code| code.entry().area == area) {
             let entry = code.entry();
             let severities: Vec<String> =
                 entry.severities.iter().map(ToString::to_string).collect();
             let _ = write!(
                 text,
-                "\n### {code}\n\n*{}* {}\n\n{}\n\n**What to do:** {}\n",
-                severities.join(" or "),
+                "\n### {code}\n\n{} Severity: {}.\n\n{}\n\n**What to do:** {}\n",
                 entry.summary,
+                severities.join(" or "),
                 entry.meaning,
                 entry.advice
             );

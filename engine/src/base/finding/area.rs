@@ -35,7 +35,7 @@ impl Area {
     /// Returns the heading of the area.
     pub const fn title(self) -> &'static str {
         match self {
-            Area::Snapshot => "The file and its digest",
+            Area::Snapshot => "The file and its checksum",
             Area::Pages => "Pages of the db",
             Area::Records => "Records of the db",
             Area::History => "Keys and their history",

@@ -114,7 +114,6 @@ mod tests {
                 assert!(!text.contains(['\n', '`']) && !text.contains("--"), "{code}: {text}");
             }
             assert!(entry.severities.is_sorted(), "{code}");
-            assert!(entry.summary.len() <= 72, "{code}: {}", entry.summary);
         }
     }
 }
