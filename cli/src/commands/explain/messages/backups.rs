@@ -3,7 +3,7 @@
 use super::{Message, SAVE, VERIFY, WITH_BACKUP};
 
 const RESTORE: &str = "etcdsnap restore BACKUP --data-dir NEW-DIR";
-const BAD_FILE: &str = "Leave a running etcd alone. verify says what the file is, and whether etcdsnap can restore it. If it is damaged, copy it again or take a new backup: --skip-hash-check repairs nothing. If it is a member's own db, give the data dir to doctor.";
+const BAD_FILE: &str = "If etcd is running, leave it alone. Run `etcdsnap verify` to see what kind of file this is, and whether etcdsnap can restore it. If the file is damaged, copy it again or take a new backup, because --skip-hash-check does not repair anything. If the file is the db of a member, run `etcdsnap doctor` on the data dir.";
 
 /// Also stands for each message about a damaged db, if a tool printed it.
 pub const DAMAGED: Message = Message {
@@ -17,7 +17,7 @@ pub const DAMAGED: Message = Message {
         "error during bucket key iteration",
         "cannot get hash of bucket",
     ],
-    cause: "A tool cannot read the file that it was given. The file is compressed, encrypted, cut short or damaged, or it is no snapshot.",
+    cause: "etcdctl or etcdutl cannot read the file that you passed. The file is compressed, encrypted, truncated or damaged, or it is not a snapshot.",
     advice: BAD_FILE,
     commands: &[VERIFY],
 };
@@ -27,7 +27,7 @@ pub const FILES: &[Message] = &[
         id: "backup-no-hash",
         text: "snapshot missing hash",
         variants: &["sha256 checksum not found"],
-        cause: "The file does not end with the SHA-256 of a snapshot. It is cut short, compressed or packed, or it is a copy of member/snap/db, which never has one.",
+        cause: "The file does not end with the SHA-256 checksum of a snapshot. It is truncated, compressed or inside a tar or zip file, or it is a copy of member/snap/db, which never has a checksum.",
         advice: BAD_FILE,
         commands: &[VERIFY],
     },
@@ -35,7 +35,7 @@ pub const FILES: &[Message] = &[
         id: "backup-hash",
         text: "expected sha256",
         variants: &[],
-        cause: "The file has changed since the server sent it. A transfer or a disk damaged it, or a program opened it for writing.",
+        cause: "The file has changed since etcd sent it. A transfer or a disk damaged it, or a program opened it for writing.",
         advice: BAD_FILE,
         commands: &[VERIFY],
     },
@@ -43,7 +43,7 @@ pub const FILES: &[Message] = &[
         id: "backup-empty",
         text: "seek …: invalid argument",
         variants: &["Error: write …: bad file descriptor"],
-        cause: "The backup is empty, or has only a few bytes. The job that wrote or downloaded it has failed.",
+        cause: "The backup is empty, or contains only a few bytes. The process that wrote or downloaded it failed.",
         advice: BAD_FILE,
         commands: &[VERIFY],
     },
@@ -61,8 +61,8 @@ pub const FILES: &[Message] = &[
             "save snapshot…permission denied",
             "save snapshot…no space left",
         ],
-        cause: "The backup cannot be written. Its folder is missing, full, read-only or another user's, or the path names a folder. In a container, the path is the container's.",
-        advice: "No backup was made, and the cluster is not affected. Save to a file in a folder that you may write, with room for the whole db.",
+        cause: "The backup cannot be written. Its directory is missing, full, read-only or owned by another user, or the path is itself a directory. In a container, the path refers to the file system of the container.",
+        advice: "No backup was made, and the cluster is not affected. Save the backup to a file in a directory that you can write to, and that has room for the whole db.",
         commands: &[SAVE],
     },
 ];
@@ -72,8 +72,8 @@ pub const USAGE: &[Message] = &[
         id: "backup-endpoints",
         text: "snapshot must be requested to one selected node",
         variants: &[],
-        cause: "etcdctl takes a snapshot from one member, but --endpoints or ETCDCTL_ENDPOINTS names several.",
-        advice: "Name one member. Its snapshot has the keys of the whole cluster.",
+        cause: "etcdctl takes a snapshot from a single member, but --endpoints or ETCDCTL_ENDPOINTS lists several members.",
+        advice: "Pass only one endpoint. The snapshot of one member contains the keys of the whole cluster.",
         commands: &[SAVE],
     },
     Message {
@@ -92,8 +92,8 @@ pub const USAGE: &[Message] = &[
             "etcdutl\": executable file not found",
             "no lessor to attach lease",
         ],
-        cause: "The tool is missing, or its release cannot do this. Since 3.6, only etcdutl has `snapshot restore` and `snapshot status`. Old tools lack some flags, and etcdctl 3.0 fails on keys with leases.",
-        advice: "Restore with etcdsnap, which takes the same flags. To check the backup only, use verify.",
+        cause: "The tool is not installed, or this release of it does not support the command. Since etcd 3.6, only etcdutl has `snapshot restore` and `snapshot status`. Old releases do not have all flags, and etcdctl 3.0 fails on keys that have leases.",
+        advice: "Restore with etcdsnap, which accepts the same flags. If you only want to check the backup, use `etcdsnap verify`.",
         commands: &[RESTORE, VERIFY],
     },
     Message {
@@ -105,32 +105,32 @@ pub const USAGE: &[Message] = &[
             "No help topic for",
             "unknown command \"backup\" for",
         ],
-        cause: "etcdctl speaks another API than the command needs. Up to 3.3 it uses v2 by default, which has no snapshots and no learners. `backup` belongs to v2.",
-        advice: "Set ETCDCTL_API=3, after sudo if you use that, and use the commands of v3, such as `snapshot save`. etcdsnap saves without that setting.",
+        cause: "etcdctl is using a different API version than the command needs. etcdctl 3.3 and earlier use the v2 API by default, which has no snapshots and no learners. The `backup` command exists only in the v2 API.",
+        advice: "Set ETCDCTL_API=3, and use the v3 commands, such as `snapshot save`. If you use sudo, put the variable after sudo. etcdsnap can save a snapshot without this variable.",
         commands: &[SAVE],
     },
     Message {
         id: "tool-arguments",
         text: "snapshot … requires exactly one argument",
         variants: &["snapshot save expects one argument"],
-        cause: "The command got no file, or several. Usually a variable is empty, a space follows `=` or a backslash, or pasting has changed the dashes of a flag.",
-        advice: "Type the command on one line, with one file. Then check the backup.",
+        cause: "The command needs exactly one file, but it got none or several. Usually a variable is empty, there is a space after `=` or after a backslash, or the dashes of a flag were changed when you pasted the command.",
+        advice: "Type the command on one line, with exactly one file. Then check the backup.",
         commands: &[VERIFY],
     },
     Message {
         id: "flag-and-variable",
         text: "conflicting environment variable",
         variants: &[],
-        cause: "A setting is given both as a flag and as a variable. etcd and etcdctl refuse that, even if the values are equal.",
-        advice: "Remove one of the two. The variables of a systemd unit are also in its EnvironmentFile.",
+        cause: "The same setting was passed both as a flag and as an environment variable. etcd and etcdctl refuse this, even if the two values are equal.",
+        advice: "Remove either the flag or the variable. For a systemd unit, also look for the variable in its EnvironmentFile.",
         commands: &["env | grep -o '^ETCD[^=]*'"],
     },
     Message {
         id: "restore-dir",
         text: "data-dir … not empty or could not be read",
         variants: &["data-dir \"…\" exists", "wal-dir \"…\" exists"],
-        cause: "A restore does not write into a directory that has files. Old releases refuse an empty one too. Nothing was changed.",
-        advice: "Do not delete the old data dir: it may have writes that the backup lacks, and doctor says whether it does. Restore to a new directory.",
+        cause: "A restore does not write into a directory that already contains files. Old releases also refuse an empty directory. Nothing was changed.",
+        advice: "Do not delete the old data dir, because it may contain writes that are not in the backup. `etcdsnap doctor` tells you whether it does. Restore to a new directory.",
         commands: &[WITH_BACKUP, RESTORE],
     },
     Message {
@@ -138,7 +138,7 @@ pub const USAGE: &[Message] = &[
         text: "--mark-compacted required",
         variants: &[],
         cause: "etcdutl accepts --bump-revision and --mark-compacted only together.",
-        advice: "Give both flags.",
+        advice: "Pass both flags.",
         commands: &[
             "etcdsnap restore BACKUP --data-dir NEW-DIR --bump-revision 1000000000 --mark-compacted",
         ],
@@ -157,8 +157,8 @@ pub const USAGE: &[Message] = &[
             "snapshots/…: no such file",
             "snapshot path does not exist",
         ],
-        cause: "There is no file at the path of a backup or a certificate. A program in a container sees only the folders that are mounted there.",
-        advice: "Give the full path of the file, as the program sees it. Check a backup before you restore it.",
+        cause: "There is no file at the path that you passed for a backup or a certificate. A program in a container sees only the directories that are mounted into the container.",
+        advice: "Pass the full path of the file, as it appears to the program that reads it. Check a backup before you restore it.",
         commands: &["ls -ld FILE", VERIFY],
     },
     Message {
@@ -172,8 +172,8 @@ pub const USAGE: &[Message] = &[
             ".key: permission denied",
             ".db: permission denied",
         ],
-        cause: "The user may not read a backup or a certificate, or may not create the new directory. Backups and keys are usually readable only by their owner.",
-        advice: "Look at the owner of the file and of each folder above it. Run the command as that user, or give the file to the user that needs it.",
+        cause: "The user does not have permission to read a backup or a certificate, or to create the new directory. Backups and private keys are usually readable only by their owner.",
+        advice: "Check the owner of the file and of each directory above it. Run the command as that user, or change the owner of the file to the user who needs it.",
         commands: &["namei -l FILE"],
     },
 ];

@@ -23,8 +23,8 @@ pub const UNDECODABLE: Message = Message {
         "error calling MarshalJSON for type …FieldsV1",
         "failed to read one or more … from the storage",
     ],
-    cause: "The API server cannot decode one stored object, so every list that contains it fails. Its bytes have changed, or its version is no longer served. etcd itself may be healthy.",
-    advice: "Leave etcd running, and do not restore. Take a backup now, and give it to kube check: it names the object, and prints how to repair or delete it.",
+    cause: "The API server cannot decode one stored object, so every list request that includes this object fails. Either the stored bytes have changed, or the API version of the object is no longer served. etcd itself may be healthy.",
+    advice: "Leave etcd running, and do not restore. Take a backup now, and run `etcdsnap kube check` on it. That command identifies the object, and prints how to repair or delete it.",
     commands: &["etcdsnap kube check BACKUP"],
 };
 
@@ -43,8 +43,8 @@ pub const OBJECTS: &[Message] = &[
             "Internal error occurred: cipher: message authentication failed",
             "output array was not large enough for encryption",
         ],
-        cause: "The API server lacks the key that an object was encrypted with. A key was removed too early, the API servers have different configurations, or a backup was restored without its keys.",
-        advice: "Leave etcd running, and delete nothing. Take a backup now: kube check names the objects that a configuration cannot open. Add the old key to the configuration of every API server.",
+        cause: "The API server does not have the key that an object was encrypted with. A key was removed too early, the API servers have different encryption configurations, or a backup was restored without its encryption keys.",
+        advice: "Leave etcd running, and do not delete anything. Take a backup now, and run `etcdsnap kube check` on it to list the objects that an encryption configuration cannot decrypt. Add the old key to the configuration of every API server.",
         commands: &["etcdsnap kube check BACKUP --encryption-config FILE"],
     },
     UNDECODABLE,
