@@ -14,6 +14,7 @@ use etcdsnap_engine::archive::decompressing;
 use serde::Serialize;
 
 use super::{
+    cause_and_advice,
     line::Line,
     messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
     panic::Panic,
@@ -22,7 +23,7 @@ use super::{
 use crate::{
     args::Format,
     exit::{Answer, Exit},
-    output::{self, Table, wrapped},
+    output::{self, Table, Tone, verdict_line, wrapped},
 };
 
 /// etcd can quote a request of 1.5 MiB in a line, with four bytes for each.
@@ -32,11 +33,10 @@ const HEAD_BYTES: u64 = 64;
 /// A line without a mark of its program takes that of a line at most this far away.
 const NEAR_LINES: u64 = 100;
 
-const UNKNOWN: &str = "This is no code of a finding, and has no message that etcdsnap knows. That does not mean that the \
-                       member is healthy: let doctor read its files. For a backup, use verify.";
-const CUT: &str = "the log cannot be read to its end; if it is compressed, unpack what is left of it, as with `zcat`";
-const NO_CAUSE: &str =
-    "A running member can log all of this. If etcd has ended, let doctor read its files.";
+const UNKNOWN: &str = "the text is not a finding code, and it contains no message that etcdsnap knows. This does not mean that \
+                       the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
+const CUT: &str = "the input cannot be read to its end. If it is compressed, decompress what is left of it, for example with `zcat`";
+const NO_CAUSE: &str = "A running member can log all of these messages too. If etcd has exited, check its files with `etcdsnap doctor`.";
 
 /// A message that the log has.
 #[derive(Serialize)]
@@ -74,7 +74,10 @@ pub fn of_input(format: Format) -> Result<Answer> {
 /// Explains the log in a file.
 pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
     let read = || {
-        ensure!(!path.is_dir(), "this is a directory; `etcdsnap doctor` reads a data dir");
+        ensure!(
+            !path.is_dir(),
+            "this is a directory, not a log file. To check a data dir, use `etcdsnap doctor`"
+        );
         search_stream(BufReader::new(File::open(path)?))
     };
     answer(format, &read().with_context(|| path.display().to_string())?)
@@ -95,8 +98,8 @@ fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
     // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
     ensure!(
         is_framed || !head.iter().any(|byte| (1..=8).contains(byte)),
-        "this is not text, even after gzip, zstd, xz or bzip2; unpack another archive, print a journal with \
-         `journalctl --file`, or give a backup to `etcdsnap verify`"
+        "this is not text, even after decompressing any gzip, zstd, xz or bzip2. If the file is compressed in another format, unpack it \
+         first. To read a systemd journal, use `journalctl --file`. To check a backup, use `etcdsnap verify`"
     );
     search(BufReader::new(head.as_slice().chain(log)))
 }
@@ -123,7 +126,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         number += 1;
         ensure!(
             bytes.len() <= LINE_BYTES,
-            "line {number} is longer than {} MiB; if this is a log, shorten its lines with `cut -b -100000`",
+            "line {number} is longer than {} MiB. If this is a log file, shorten its lines with `cut -b -100000`",
             LINE_BYTES >> 20
         );
         let line = Line::new(&bytes);
@@ -248,16 +251,18 @@ fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
     let place = |one: &Seen| match (one.lines, one.last_line) {
         (_, 1) if seen.len() == 1 => String::new(),
         (1, line) => format!(" (line {line})"),
-        (lines, last) => format!(" ({lines} lines, the last is line {last})"),
+        (lines, last) => format!(" ({lines} times, last on line {last})"),
     };
     let mut text = match format {
         Format::Json => output::json(&Json { messages: seen, commands })?,
-        _ if seen.is_empty() => format!("{}  {DOCTOR}\n", wrapped("", UNKNOWN)),
+        _ if seen.is_empty() => {
+            verdict_line("UNKNOWN", Tone::Uneasy, UNKNOWN) + &output::next_line(DOCTOR)
+        }
         _ => list(format, seen.iter().map(|one| (one.message, place(one)))),
     };
     let has_only_symptoms = seen.iter().all(|one| one.message.is_symptom());
     if format == Format::Simple && has_only_symptoms && seen.iter().any(|one| one.last_line > 1) {
-        text += &format!("\n{}  {DOCTOR}\n", wrapped("", NO_CAUSE));
+        text += &format!("\n{}{}", wrapped("", NO_CAUSE), output::next_line(DOCTOR));
     }
     Ok(Answer::new(text, if seen.is_empty() { Exit::CouldNot } else { Exit::Sound }))
 }
@@ -282,13 +287,10 @@ fn list(format: Format, messages: impl Iterator<Item = (&'static Message, String
             ("Advice", one.advice.to_owned()),
             ("Commands", one.commands.join("; ")),
         ]),
-        _ => format!(
-            "{}{}{}  {}\n",
-            wrapped("message: ", &format!("{}{place}", one.text)),
-            wrapped("cause: ", one.cause),
-            wrapped("what to do: ", one.advice),
-            one.commands.join("\n  ")
-        ),
+        _ => {
+            wrapped("message: ", &format!("{}{place}", one.text))
+                + &cause_and_advice(one.cause, one.advice, one.commands)
+        }
     });
     Vec::from_iter(each).join("\n")
 }

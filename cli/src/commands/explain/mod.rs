@@ -6,16 +6,22 @@ mod messages;
 mod panic;
 mod speaker;
 
-use anyhow::Result;
-use etcdsnap_engine::finding::Code;
+use std::sync::{Arc, atomic::AtomicBool};
+
+use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::{finding::Code, progress::Progress as _};
 use serde::Serialize;
+use signal_hook::{
+    consts::{SIGINT, SIGTERM},
+    flag::register_conditional_shutdown,
+};
 
 use super::Context;
 use crate::{
     args::{Explain, Format, Question},
-    exit::Answer,
+    exit::{Answer, Exit},
     hint,
-    output::{self, Table, wrapped},
+    output::{self, Table, Tone, command_line, verdict_line, wrapped},
 };
 
 /// The JSON form of an explanation.
@@ -47,6 +53,7 @@ impl Json {
 
 /// Explains a code or a log, or lists what it knows.
 pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
+    exit_on_signal(context)?;
     let format = context.global.format;
     Ok(Answer::sound(match &args.question {
         Some(Question::Code(code)) => one(format, &Json::of(*code))?,
@@ -58,6 +65,19 @@ pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
     }))
 }
 
+/// Makes the first SIGINT or SIGTERM end the process, with the exit code of any cancelled command. A flag would not do: nothing looks
+/// at it while `open` or `read` waits for a pipe. `explain` writes no file, so there is nothing to clean up.
+fn exit_on_signal(context: &Context) -> Result<()> {
+    let always = Arc::new(AtomicBool::new(true));
+    for signal in [SIGINT, SIGTERM] {
+        register_conditional_shutdown(signal, Exit::CouldNot as i32, Arc::clone(&always))
+            .context("install the handlers of SIGINT and SIGTERM")?;
+    }
+    // An earlier signal has only set the flag.
+    ensure!(!context.ui.interrupted(), "interrupted");
+    Ok(())
+}
+
 fn all(format: Format) -> Result<String> {
     let codes = Code::ALL.iter().map(|code| Json::of(*code));
     Ok(match format {
@@ -67,7 +87,8 @@ fn all(format: Format) -> Result<String> {
             &codes.map(|one| (one.code.as_str(), one.summary.to_owned())).collect::<Vec<_>>(),
         ),
         Format::Simple => {
-            codes.map(|one| wrapped(&format!("{:<19}  ", one.code), one.summary)).collect()
+            let width = Code::ALL.iter().map(|code| code.as_str().len()).max().unwrap_or_default();
+            codes.map(|one| wrapped(&format!("{:<width$}  ", one.code), one.summary)).collect()
         }
     })
 }
@@ -87,21 +108,27 @@ fn one(format: Format, one: &Json) -> Result<String> {
             ("Commands", one.commands.join("; ")),
         ]),
         Format::Simple => {
-            let mut text = wrapped("", &format!("{} ({severities}): {}", one.code, one.summary));
-            text += "\n";
-            text += &wrapped("  ", one.meaning);
-            text += "\n";
-            text += &wrapped("what to do: ", one.advice);
-            for command in &one.commands {
-                text += &format!("  {command}\n");
-            }
-            text
+            let worst = one.code.entry().severities.first().copied();
+            verdict_line(one.code.as_str(), worst.map_or(Tone::Plain, Tone::from), one.summary)
+                + &wrapped("severity: ", &severities)
+                + &cause_and_advice(one.meaning, one.advice, &one.commands)
         }
     })
 }
 
+/// Formats what follows the first line of an explanation. No command is marked with `next:`, because the advice says which of them
+/// apply, and when.
+fn cause_and_advice(cause: &str, advice: &str, commands: &[&str]) -> String {
+    let mut text = wrapped("cause: ", cause) + &wrapped("what to do: ", advice);
+    if !commands.is_empty() {
+        text += "commands:\n";
+        text.extend(commands.iter().map(|command| command_line("  ", command)));
+    }
+    text
+}
+
 fn table(codes: impl Iterator<Item = impl std::borrow::Borrow<Json>>) -> String {
-    let mut table = Table::new(&["CODE", "SEVERITY", "WHAT"]).left();
+    let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"]).left();
     for one in codes {
         let one = one.borrow();
         table.row(vec![one.code.to_string(), one.severities.join(" or "), one.summary.to_owned()]);

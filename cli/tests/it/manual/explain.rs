@@ -49,6 +49,18 @@ fn every_code_is_listed_and_explained() {
 }
 
 #[test]
+fn findings_and_messages_have_one_layout() {
+    let labels = |question| {
+        let (_, stdout, _) = said(&["explain", question]);
+        let lines = stdout.lines().filter(|line| !line.starts_with(' '));
+        Vec::from_iter(lines.map(|line| line.split(':').next().unwrap())).join(", ")
+    };
+    assert_eq!(labels("page-id"), "page-id, severity, cause, what to do, commands");
+    assert_eq!(labels("compacted-end"), "compacted-end, severity, cause, what to do");
+    assert_eq!(labels("walpb: crc mismatch"), "message, cause, what to do, commands");
+}
+
+#[test]
 fn an_unknown_code_gets_suggestions() {
     let (exit, stdout, stderr) = said(&["explain", "multiple-reference"]);
     assert_eq!((exit, stdout.as_str()), (Some(2), ""));
@@ -153,7 +165,10 @@ fn a_log_gives_each_message_once_and_the_latest_first() {
 fn unknown_text_gets_doctor() {
     for text in ["ready to serve client requests", "bash: ./run: permission denied", "-"] {
         let (exit, stdout, _) = said(&["explain", text]);
-        assert!(exit == Some(2) && stdout.ends_with("  etcdsnap doctor DATA-DIR\n"), "{stdout}");
+        assert!(
+            exit == Some(2) && stdout.ends_with("\nnext: etcdsnap doctor DATA-DIR\n"),
+            "{stdout}"
+        );
     }
 }
 
@@ -171,7 +186,7 @@ fn the_manual_lists_the_messages_of_the_table() {
     };
     let cause = |one: &Value| match each(&one["variants"], ", ").as_str() {
         "" => word(one, "cause"),
-        variants => format!("{} Also: {variants}.", word(one, "cause")),
+        variants => format!("{} Also recognised: {variants}.", word(one, "cause")),
     };
     let mut left = Vec::from_iter(all.as_array().unwrap());
     while let Some(&first) = left.first() {
@@ -189,9 +204,9 @@ fn the_manual_lists_the_messages_of_the_table() {
             );
         }
         wanted += &format!(
-            "\n{}\n\nRun: {}\n",
+            "\n{}\n\nCommands: {}\n",
             word(first, "advice"),
-            each(&first["commands"], ", then ")
+            each(&first["commands"], ", ")
         );
     }
     crate::support::golden::assert_golden("../../docs/etcd-messages.md", &wanted);

@@ -1,6 +1,14 @@
 //! `explain` on errors that do not come from a damaged member. The danger: somebody stops a healthy etcd, or follows a symptom.
 
-use std::fs;
+use std::{
+    fs,
+    io::Write as _,
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     backup::parts::sh,
@@ -55,7 +63,7 @@ fn symptoms_follow_their_cause() {
     assert_eq!(ids(log), ["wal-checksum", "no-leader", "no-answer"]);
     assert_eq!(ids("cannot allocate memory\npanic: failed to open database"), ["no-memory"]);
     let no_cause = etcdsnap(&["explain", "started\nslow fdatasync\npanic: something new"]);
-    assert!(no_cause.stdout.ends_with(b"  etcdsnap doctor DATA-DIR\n"));
+    assert!(no_cause.stdout.ends_with(b"\nnext: etcdsnap doctor DATA-DIR\n"));
 }
 
 #[test]
@@ -140,5 +148,34 @@ fn elections_and_panics_count_only_with_the_right_lines_after_them() {
     ] {
         let found = ids(&format!("{said}slow fdatasync"));
         assert_eq!(found.join(" "), format!("{wanted} slow").trim(), "{said}");
+    }
+}
+
+#[test]
+fn the_first_signal_ends_the_wait_for_a_pipe_and_an_endless_line() {
+    // More than a pipe can buffer: once this is written, `explain` has installed its handlers and is reading.
+    let zeros = vec![0; 2 << 20];
+    for (source, signal, is_endless) in [
+        ("-", Signal::INT, false),
+        ("-", Signal::TERM, true),
+        ("/dev/stdin", Signal::TERM, false),
+        ("/dev/stdin", Signal::INT, true),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut child = command.args(["explain", source]).stdin(Stdio::piped()).spawn().unwrap();
+        let mut pipe = child.stdin.take().unwrap();
+        pipe.write_all(&zeros).unwrap();
+        thread::scope(|scope| {
+            if is_endless {
+                scope.spawn(|| while pipe.write_all(&zeros).is_ok() {});
+            }
+            kill_process(Pid::from_child(&child), signal).unwrap();
+            let deadline = Instant::now() + Duration::from_secs(60);
+            while child.try_wait().unwrap().is_none() && Instant::now() < deadline {
+                thread::sleep(Duration::from_millis(10));
+            }
+            child.kill().unwrap();
+        });
+        assert_eq!(child.wait().unwrap().code(), Some(2), "{source}, {signal:?}, {is_endless}");
     }
 }
