@@ -1,8 +1,11 @@
-//! Formats tables like etcdutl 3.7.
+//! Formats tables like etcdutl 3.7, and the rows of long listings on a terminal.
 
+use std::io::{IsTerminal as _, stdout};
+
+use etcdsnap_engine::clock::Bounds;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{for_terminal, terminal, wrap::within};
+use super::{for_terminal, terminal, times::column_interval, wrap::within};
 
 /// A table with centred headers in capitals. Cells are aligned to the right.
 #[derive(Debug)]
@@ -65,7 +68,8 @@ impl Table {
             left: self.left,
             breaks: false,
         };
-        narrow.framed_as_it_is() + &within("left out: ", &left_out.join(", "), columns)
+        let note = format!("The terminal is too narrow for: {}", left_out.join(", "));
+        narrow.framed_as_it_is() + &within("", &note, columns)
     }
 
     /// Returns the table with its last column wrapped between words, so that the table has at most `columns`
@@ -130,6 +134,51 @@ impl Table {
     }
 }
 
+/// The layout of a long listing on a terminal. Its columns have fixed widths, so that each row can be formatted on its own.
+#[derive(Clone, Copy, Debug)]
+pub struct Listing {
+    columns: Option<usize>,
+}
+
+impl Listing {
+    /// The header of the column that [`Listing::time`] fills. It is as wide as that column.
+    pub const TIME: &str = "TIME (UTC, ESTIMATED)          ";
+    /// What precedes a further line of a row.
+    const INDENT: &str = "    ";
+
+    /// Returns the layout if standard output is a terminal. `COLUMNS` does not count, because scripts inherit it.
+    pub fn on_terminal() -> Option<Self> {
+        stdout().is_terminal().then(|| Self { columns: terminal::columns() })
+    }
+
+    /// Formats the cell for a time, which is empty for a record that has none.
+    pub fn time(written: Option<&Bounds>) -> String {
+        format!("{:1$}", written.map(column_interval).unwrap_or_default(), Self::TIME.len())
+    }
+
+    /// Formats a row of padded ASCII `cells` and a `last` column of any length. If that column does not fit, it moves to the next
+    /// line, so that the edge of the terminal does not split a key.
+    pub fn row(self, cells: &str, last: &str) -> String {
+        if last.is_empty() {
+            format!("{}\n", cells.trim_end())
+        } else if self.columns.is_none_or(|columns| cells.len() + 2 + last.width() <= columns) {
+            format!("{cells}  {last}\n")
+        } else {
+            format!("{}\n{}", cells.trim_end(), self.continued(last))
+        }
+    }
+
+    /// Formats more words about the row above.
+    pub fn continued(self, text: &str) -> String {
+        within(Self::INDENT, text, self.columns)
+    }
+
+    /// Formats a value below its row. It is not wrapped, because its spaces are data.
+    pub fn value(text: &str) -> String {
+        format!("{}{text}\n", Self::INDENT)
+    }
+}
+
 /// Returns how many columns with these widths fit into `columns` characters. Always returns at least one.
 fn fitting(widths: &[usize], columns: usize) -> usize {
     let mut used = 1;
@@ -174,6 +223,15 @@ mod tests {
 ";
         assert_eq!(table.within(Some(24)), expected);
         assert_eq!(table.within(None).lines().count(), 6);
+    }
+
+    #[test]
+    fn the_last_column_of_a_listing_moves_down_if_it_does_not_fit() {
+        let row = |columns, last| Listing { columns }.row("7  put   ", last);
+        assert_eq!(row(Some(16), "/a/bc"), "7  put     /a/bc\n");
+        assert_eq!(row(Some(15), "/a/bc"), "7  put\n    /a/bc\n");
+        assert_eq!(row(None, "/a/bc"), "7  put     /a/bc\n");
+        assert_eq!(row(Some(15), ""), "7  put\n");
     }
 
     #[test]
