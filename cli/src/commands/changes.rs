@@ -28,7 +28,7 @@ use crate::{
     args::{self, Events, Format, Period, Reading, Values, When},
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, Table, shown_key},
+    output::{self, Listing, LongText, Piece, Table, shown_key},
 };
 
 /// Lists the changes of one key.
@@ -71,7 +71,13 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let key = &answered.answer.key;
     Ok(Answer::sound(match format {
         Format::Json => output::json(&answered)?,
-        Format::Simple => changes.iter().map(|one| line(one, values)).collect(),
+        Format::Simple => match Listing::on_terminal().filter(|_| !changes.is_empty()) {
+            Some(listing) => {
+                let rows = changes.iter().map(|one| terminal_row(listing, one, values));
+                terminal_header(listing, "") + &rows.collect::<String>()
+            }
+            None => changes.iter().map(|one| line(one, values)).collect(),
+        },
         Format::Table => {
             let mut table = Table::new(&headers(values));
             changes.iter().for_each(|one| table.row(cells(one, key, values)));
@@ -96,7 +102,7 @@ fn on_shelf(context: &Context, args: &args::History, shelf: &Shelf) -> Result<An
     let text = traced::render(context, format, &found, &traced::Words::of(&details))?;
     let has_gap = traced::say_backups(context, &found);
     if found.traces.is_empty() {
-        context.warn("none of the backups that were read has this key");
+        context.warn("none of the backups that were read contains this key");
     }
     Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Sound }))
 }
@@ -145,6 +151,8 @@ fn list(
     if events == Some(Events::Timesketch) {
         (format, options.no_values) = (Format::Simple, !values.values);
     }
+    let listing = Listing::on_terminal()
+        .filter(|_| format == Format::Simple && events != Some(Events::Timesketch));
     let render = |change: Change| {
         if events == Some(Events::Timesketch) {
             return Row::Listed(match change.timesketch() {
@@ -159,15 +167,19 @@ fn list(
         let key = change.key.as_ref().unwrap_or(&unknown);
         Row::Listed(match format {
             Format::Json => return Row::json(&change, change.has_revision()),
-            Format::Simple => Piece::text(line(&change, values)),
+            Format::Simple => Piece::text(match listing {
+                Some(listing) => terminal_row(listing, &change, values),
+                None => line(&change, values),
+            }),
             Format::Fields => Piece::text(fields(&change, key, values)),
             Format::Table => Piece::Row(cells(&change, key, values)),
         })
     };
     let begin = || {
         timeless.store(0, Ordering::Relaxed);
-        Rows::new(match format {
-            Format::Table => LongText::table(&headers(values), false),
+        Rows::new(match (format, listing) {
+            (Format::Table, _) => LongText::table(&headers(values), false),
+            (_, Some(listing)) => LongText::after(terminal_header(listing, "KEY")),
             _ => LongText::lines(),
         })
     };
@@ -201,7 +213,7 @@ pub fn missing_versions(count: u64) -> Option<String> {
 
 /// Marks a change that comes from an entry not known to be committed, or follows missing versions.
 fn mark(change: &Change) -> String {
-    let uncommitted = change.uncommitted.then(|| "not known to be committed".to_owned());
+    let uncommitted = change.uncommitted.then(|| "possibly uncommitted".to_owned());
     let marks = uncommitted.into_iter().chain(missing_versions(change.missing_versions));
     marks.map(|mark| format!(" ({mark})")).collect::<String>()
         + &past::marks(change.from_wal.as_ref())
@@ -262,6 +274,42 @@ fn line(change: &Change, values: Values) -> String {
         put.value_bytes,
         value.unwrap_or_default()
     )
+}
+
+/// Pads the columns before the key.
+fn padded([revision, time, operation, version, size]: [&str; 5]) -> String {
+    format!("{revision:<10}  {time}  {operation:<6}  {version:>7}  {size:>6}")
+}
+
+fn terminal_header(listing: Listing, last: &str) -> String {
+    listing.row(&padded(["REVISION", Listing::TIME, "OP", "VERSION", "SIZE"]), last)
+}
+
+/// Formats a change for a terminal. Its key is followed by whatever is unusual about it.
+fn terminal_row(listing: Listing, change: &Change, values: Values) -> String {
+    let put = change.record.as_ref();
+    let (at, time) = (at(change), Listing::time(Some(&change.written)));
+    let version = put.map(|put| number(put.version)).unwrap_or_default();
+    let size = put.map(|put| output::bytes(put.value_bytes as u64)).unwrap_or_default();
+    // Most revisions have only one change, whose sub-revision is 0.
+    let cells = padded([at.trim_end_matches("/0"), &time, verb(change), &version, &size]);
+    let mut last = change.key.as_ref().map(|key| shown_key(&key.0, values.hex)).unwrap_or_default();
+    last.extend(range_end(change, values).map(|end| format!(" up to {end}")));
+    if let Some(put) = put {
+        let lease = lease(change, || format!("{:x}", put.lease));
+        if lease != "0" {
+            last += &format!(" (lease {lease})");
+        }
+        if output::is_verbose() {
+            last += &format!(" (created at revision {})", number(put.create_revision));
+        }
+    }
+    last += &mark(change);
+    let mut text =
+        listing.row(&cells, if change.key.is_some() { &last } else { last.trim_start() });
+    let value = put.and_then(|put| put.value.as_ref());
+    text.extend(value.map(|value| Listing::value(&shown_key(value, values.hex))));
+    text
 }
 
 fn fields(change: &Change, key: &KeyName, values: Values) -> String {

@@ -20,7 +20,7 @@ impl Beginning<'_> {
     /// Says from where on the history is complete, and how to get older changes.
     pub fn say(&self, context: &Context) {
         const OLDER: &str =
-            "of older changes, only the last one of each key that still existed is left";
+            "before that, only the last change of each key that still existed is left";
         if let Some(wal) = self.wal {
             if !wal.is_complete {
                 let (index, written) = (wal.first_index, interval(&wal.written));
@@ -33,7 +33,7 @@ impl Beginning<'_> {
         }
         let more = match (self.past, self.state.report.is_some()) {
             (true, _) => "; --past adds nothing, because no WAL was read",
-            (false, true) => "; --past adds those that the WAL still has",
+            (false, true) => "; --past adds the older changes that are still in the WAL",
             (false, false) => "",
         };
         context.warn(&format!(

@@ -4,7 +4,9 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use etcdsnap_engine::jobs::wal::{Branch, Line, Mark, MarkType, Options, Record, wal_with};
+use etcdsnap_engine::jobs::wal::{
+    Branch, Line, Mark, MarkType, Options, Outcome, Record, wal_with,
+};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -13,13 +15,11 @@ use crate::{
     args::{Format, Wal},
     exit::{Answer, Exit, say},
     input,
-    output::{self, LongText, Piece, for_terminal, short_interval},
+    output::{self, Listing, LongText, Piece, for_terminal, short_interval},
 };
 
-/// Maximum number of characters of a request to print, unless the terminal is narrower.
+/// Maximum number of characters to print of a request, or of one of its fields.
 const SHOWN: usize = 200;
-/// The first line on a terminal.
-const HEADER: &str = "  INDEX TERM OUTCOME           REQUEST\n";
 
 /// Lists the records in order. Records after damage are listed too, and marked.
 pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
@@ -30,20 +30,23 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);
     options.tail = args.tail;
-    let columns = output::columns();
-    let render = |of: Line| match (context.global.format, of) {
-        (Format::Json, of) => Piece::json(&of),
-        (Format::Fields, Line::Record(record)) => Piece::text(fields(&record) + "\n"),
-        (_, Line::Record(record)) => Piece::text(line(&record, columns) + "\n"),
-        (_, Line::Mark(of)) => Piece::text(output::wrapped("", &mark(&of))),
+    let format = context.global.format;
+    let listing =
+        Listing::on_terminal().filter(|_| matches!(format, Format::Simple | Format::Table));
+    let columns = listing.and_then(|_| output::columns());
+    let render = |of: Line| match (format, of, listing) {
+        (Format::Json, of, _) => Piece::json(&of),
+        (Format::Fields, Line::Record(record), _) => Piece::text(fields(&record) + "\n"),
+        (_, Line::Record(record), Some(listing)) => Piece::text(terminal_row(listing, &record)),
+        (_, Line::Record(record), None) => Piece::text(line(&record) + "\n"),
+        (_, Line::Mark(of), _) => Piece::text(output::within("", &mark(&of), columns)),
     };
-    let has_header =
-        columns.is_some() && matches!(context.global.format, Format::Simple | Format::Table);
-    let begin = || if has_header { LongText::after(HEADER) } else { LongText::lines() };
+    let header = padded(["INDEX", "TERM", Listing::TIME, "OUTCOME", "OP"]);
+    let begin = || LongText::after(listing.map(|it| it.row(&header, "KEY")).unwrap_or_default());
     let listed = wal_with(&args.path, &context.unpacking, &options, render, begin)?;
     if listed.head.contradicts_db {
         say(
-            "warning: the db cannot be the result of this WAL, so some outcomes are unknown; `etcdsnap verify` compares them",
+            "warning: the db cannot be the result of this WAL, so some outcomes are unknown; run `etcdsnap verify` to compare the two",
         );
     }
     if let Some(reason) = &listed.head.unused_db {
@@ -53,7 +56,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
         say(&for_terminal(warning.as_bytes()));
     }
     if let Some(alone) = &listed.head.alone {
-        context.warn(&format!("a log without a db: {alone}"));
+        context.warn(&format!("a WAL without a db: {alone}"));
     }
     if let Some(damage) = &listed.head.damage {
         say(&for_terminal(format!("damage: {damage}").as_bytes()));
@@ -65,8 +68,8 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
 /// Formats a mark for stderr.
 fn mark(of: &Mark) -> String {
     let detail = match (of.r#type, of.follows.as_str()) {
-        (MarkType::Damage, "") => "the log is damaged here".to_owned(),
-        (MarkType::Damage, follows) => format!("the log is damaged here; {follows}"),
+        (MarkType::Damage, "") => "the WAL is damaged here".to_owned(),
+        (MarkType::Damage, follows) => format!("the WAL is damaged here; {follows}"),
         _ => of.detail.clone(),
     };
     format!("{}+{:#x} {}: {detail}", of.segment, of.offset, of.r#type.as_str())
@@ -98,29 +101,83 @@ fn fields(record: &Record) -> String {
     ])
 }
 
-/// Formats a record as a line of at most `columns` characters. What happened comes first, and the fields of the request last.
-fn line(record: &Record, columns: Option<usize>) -> String {
+/// Formats a record for a pipe. What happened comes first, and the fields of the request last.
+fn line(record: &Record) -> String {
     let outcome = record.outcome.map(|outcome| outcome.to_string()).unwrap_or_default();
     let (index, term) = (number(record.index), number(record.term));
-    let segment = record.segment.split('-').next().unwrap_or_default();
     let gap = if record.behind { "(after the gap) " } else { "" };
-    let words = words(record).join(" ");
-    let Some(columns) = columns else {
-        let place = format!("{segment:016}+{:#09x}", record.offset);
-        return format!(
-            "{place} {:<8} {index:>8} {term:>4} {outcome:<17} {gap}{words}",
-            record.r#type
-        );
+    let (place, words) = (place(record), words(record).join(" "));
+    format!("{place} {:<8} {index:>8} {term:>4} {outcome:<17} {gap}{words}", record.r#type)
+}
+
+/// Formats the sequence number of the segment, and the offset in it.
+fn place(record: &Record) -> String {
+    let segment = record.segment.split('-').next().unwrap_or_default();
+    format!("{segment:016}+{:#09x}", record.offset)
+}
+
+/// Pads the columns before the key. Long outcomes are rare, so they borrow space from the operation.
+fn padded([index, term, time, outcome, operation]: [&str; 5]) -> String {
+    format!("{index:>8} {term:>4}  {time}  {:<21}", format!("{outcome:<7}  {operation}"))
+}
+
+/// Formats a record for a terminal. With `--verbose`, its position, its proposer and its request follow on further lines.
+fn terminal_row(listing: Listing, record: &Record) -> String {
+    let outcome = record.outcome.map(|outcome| outcome.to_string()).unwrap_or_default();
+    let (index, term) = (number(record.index), number(record.term));
+    let (operation, keys) = match (record.kind, record.keys.split_once(' ')) {
+        (Some("txn"), Some(("put", keys))) => ("txn put", keys),
+        (Some("txn"), Some(("delete", keys))) => ("txn delete", keys),
+        (kind, _) => (kind.unwrap_or(record.r#type), record.keys.as_str()),
     };
-    // The request needs the space, so the position of the record comes last.
-    let sequence = segment.trim_start_matches('0');
-    let sequence = if sequence.is_empty() { "0" } else { sequence };
-    let r#type = if record.kind.is_some() { String::new() } else { format!("{} ", record.r#type) };
-    let line = format!(
-        "{index:>7} {term:>4} {outcome:<17} {gap}{type}{words} at {sequence}+{:#x}",
-        record.offset
-    );
-    cut(line, columns.saturating_sub(1))
+    let cells =
+        padded([&index, &term, &Listing::time(record.written.as_ref()), &outcome, operation]);
+    let mut last = if keys.is_empty() { summary(record) } else { vec![keys.to_owned()] };
+    // These two outcomes already tell which branch ran.
+    if !matches!(record.outcome, Some(Outcome::Applied | Outcome::ComparisonFailed)) {
+        last.extend(record.branch.map(|branch| format!("({branch} branch)")));
+    }
+    last.extend(user(record).map(|user| format!("({user})")));
+    last.extend(record.overridden.then(|| "(overridden)".to_owned()));
+    last.extend(record.behind.then(|| "(after the gap)".to_owned()));
+    let mut text = listing.row(&cells, &last.join(" "));
+    if output::is_verbose() {
+        let mut facts = vec![format!("{} at {}", record.r#type, place(record))];
+        facts.extend(record.revision.map(|revision| format!("revision {revision}")));
+        facts.extend(proposer(record).map(|proposer| format!("proposed {proposer}")));
+        text += &listing.continued(&facts.join(", "));
+        text += &Listing::value(&request(record));
+    }
+    text
+}
+
+/// Describes a record that writes no key by its fields, such as `commit=815`.
+fn summary(record: &Record) -> Vec<String> {
+    let field = |(name, value): (String, Value)| {
+        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        format!("{name}={}", cut(for_terminal(value.as_bytes()), SHOWN))
+    };
+    let fields = readable(&record.request).into_iter();
+    fields
+        .filter(|(name, _)| !matches!(name.as_str(), "username" | "requestId"))
+        .map(field)
+        .collect()
+}
+
+fn user(record: &Record) -> Option<String> {
+    let user = record.request.get("username")?.as_str()?;
+    Some(format!("user {}", for_terminal(user.as_bytes())))
+}
+
+fn proposer(record: &Record) -> Option<String> {
+    let start = record.proposer_start?;
+    let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
+    Some(format!("by {proposer} up since {start:.0}"))
+}
+
+/// Formats the beginning of the request as JSON text.
+fn request(record: &Record) -> String {
+    cut(for_terminal(changes_first(record).as_bytes()), SHOWN)
 }
 
 /// Describes a record, beginning with what matters most.
@@ -130,19 +187,14 @@ fn words(record: &Record) -> Vec<String> {
     if !record.keys.is_empty() {
         words.push(record.keys.clone());
     }
-    if let Some(user) = record.request.get("username").and_then(Value::as_str) {
-        words.push(format!("user {}", for_terminal(user.as_bytes())));
-    }
+    words.extend(user(record));
     words.extend(record.revision.map(|revision| format!("revision {revision}")));
     if record.overridden {
         words.push("(overridden)".to_owned());
     }
     words.extend(record.written.as_ref().map(short_interval).filter(|time| time != "?"));
-    if let Some(start) = record.proposer_start {
-        let proposer = record.proposer.map_or_else(|| "a member".to_owned(), |id| id.to_string());
-        words.push(format!("by {proposer} up since {start:.0}"));
-    }
-    words.push(cut(for_terminal(changes_first(record).as_bytes()), SHOWN));
+    words.extend(proposer(record));
+    words.push(request(record));
     words
 }
 

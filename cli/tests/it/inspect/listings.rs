@@ -1,0 +1,102 @@
+//! `history`, `log`, `wal` and the diffs on a terminal and in a pipe. Guards against columns without a header, and against
+//! headers or colours in what scripts read.
+
+use std::{path::Path, process::Command};
+
+use crate::{inspect::facts::unpack, manual::terminal::on_terminal};
+
+/// The key that the last entry of `kube-36` writes.
+const KEY: &str = "/registry/endpointslices/default/kubernetes";
+const WIDE: [(&str, &str); 1] = [("COLUMNS", "200")];
+
+/// Returns standard output in a pipe. `COLUMNS` is set, which must not make it a terminal.
+fn piped(dir: &Path, command: &str) -> String {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    program.args(command.split(' ')).current_dir(dir).env("COLUMNS", "40");
+    String::from_utf8(program.output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn a_terminal_has_a_header_above_each_column() {
+    let dir = unpack("kube-36");
+    let time = ("TIME (UTC, ESTIMATED)", "2026-11-23 21:25:44 or later");
+    for (command, columns) in [
+        (format!("history data {KEY}"), vec![("REVISION", "792 "), time, ("OP", "put")]),
+        ("log data --tail 3".to_owned(), vec![("REVISION", "792 "), time, ("KEY", KEY)]),
+        (
+            "wal data --tail 3".to_owned(),
+            vec![("INDEX", "  817"), time, ("OUTCOME", "applied"), ("OP", "txn put"), ("KEY", KEY)],
+        ),
+    ] {
+        let text = on_terminal(dir.path(), &format!("{command} -q"), &WIDE);
+        let (header, last) = (text.lines().next().unwrap(), text.lines().last().unwrap());
+        for (name, cell) in columns {
+            let at = header.find(name).expect(&text);
+            assert!(last[at..].starts_with(cell), "{name}:\n{text}");
+        }
+    }
+}
+
+#[test]
+fn a_narrow_terminal_shows_whole_keys() {
+    let dir = unpack("kube-36");
+    for command in ["log data --tail 3 -q", "wal data --tail 3 -q"] {
+        let text = on_terminal(dir.path(), command, &[]);
+        assert!(text.ends_with(&format!("\n    {KEY}\n")), "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    }
+}
+
+#[test]
+fn a_terminal_only_shows_the_json_of_a_request_with_verbose() {
+    let dir = unpack("kube-36");
+    let wal = |more: &str| on_terminal(dir.path(), &format!("wal data --tail 3{more}"), &WIDE);
+    assert!(!wal("").contains('{'));
+    let text = wal(" --verbose");
+    for part in ["+0x014d950", "revision 792", "by ca17fdb0abfca854", r#"{"success":[{"put""#] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
+fn a_pipe_has_one_line_for_each_record_and_no_header() {
+    let dir = unpack("kube-36");
+    let time = "2026-11-23T21:25:44Z..?";
+    for (command, lines, last) in [
+        (
+            format!("history data {KEY}"),
+            2,
+            format!("792/0 {time} put version 2 created 202 371 bytes"),
+        ),
+        (
+            "log data --tail 3".to_owned(),
+            3,
+            format!("792/0 {time} put {KEY} version 2 created 202"),
+        ),
+        (
+            "wal data --tail 3".to_owned(),
+            3,
+            format!(
+                "entry         817    2 applied           txn (success) put {KEY} revision 792 {time} by"
+            ),
+        ),
+    ] {
+        let text = piped(dir.path(), &command);
+        assert_eq!(text.lines().count(), lines, "{text}");
+        assert!(text.lines().last().unwrap().contains(&last), "{text}");
+    }
+    let events = on_terminal(dir.path(), "log data --tail 3 -o timesketch -q", &[]);
+    assert!(events.lines().all(|line| line.starts_with('{')), "{events}");
+}
+
+#[test]
+fn the_signs_of_a_diff_only_have_colours_on_a_terminal() {
+    let dir = unpack("kube-36");
+    for command in ["diff data --from 600", "kube diff data --from 600"] {
+        let text = on_terminal(dir.path(), command, &[]);
+        for sign in ["\x1b[32m+\x1b[0m ", "\x1b[33m~\x1b[0m ", "\x1b[31;1m-\x1b[0m "] {
+            assert!(text.lines().any(|line| line.starts_with(sign)), "{command}: {sign:?}");
+        }
+        assert!(!piped(dir.path(), command).contains('\x1b'));
+    }
+}
