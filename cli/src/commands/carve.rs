@@ -36,7 +36,7 @@ fn line(record: &Carved) -> String {
         true => "deleted".to_owned(),
         false => format!("{} bytes", record.value_bytes),
     };
-    let whole = if record.complete { "complete" } else { "cut" };
+    let whole = if record.complete { "complete" } else { "truncated" };
     let key = for_terminal(&record.key.0);
     format!(
         "{revision}/{sub}  {key}  {what}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}  state {state} ({tier})\n"

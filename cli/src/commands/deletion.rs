@@ -40,7 +40,7 @@ impl Lost<'_> {
         if state.report.is_some() {
             self.search();
         } else if state.is_continuous() {
-            self.context.warn("note: `etcdsnap history` and `etcdsnap log` show a deletion, however far back it lies in the archive");
+            self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, as far back as the continuous archive goes");
         }
     }
 

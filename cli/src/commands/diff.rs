@@ -16,10 +16,30 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, shown_key},
+    output::{self, LongText, Piece, Tone, coloured, shown_key},
 };
 
 const HEADERS: [&str; 5] = ["CHANGE", "KEY", "MOD REVISION", "VERSION", "VALUE BYTES"];
+
+/// The `+`, `~` and `-` of a diff. They are formatted once, because each test for a terminal is a system call.
+pub struct Signs {
+    pub added: String,
+    pub changed: String,
+    pub removed: String,
+}
+
+impl Signs {
+    /// Returns the signs for `format`. They have colours on a terminal, except in tables and fields.
+    pub fn of(format: Format) -> Self {
+        let sign =
+            |text, tone| coloured(text, if format == Format::Simple { tone } else { Tone::Plain });
+        Self {
+            added: sign("+", Tone::Good),
+            changed: sign("~", Tone::Uneasy),
+            removed: sign("-", Tone::Bad),
+        }
+    }
+}
 
 /// Compares the inputs and prints the differences.
 pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
@@ -27,9 +47,10 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
     options.values = args.values;
     options.prefix = args.prefix.as_bytes().to_vec();
     let format = context.global.format;
+    let signs = Signs::of(format);
     let render = |of: Difference| match format {
         Format::Json => Piece::json(&of),
-        Format::Simple => Piece::text(line(&of, args)),
+        Format::Simple => Piece::text(line(&of, args, &signs)),
         Format::Table => Piece::Row(cells(&of, args)),
         Format::Fields => Piece::text(fields(&of, args)),
     };
@@ -90,11 +111,11 @@ fn cells(of: &Difference, args: &args::Diff) -> Vec<String> {
     ]
 }
 
-fn line(of: &Difference, args: &args::Diff) -> String {
+fn line(of: &Difference, args: &args::Diff, signs: &Signs) -> String {
     let sign = match of.change {
-        Change::Added => '+',
-        Change::Changed => '~',
-        Change::Removed => '-',
+        Change::Added => &signs.added,
+        Change::Changed => &signs.changed,
+        Change::Removed => &signs.removed,
     };
     let same = of.change == Change::Changed && !of.value_changed;
     let mut text = format!(
@@ -104,9 +125,9 @@ fn line(of: &Difference, args: &args::Diff) -> String {
         arrow(of, |record| record.version.to_string()),
         arrow(of, |record| record.value_bytes.to_string()),
         if same { ", same value" } else { "" },
-        if of.uncommitted { " (not known to be committed)" } else { "" }
+        if of.uncommitted { " (possibly uncommitted)" } else { "" }
     );
-    for (sign, record) in [('-', &of.before), ('+', &of.after)] {
+    for (sign, record) in [(&signs.removed, &of.before), (&signs.added, &of.after)] {
         if let Some(value) = record.as_ref().and_then(|record| record.value.as_ref()) {
             text += &format!("    {sign} {}\n", shown_key(value, args.hex));
         }

@@ -51,7 +51,7 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     let (since, at) = input::period(context, args.period, args.when.at)?;
     ensure!(
         since.is_none(),
-        "--since chooses among the backups of a folder; --past searches the past of this input"
+        "--since only works on a directory of backups; to search the old revisions of this input, pass --past"
     );
     options.revision =
         input::revision(context, &args.path, &mut options.reading, (args.when.rev, at))?;
@@ -135,7 +135,9 @@ fn say_unopened(input: &str, Unopened { reason, values, first, file, .. }: &Unop
 /// Also with `--quiet`, because a misspelt namespace has no match either.
 fn say_namespace(args: &Find, is_lacking: bool) {
     if let Some(name) = args.namespace.as_ref().filter(|_| is_lacking) {
-        say(&format!("warning: no namespace is called {name:?} in the revisions that were read"));
+        say(&format!(
+            "warning: there is no namespace called {name:?} in the revisions that were read"
+        ));
     }
 }
 
@@ -147,10 +149,11 @@ fn say_flags<'u>(
     mut unopened: impl Iterator<Item = &'u Unopened>,
 ) {
     if args.encryption_config.is_none() && unopened.any(|it| it.reason.starts_with("encrypted")) {
-        context.warn("note: --encryption-config opens what an API server encrypted");
+        context
+            .warn("note: to read objects that an API server encrypted, pass --encryption-config");
     }
     if hides && !args.keys_only {
-        context.warn("note: --show-secrets shows the hidden text");
+        context.warn("note: pass --show-secrets to show the hidden text");
     }
 }
 

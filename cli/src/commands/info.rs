@@ -18,6 +18,10 @@ use crate::{
     output::{self, Table, escape, or_dash},
 };
 
+/// The rows that need `--verbose` if they are zero or do not apply.
+const OPTIONAL: [&str; 6] =
+    ["Downgrade to", "Entries replayed", "Not known to be committed", "Leases", "Alarms", "Users"];
+
 /// Prints the description, and any damage that was found.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
@@ -84,17 +88,21 @@ fn started(info: &Info) -> String {
     match earlier {
         _ if last.is_empty() => "-".to_owned(),
         0 => last.join(", "),
-        earlier => format!("{earlier} times before, {}", last.join(", ")),
+        earlier => format!("{}, and {earlier} earlier", last.join(", ")),
     }
 }
 
 fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
-    let word = if info.manifest.is_some() { "compressed to" } else { "of" };
     let (db_size, file_size) = (output::bytes(info.total_size), output::bytes(info.file_size));
     let (size, txid) = if is_rebuilt {
         (format!("{db_size} of rebuilt data"), "-".to_owned())
     } else {
-        (format!("{db_size} {word} {file_size}"), info.txid.to_string())
+        let size = match (&info.manifest, format) {
+            (Some(_), _) => format!("{db_size} compressed to {file_size}"),
+            (None, Format::Fields) => format!("{db_size} of {file_size}"),
+            (None, _) => format!("{db_size} in a file of {file_size}"),
+        };
+        (size, info.txid.to_string())
     };
     let compact_revision = match (info.compact_revision, format) {
         (..0, Format::Simple | Format::Table) => "never compacted".to_owned(),
@@ -136,8 +144,10 @@ fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
 /// Lists the moments of a continuous archive, and its gaps.
 fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
     found.findings.iter().for_each(|finding| say(&output::finding(finding)));
+    let kind =
+        if context.global.format == Format::Fields { "archive" } else { "continuous archive" };
     let mut rows = vec![
-        ("Kind", format!("archive, format {}", found.format)),
+        ("Kind", format!("{kind}, format {}", found.format)),
         ("Path", escape(&found.path.display().to_string())),
         ("Encrypted", found.encrypted.to_string()),
         ("Size", output::bytes(found.bytes)),
@@ -164,11 +174,20 @@ fn described(
     let label = |name| match name {
         _ if matches!(format, Format::Fields) => name,
         "Started by" => "Can be started by",
-        "Pieces" => "Log files",
+        "Trailer" => "SHA-256 checksum",
+        "Not known to be committed" => "Possibly uncommitted",
+        "Servers started" => "etcd started",
+        "Bases" => "Base snapshots",
+        "Pieces" => "WAL chunks",
+        "Run" => "Archiver run",
         "Moments" => "Points in time",
         _ => name,
     };
-    let rows = Vec::from_iter(rows.into_iter().map(|(name, value)| (label(name), value)));
+    let shows_all = format == Format::Fields || output::is_verbose();
+    let rows = rows.into_iter().filter(|(name, value)| {
+        shows_all || !OPTIONAL.contains(name) || !matches!(value.as_str(), "0" | "-")
+    });
+    let rows = Vec::from_iter(rows.map(|(name, value)| (label(name), value)));
     Ok(match format {
         Format::Json => output::json(json)?,
         Format::Fields => output::fields(&rows),

@@ -1,5 +1,7 @@
 //! `members`: lists the members in the database.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use etcdsnap_engine::{
     ids::MemberId,
@@ -65,7 +67,16 @@ fn beside(members: &Members) -> Vec<String> {
     if !members.removed.is_empty() {
         lines.push(format!("note: removed members: {}", list(&members.removed)));
     }
-    if let Some(conf) = &members.conf_state {
+    // A conf state that only repeats the list needs no action.
+    let listed = |is_learner: bool| {
+        let members = members.members.iter().filter(|member| member.is_learner == is_learner);
+        BTreeSet::from_iter(members.map(|member| &member.id))
+    };
+    if let Some(conf) = &members.conf_state
+        && (output::is_verbose()
+            || BTreeSet::from_iter(&conf.voters) != listed(false)
+            || BTreeSet::from_iter(&conf.learners) != listed(true))
+    {
         let (voters, learners) = (list(&conf.voters), list(&conf.learners));
         lines.push(format!("note: raft conf state: voters {voters}; learners {learners}"));
     }

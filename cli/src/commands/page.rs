@@ -41,7 +41,11 @@ fn shown(element: &Element, hex: bool) -> [String; 3] {
     let what = if let Some(child) = element.child {
         format!("page {child}")
     } else if let Some(root) = element.bucket_root {
-        if root == PageId(0) { "bucket here".to_owned() } else { format!("bucket at page {root}") }
+        if root == PageId(0) {
+            "inline bucket".to_owned()
+        } else {
+            format!("bucket at page {root}")
+        }
     } else if let Some(record) = &element.record {
         key = shown_key(&element.key, true);
         let what = if record.at.tombstone { "delete" } else { "put" };

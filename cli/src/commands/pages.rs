@@ -66,7 +66,7 @@ pub fn say_damage(context: &Context, file: &FilePages) {
     }
     if file.by_headers {
         context.warn(&format!(
-            "warning: no tree can be followed: each page is shown as its own header says; pages of {} bytes is what most headers fit",
+            "warning: no tree can be followed, so each page is shown as its own header describes it; the page size is assumed to be {} bytes, which fits most headers",
             file.page_size
         ));
     }

@@ -31,11 +31,11 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     };
     if tls.is_none() && !args.insecure && !args.listen.ip().is_loopback() {
         let danger = match args.auth {
-            true => "everyone between a client and this machine can read passwords",
+            true => "anyone on the network between a client and this machine can read passwords",
             false => "everyone who reaches this address can read the whole store, with all Secrets",
         };
         return Err(anyhow!(
-            "{}: without TLS, {danger}: use --cert-file and --key-file, or --insecure",
+            "{}: without TLS, {danger}; pass --cert-file and --key-file, or --insecure",
             args.listen
         ));
     }

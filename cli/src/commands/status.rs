@@ -37,7 +37,9 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let text = match status {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {
-            say("next: `etcdsnap check` lists bbolt's findings, `etcdsnap verify` all findings");
+            say(
+                "next: run `etcdsnap verify` to list all findings, or `etcdsnap check` to list only bbolt's",
+            );
             String::new()
         }
     };

@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     let (answer, hex) = (&answered.answer, args.hex);
     if answer.depth < args.depth {
         context.warn(&format!(
-            "more than {MAX_PREFIXES} prefixes at depth {}: shown at depth {}; --prefix shows a part",
+            "there are more than {MAX_PREFIXES} prefixes at depth {}, so they are shown at depth {}; pass --prefix to look deeper into one of them",
             args.depth, answer.depth
         ));
     }
@@ -58,43 +58,57 @@ pub fn say_salvaged_sizes(context: &Context, state: &StateRead) {
 }
 
 /// Returns how the bytes of the database are used, as names with sizes.
-pub(super) fn shares(of: &Account, records: &Records) -> [(&'static str, u64, Option<u64>); 9] {
+fn shares(of: &Account, records: &Records) -> [(&'static str, u64, Option<u64>); 9] {
     [
-        ("live", of.live, Some(records.live)),
-        ("superseded", of.superseded, Some(records.superseded)),
-        ("deleted", of.deleted, Some(records.deleted)),
+        ("live keys", of.live, Some(records.live)),
+        ("old versions of live keys", of.superseded, Some(records.superseded)),
+        ("deleted keys", of.deleted, Some(records.deleted)),
         ("later revisions", of.later, Some(records.later)),
         ("other buckets", of.other_buckets, None),
-        ("structure", of.structure, None),
-        ("slack", of.slack, None),
+        ("bbolt overhead", of.structure, None),
+        ("unused space in pages", of.slack, None),
         ("free pages", of.free, None),
         ("unreachable pages", of.unreachable, None),
     ]
 }
 
+/// Formats how the bytes of the database are used, and how many of them can be freed.
+pub(super) fn usage(of: &Account, records: &Records, prediction: &Prediction) -> String {
+    let mut text = String::new();
+    for (what, size, records) in shares(of, records) {
+        if size > 0 || output::is_verbose() {
+            let records =
+                records.map(|count| format!(" ({})", counted(count, "record", "records")));
+            text += &format!("{:>10}  {what}{}\n", bytes(size), records.unwrap_or_default());
+        }
+    }
+    text.extend(predictions(prediction).iter().map(|line| output::wrapped("", line)));
+    text
+}
+
 /// Describes how much space would be freed.
-pub(super) fn predictions(prediction: &Prediction) -> [String; 2] {
+fn predictions(prediction: &Prediction) -> [String; 2] {
     let line = |what: &str, after: &After| {
         format!(
-            "{what} leaves {} (frees {}); etcdsnap compact: {}",
-            bytes(after.defragmented_bytes),
+            "{what} would free {} and leave {} ({} with `etcdsnap compact`).",
             bytes(prediction.bytes.saturating_sub(after.defragmented_bytes)),
+            bytes(after.defragmented_bytes),
             bytes(after.compacted_bytes)
         )
     };
     let compaction = match &prediction.compaction {
         Some(of) => line(
             &format!(
-                "a compaction to revision {} removes {} ({}) and with a defragmentation",
+                "Compacting to revision {} would remove {} ({}). Defragmenting after that",
                 of.revision,
                 counted(of.records_removed, "record", "records"),
                 bytes(of.bytes_removed)
             ),
             &of.after,
         ),
-        None => "the history is already compacted".to_owned(),
+        None => "The history is already compacted.".to_owned(),
     };
-    [line("a defragmentation", &prediction.defragmentation), compaction]
+    [line("Defragmenting", &prediction.defragmentation), compaction]
 }
 
 /// Formats the listed prefixes, and the total of all others.
@@ -117,27 +131,18 @@ fn simple(top: &Top, hex: bool) -> String {
         top.revision,
         compacted(top.compact_revision)
     );
-    let mut text = output::wrapped("", &total);
-    for (what, size, records) in shares(&top.bytes, &top.records) {
-        if size > 0 {
-            let records = records.map(|count| format!(" {}", counted(count, "record", "records")));
-            text += &format!("{:>10}  {what}{}\n", bytes(size), records.unwrap_or_default());
-        }
-    }
-    for line in predictions(&top.prediction) {
-        text += &output::wrapped("", &line);
-    }
-    text += "\nby prefix: bytes, live bytes, keys\n";
+    let mut text = output::wrapped("", &total) + &usage(&top.bytes, &top.records, &top.prediction);
+    text += "\nSpace by prefix:\n     TOTAL       LIVE      KEYS  PREFIX\n";
     for (name, sums) in prefixes(top, hex) {
         let name = if name.is_empty() { "(no prefix)" } else { &name };
         let (all, live) = (bytes(sums.bytes), bytes(sums.live_bytes));
         text += &format!("{all:>10} {live:>10} {:>9}  {name}\n", sums.keys);
     }
-    text += "\nlargest values\n";
+    text += "\nLargest values:\n";
     for of in &top.largest {
         text += &format!("{:>10}  {}\n", bytes(of.value_bytes), shown_key(&of.key.0, hex));
     }
-    text += "\nmost writes since their creation\n";
+    text += "\nKeys with the most writes since their creation:\n";
     for of in &top.rewritten {
         text += &format!("{:>10}  {}\n", of.version, shown_key(&of.key.0, hex));
     }

@@ -62,18 +62,18 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
         }
         if backup.has_new_members {
             context.warn(&format!(
-                "note: {name} has other members than the backups before it; it is taken for the same cluster after a recovery"
+                "note: {name} has different members than the backups before it; etcdsnap assumes that it is the same cluster after a recovery"
             ));
         }
     }
     let read = traced.backups.iter().filter(|it| it.gap.is_none()).count();
     let backups = counted(read as u64, "backup", "backups");
     context.warn(&match traced.final_states_only {
-        true => format!("note: compared the final state of {backups}; what came and went between two is not shown, and --past adds the old revisions in each"),
-        false => format!("note: compared {backups} with their old revisions; what was compacted between two is not shown"),
+        true => format!("note: compared the latest revision of {backups}, so changes that were undone or overwritten between two backups are not shown; pass --past to include the old revisions in each backup"),
+        false => format!("note: compared {backups} with their old revisions; changes that were compacted between two backups are not shown"),
     });
     if let Some(clusters @ 2..) = traced.backups.iter().filter_map(|it| it.cluster).max() {
-        context.warn(&format!("note: the backups come from {clusters} clusters without a common member; each is followed on its own"));
+        context.warn(&format!("note: the backups come from {clusters} clusters without a common member; each cluster is followed separately"));
     }
     read < traced.backups.len()
 }
@@ -123,7 +123,7 @@ pub fn render<T: Serialize>(
 ) -> Result<String> {
     let mut versions = traced.traces.iter().filter_map(|trace| restorable(trace, words));
     if words.encryption_config.is_none() && versions.any(|it| it.is_encrypted) {
-        context.warn("note: the undo of an encrypted object needs the API server's encryption configuration in place of FILE");
+        context.warn("note: to bring back an encrypted object, replace FILE in the undo command with the API server's encryption configuration");
     }
     let undos = traced.traces.iter().map(|trace| undo(context, &traced.backups, trace, words));
     if format == Format::Json {
@@ -158,7 +158,7 @@ pub fn render<T: Serialize>(
         }
         text.extend(undo.map(|undo| match format {
             Format::Fields => output::fields(&[("Undo", undo)]) + "\n",
-            _ => format!("  undo: {undo}\n"),
+            _ => output::command_line("  undo: ", &undo),
         }));
     }
     Ok(if format == Format::Table { table.render() + &text } else { text })

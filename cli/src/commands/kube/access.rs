@@ -52,7 +52,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
         (&[subject], true) => (subject, None),
         (&[subject, verb, resource], false) => (subject, Some((verb, resource))),
         _ => bail!(
-            "name the user once, as SUBJECT or with --as, and give either VERB RESOURCE or --list"
+            "pass the user once, as SUBJECT or with --as, and then either VERB RESOURCE or --list"
         ),
     };
     let (path, user) = (&args.input.path, (subject.as_str(), args.groups.as_slice()));
@@ -97,11 +97,11 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
 fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) {
     objects::say_closed(context, args, &allowed.closed);
     if let Some(resource) = &allowed.unknown_resource {
-        context.warn(&format!("warning: no resource here is called {}", escape(resource)));
+        context.warn(&format!("warning: the input has no resource called {}", escape(resource)));
     }
     for role in &allowed.outdated_roles {
         context.warn(&format!(
-            "warning: ClusterRole {}: the roles that it is put together from changed; kube-controller-manager will change its rules",
+            "warning: ClusterRole {}: the roles that it aggregates have changed, so kube-controller-manager will change its rules",
             escape(role)
         ));
     }

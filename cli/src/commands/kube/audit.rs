@@ -39,7 +39,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     context.warn("note: times are estimates: the annotations of each event have its earliest and latest time");
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
-        context.warn(&format!("note: {objects} expired; there is no event for that"));
+        context.warn(&format!("note: {objects} expired, and an expiry has no audit event"));
     }
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
@@ -49,7 +49,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     }
     if found.timeless > 0 {
         let changes = counted(found.timeless, "change", "changes");
-        context.warn(&format!("left out: {changes}, of whose time nothing is known"));
+        context.warn(&format!("left out: {changes} with unknown times"));
     }
     past::say_conflicts(context, found.events.head.wal);
     if options.since.is_none() {

@@ -46,8 +46,10 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
     let fails = lacks_key || (args.strict && unread > 0);
     if unread > 0 {
         let unread = counted(unread, "object or certificate", "objects or certificates");
-        let flag = if fails { "" } else { "; --strict makes this exit code 1" };
-        say(&format!("warning: {unread} not read, so an expiry may be missing{flag}"));
+        let flag = if fails { "" } else { "; pass --strict to exit with code 1 in this case" };
+        say(&format!(
+            "warning: {unread} not read, so an expiring certificate may be missing from this list{flag}"
+        ));
     }
     let exit = if found.is_valid() && !fails { Exit::Sound } else { Exit::Damage };
     Ok(Answer::new(text, exit))
@@ -72,7 +74,7 @@ fn signer(certificate: &Certificate, found: &Certs) -> String {
         }
         None => format!("{}, which is not stored here", escape(&certificate.issuer)),
     };
-    signer + doubt.map_or("", |_| ", by its name; this kind of signature is not checked")
+    signer + doubt.map_or("", |_| " (matched by name only; this kind of signature is not checked)")
 }
 
 /// Returns the names and values of all facts that are known about a certificate.

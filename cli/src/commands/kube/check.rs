@@ -95,7 +95,7 @@ fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
         ways.push((why.to_owned(), None));
     }
     if let Some(version) = &one.missing_version {
-        let why = format!("give the definition its version {version} back");
+        let why = format!("add version {version} back to the CustomResourceDefinition");
         let is_named = output::is_argument(one.resource.as_bytes());
         ways.push((why, is_named.then(|| add_version(&one.resource, version))));
     }
@@ -111,7 +111,7 @@ fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
         let why = format!("put back its value of revision {revision}");
         ways.push(with_key(why, put_back(context, args, stored, revision)));
     }
-    let why = "delete it in etcd, and create it again from its manifest or a backup; Kubernetes deletes what it owned";
+    let why = "delete it in etcd, and create it again from its manifest or a backup; Kubernetes deletes the objects that it owned";
     ways.push(with_key(why.to_owned(), delete(stored)));
     let key = || stored.to_string_lossy().into_owned();
     ways.into_iter().map(|(why, command)| Repair { key: key(), why, command }).collect()
@@ -167,7 +167,7 @@ fn simple(flaws: &Flaws, repairs: &[Vec<Repair>]) -> String {
             let lead = if at == 0 { "repair" } else { "or" };
             text += &format!("  {lead}: {}\n", for_terminal(way.why.as_bytes()));
             if let Some(command) = &way.command {
-                text += &format!("    {}\n", for_terminal(command.as_bytes()));
+                text += &output::command_line("    ", &for_terminal(command.as_bytes()));
             }
         }
     }

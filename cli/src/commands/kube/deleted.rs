@@ -8,7 +8,7 @@ use etcdsnap_engine::{
     jobs::{
         Sink,
         kube::Head,
-        kube_deleted::{Deleted, FoundIn, Options, Summary, deleted},
+        kube_deleted::{Deleted, FoundIn, Missing, Options, Summary, deleted},
     },
     kube::view::{Layout, yaml_document},
     member::Committed,
@@ -141,10 +141,14 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let since = args.period.since.map(|it| format!(" since {}", it.time)).unwrap_or_default();
     let since = since + context.in_readable_part();
     for missing in &summary.missing {
+        if let Some(warning) = nothing_in_namespace(args, missing, &since) {
+            context.warn(&warning);
+            continue;
+        }
         let name = for_terminal(missing.name.as_bytes());
         context.warn(&match missing.exists {
             true if !context.in_readable_part().is_empty() => {
-                format!("warning: {name} has no deletion{}", context.in_readable_part())
+                format!("warning: no deletion of {name} was found{}", context.in_readable_part())
             }
             true => format!("warning: {name} is not deleted: `kube get --clean` prints it"),
             false => format!("warning: {name}: no deleted object with this name was found{since}"),
@@ -163,15 +167,15 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     if summary.lost > 0 {
         let lost = counted(summary.lost, "object", "objects");
-        notes.push(format!("of {lost}, only the name is left"));
+        notes.push(format!("only the name is left of {lost}"));
     }
     if args.clean && summary.existing > 0 {
         let objects = counted(summary.existing, "object exists", "objects exist");
-        notes.push(format!("{objects} again: `kubectl apply` changes the new one"));
+        notes.push(format!("{objects} again, so `kubectl apply` would change the new object"));
     }
     if summary.existing_left_out > 0 {
         let objects = counted(summary.existing_left_out, "object is", "objects are");
-        notes.push(format!("{objects} left out because a new one exists; TYPE/NAME includes it"));
+        notes.push(format!("{objects} left out because a new one exists with the same name; pass TYPE/NAME to include one"));
     }
     if summary.has_definitions {
         notes.push(
@@ -180,7 +184,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         );
     }
     if summary.events_left_out {
-        notes.push("deleted Events are left out; TYPE `events` shows them".to_owned());
+        notes.push("deleted Events are left out; pass the type `events` to show them".to_owned());
     }
     if let Some(revision) = summary.left_out_to {
         notes.push(format!(
@@ -199,6 +203,19 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let is_partial = args.clean && summary.terminations.iter().any(|one| one.partial);
     let is_whole = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
     if is_whole { Exit::Sound } else { Exit::Damage }
+}
+
+/// Says that a namespace has no deleted objects. If the user named no object, the engine reports this as a `missing` namespace.
+fn nothing_in_namespace(args: &kube::Deleted, missing: &Missing, since: &str) -> Option<String> {
+    let types = match args.asked.as_slice() {
+        [] => "objects",
+        [all] if all == "all" => "objects",
+        [types] if !types.contains('/') => types,
+        _ => return None,
+    };
+    let (types, namespace) = (escape(types), escape(args.namespace.as_ref()?));
+    let empty = if missing.exists { "" } else { "; no existing objects were found there either" };
+    Some(format!("warning: no deleted {types} were found in namespace {namespace}{since}{empty}"))
 }
 
 /// The text output.

@@ -11,6 +11,7 @@ use etcdsnap_engine::{
 use super::{Context, fields, objects};
 use crate::{
     args::{Format, kube::Diff},
+    commands::diff::Signs,
     exit::{Answer, Exit},
     input,
     output::{self, LongText, Piece, for_terminal},
@@ -29,9 +30,10 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     options.encryption_config.clone_from(&args.encryption_config);
     options.shown = fields::shown(args.shown);
     let format = args.output.unwrap_or(context.global.format);
+    let signs = Signs::of(format);
     let render = |of: Difference| match format {
         Format::Json => Piece::json(&of),
-        Format::Simple => Piece::text(simple(&of)),
+        Format::Simple => Piece::text(simple(&of, &signs)),
         Format::Table => Piece::Row(cells(&of)),
         Format::Fields => Piece::text(pairs(&of)),
     };
@@ -72,7 +74,9 @@ fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
         let objects = counted(counts.unreadable, "object", "objects");
         context.warn(&format!("warning: {objects} not compared field by field"));
         if args.encryption_config.is_none() {
-            context.warn("note: --encryption-config opens what an API server encrypted");
+            context.warn(
+                "note: to read objects that an API server encrypted, pass --encryption-config",
+            );
         }
     }
     if counts.events > 0 {
@@ -81,7 +85,9 @@ fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
     }
     if counts.only_fields_not_shown > 0 {
         let objects = counted(counts.only_fields_not_shown, "object differs", "objects differ");
-        context.warn(&format!("note: {objects} only in fields that are not shown"));
+        context.warn(&format!(
+            "note: {objects} only in hidden fields; --all-fields shows those fields"
+        ));
     }
     fields::say_left_out(context, args.shown);
 }
@@ -111,11 +117,11 @@ fn clients(of: &Difference) -> String {
     objects::some(&clients, SHOWN)
 }
 
-fn simple(of: &Difference) -> String {
+fn simple(of: &Difference, signs: &Signs) -> String {
     let sign = match of.change {
-        Became::Created => '+',
-        Became::Changed => '~',
-        Became::Deleted => '-',
+        Became::Created => &signs.added,
+        Became::Changed => &signs.changed,
+        Became::Deleted => &signs.removed,
     };
     let clients = clients(of);
     let mut text = format!(
@@ -123,10 +129,10 @@ fn simple(of: &Difference) -> String {
         for_terminal(of.object.to_string().as_bytes()),
         revisions(of),
         if clients.is_empty() { clients } else { format!(", by {clients}") },
-        if of.uncommitted { " (not known to be committed)" } else { "" }
+        if of.uncommitted { " (possibly uncommitted)" } else { "" }
     );
     let indent = "    ";
-    text += &fields::lines(of.fields.as_deref().unwrap_or_default(), of.more_fields, indent);
+    text += &fields::lines(of.fields.as_deref().unwrap_or_default(), of.more_fields, indent, signs);
     if let Some(reason) = &of.unreadable {
         text += &format!("{indent}cannot be read: {}\n", for_terminal(reason.as_bytes()));
     }

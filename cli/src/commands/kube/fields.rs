@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::Context;
 use crate::{
     args::kube,
+    commands::diff::Signs,
     output::{self, for_terminal},
 };
 
@@ -22,10 +23,11 @@ pub fn shown(args: kube::Shown) -> Shown {
     shown
 }
 
-/// Prints a note about the fields that are not shown.
+/// With `--verbose`, lists the fields that are not shown.
 pub fn say_left_out(context: &Context, args: kube::Shown) {
-    if !args.all_fields {
-        context.warn(&format!("note: not shown: {LEFT_OUT}; --all-fields shows them"));
+    if !args.all_fields && output::is_verbose() {
+        context
+            .warn(&format!("note: these fields are hidden: {LEFT_OUT}; --all-fields shows them"));
     }
 }
 
@@ -57,8 +59,8 @@ pub fn owned(owned: &Owned, indent: &str) -> String {
 }
 
 /// Formats a line for each field, with `indent` before it.
-pub fn lines(fields: &[FieldChange], more: u64, indent: &str) -> String {
-    let mut text: String = fields.iter().take(SHOWN).map(|one| line(one, indent)).collect();
+pub fn lines(fields: &[FieldChange], more: u64, indent: &str, signs: &Signs) -> String {
+    let mut text: String = fields.iter().take(SHOWN).map(|one| line(one, indent, signs)).collect();
     let more = fields.len().saturating_sub(SHOWN) as u64 + more;
     if more > 0 {
         text += &format!("{indent}and {more} more fields; -w json lists them\n");
@@ -66,19 +68,19 @@ pub fn lines(fields: &[FieldChange], more: u64, indent: &str) -> String {
     text
 }
 
-fn line(field: &FieldChange, indent: &str) -> String {
+fn line(field: &FieldChange, indent: &str, signs: &Signs) -> String {
     let path = path(field);
     match (&field.before, &field.after) {
         (Some(Value::String(before)), Some(Value::String(after)))
             if before.contains('\n') || after.contains('\n') =>
         {
-            format!("{indent}{path}:\n{}", changed_lines(before, after, indent))
+            format!("{indent}{path}:\n{}", changed_lines(before, after, indent, signs))
         }
         (Some(before), Some(after)) => {
             format!("{indent}{path}: {} → {}\n", value(before), value(after))
         }
-        (None, Some(after)) => format!("{indent}+ {path}: {}\n", value(after)),
-        (Some(before), None) => format!("{indent}- {path}: {}\n", value(before)),
+        (None, Some(after)) => format!("{indent}{} {path}: {}\n", signs.added, value(after)),
+        (Some(before), None) => format!("{indent}{} {path}: {}\n", signs.removed, value(before)),
         (None, None) => String::new(),
     }
 }
@@ -129,13 +131,13 @@ fn cut(line: &str) -> String {
 }
 
 /// Formats all lines from the first to the last difference, the old ones before the new ones.
-fn changed_lines(before: &str, after: &str, indent: &str) -> String {
+fn changed_lines(before: &str, after: &str, indent: &str, signs: &Signs) -> String {
     let (old, new): (Vec<_>, Vec<_>) = (before.lines().collect(), after.lines().collect());
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let (old, new) = (old.get(start..).unwrap_or_default(), new.get(start..).unwrap_or_default());
     let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
     let mut text = String::new();
-    for (sign, lines) in [('-', old), ('+', new)] {
+    for (sign, lines) in [(&signs.removed, old), (&signs.added, new)] {
         let changed = lines.get(..lines.len() - end).unwrap_or_default();
         for line in changed.iter().take(LINES) {
             text += &format!("{indent}  {sign} {}\n", cut(&for_terminal(line.as_bytes())));

@@ -58,7 +58,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     got.restoring.iter().for_each(|notes| restoring::say(context, notes));
     check::say_flaws(context, &args.input, &got.flaws);
     if got.skimmed {
-        context.warn("note: of so many Pods, a table reads only its columns; `kube check` finds damage in other fields");
+        context.warn("note: there are so many Pods that only the fields in the table were read; run `kube check` to find damage in other fields");
     }
     let is_whole =
         got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();

@@ -16,6 +16,7 @@ use crate::{
     },
     commands::{
         changes::missing_versions,
+        diff::Signs,
         past::{self, Beginning, Row, Rows, number},
         traced,
     },
@@ -43,9 +44,10 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     (options.objects, options.since) =
         objects::during_past(context, &args.input, args.period, args.past)?;
     options.past = args.past;
+    let signs = Signs::of(format);
     let render = |version: Version| match format {
         Format::Json => Row::json(&version, version.has_revision()),
-        Format::Simple => Row::Listed(Piece::text(simple(&version))),
+        Format::Simple => Row::Listed(Piece::text(simple(&version, &signs))),
         Format::Table => Row::Listed(Piece::Row(cells(&version))),
         Format::Fields => Row::Listed(Piece::text(pairs(&version))),
     };
@@ -92,13 +94,13 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     }
     if found.found > 0 {
         objects::say_compared(context, found.versions.head.compared_with_wal);
-        if format != Format::Json {
-            context.warn("note: times are estimates: TIME+3s means within 3 seconds after TIME, and ? is unknown");
+        if format != Format::Json && output::is_verbose() {
+            context.warn("note: times are estimates: FROM..TO is the earliest and the latest possible time, and ? means unknown");
         }
     }
     if found.left_out > 0 {
-        let updates = counted(found.left_out, "update", "updates");
-        context.warn(&format!("note: {updates} left out that only changed fields not shown"));
+        let updates = counted(found.left_out, "update is", "updates are");
+        context.warn(&format!("note: {updates} left out because only hidden fields changed; --all-fields shows those fields"));
     }
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
@@ -117,6 +119,8 @@ fn on_shelf(
     options.objects.encryption_config.clone_from(&how.encryption_config);
     options.objects.prefix.clone_from(&how.etcd_prefix);
     let (found, missing) = trace::objects(shelf, &options, &context.ui)?;
+    let signs = Signs::of(format);
+    let details = |change: &ObjectChange| details(change, &signs);
     let words = traced::Words {
         encryption_config: how.encryption_config.as_deref(),
         etcd_prefix: how.etcd_prefix.as_deref(),
@@ -127,7 +131,9 @@ fn on_shelf(
     let elsewhere = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
     for name in &missing {
         let name = for_terminal(name.as_bytes());
-        context.warn(&format!("warning: none of the backups that were read has {name}{elsewhere}"));
+        context.warn(&format!(
+            "warning: none of the backups that were read contains {name}{elsewhere}"
+        ));
     }
     if found.traces.is_empty() && missing.is_empty() {
         context.warn(&format!("note: no changes found{elsewhere}"));
@@ -143,12 +149,12 @@ fn on_shelf(
     Ok(Answer::new(text, if is_whole { Exit::Sound } else { Exit::Damage }))
 }
 
-fn details(change: &ObjectChange) -> Vec<String> {
+fn details(change: &ObjectChange, signs: &Signs) -> Vec<String> {
     let clients = Vec::from_iter(change.authors.iter().map(fields::client)).join(", ");
     let by = if clients.is_empty() { "" } else { ", by " };
     let mut lines = vec![format!("revision {}{by}{clients}", change.revision)];
     let changed =
-        fields::lines(change.fields.as_deref().unwrap_or_default(), change.more_fields, "");
+        fields::lines(change.fields.as_deref().unwrap_or_default(), change.more_fields, "", signs);
     lines.extend(changed.lines().map(str::to_owned));
     lines.extend(
         change
@@ -179,7 +185,7 @@ fn entry(version: &Version) -> Option<String> {
     version.raft_index.filter(|_| !version.has_revision()).map(|index| format!("entry {index}"))
 }
 
-fn simple(version: &Version) -> String {
+fn simple(version: &Version, signs: &Signs) -> String {
     let by = version.author.as_ref().map(|author| format!(" by {}", fields::client(author)));
     let mut text = format!(
         "{} {}: {} {}{}{}{}\n",
@@ -188,7 +194,7 @@ fn simple(version: &Version) -> String {
         object(version),
         verb(version),
         by.unwrap_or_default(),
-        if version.uncommitted { " (not known to be committed)" } else { "" },
+        if version.uncommitted { " (possibly uncommitted)" } else { "" },
         past::marks(version.from_wal.as_ref())
     );
     let indent = "    ";
@@ -198,10 +204,10 @@ fn simple(version: &Version) -> String {
     // The fields of new objects are shown only if the user named the objects. Otherwise there would be too many.
     if version.is_named || version.verb != Verb::Create {
         let changed = version.fields.as_deref().unwrap_or_default();
-        text += &fields::lines(changed, version.more_fields, indent);
+        text += &fields::lines(changed, version.more_fields, indent, signs);
     }
     if version.verb == Verb::Update && version.fields.as_ref().is_some_and(Vec::is_empty) {
-        text += &format!("{indent}only fields that are not shown\n");
+        text += &format!("{indent}only hidden fields changed\n");
     }
     if let Some(reason) = &version.unreadable {
         text += &format!("{indent}cannot be read: {}\n", for_terminal(reason.as_bytes()));
@@ -217,7 +223,7 @@ fn simple(version: &Version) -> String {
     }
     if !version.owned.is_empty() {
         let why = match (version.missing_versions, &version.from_wal) {
-            (0, None) => "The versions before are compacted. ",
+            (0, None) => "The earlier versions are compacted. ",
             (0, Some(_)) => "The previous version is not known. ",
             _ => "",
         };

@@ -97,7 +97,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if seen.clusters.len() > 1 {
         let prefixes = some(&seen.clusters, PREFIXES);
         context.warn(&format!(
-            "warning: {path}: the answer mixes the clusters below {prefixes}; --etcd-prefix chooses one"
+            "warning: {path}: the output mixes the clusters below {prefixes}; choose one with --etcd-prefix"
         ));
     }
     if !seen.other_prefixes.is_empty() {
@@ -121,22 +121,23 @@ pub fn say_compared(context: &Context, compared: Compared) {
     let which = match compared {
         Compared::All => return,
         Compared::Newest => {
-            "the WAL lacks its beginning, so older values were not compared with it"
+            "the beginning of the WAL is missing, so older values were not compared with it"
         }
         Compared::Oldest => {
             "the WAL is damaged, so newer values may not have been compared with it"
         }
         _ => "the values were not compared with a WAL",
     };
-    context
-        .warn(&format!("note: {which}; an edit of the db would appear under the name of a client"));
+    context.warn(&format!(
+        "note: {which}; a direct edit of the db would look like a write by a client"
+    ));
 }
 
 /// Warns about objects that could not be read, and gives the reasons.
 pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
     for Closed { resource, reason, objects, .. } in closed {
         let (resource, reason) = (escape(resource), escape(reason));
-        context.warn(&format!("warning: {resource}: {objects} not looked at: {reason}"));
+        context.warn(&format!("warning: {resource}: {objects} not checked: {reason}"));
     }
     offer_key(context, args, closed.len());
 }
@@ -144,7 +145,8 @@ pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
 /// Suggests an encryption configuration if `unreadable` objects could not be read without one.
 pub fn offer_key(context: &Context, args: &Input, unreadable: usize) {
     if unreadable > 0 && args.objects.encryption_config.is_none() {
-        context.warn("note: --encryption-config opens what an API server encrypted");
+        context
+            .warn("note: to read objects that an API server encrypted, pass --encryption-config");
     }
 }
 

@@ -20,7 +20,7 @@ const NAMES: usize = 10;
 /// Reports what is left out of a namespace, and what its objects need from the cluster.
 pub fn say(context: &Context, restoring: &Restoring) {
     if let Some(began) = restoring.terminating_since {
-        context.warn(&format!("warning: the namespace has been terminating since {began}, so this state may lack objects; `kube deleted -n` names the point in time before that"));
+        context.warn(&format!("warning: the namespace has been terminating since {began}, so objects may already be missing; `kube deleted -n` prints the point in time before that"));
     }
     say_caveats(context, restoring.remade_left_out, &restoring.caveats);
     if restoring.events_left_out > 0 {
@@ -43,13 +43,13 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
         let objects = counted(remade, "object is", "objects are");
         let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
         note(format!(
-            "{objects} left out because the cluster creates them again ({kinds}); naming their TYPE prints them"
+            "{objects} left out because the cluster creates them again ({kinds}); pass their TYPE to print them"
         ));
     }
     if !caveats.without_owner.is_empty() {
         let names = objects::some(&caveats.without_owner, NAMES);
         note(format!(
-            "without the reference to their owner, which gets a new uid: {names}. Check that their controllers adopt them"
+            "these objects are printed without their owner reference, because the owner gets a new uid: {names}. Check that their controllers adopt them"
         ));
     }
     for claim in &caveats.ephemeral_claims {
@@ -64,7 +64,7 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
     }
     for (service, address) in &caveats.chosen_addresses {
         note(format!(
-            "Service {service} gets another address than {address}, which may have been chosen on purpose. To keep it, add `clusterIP: {address}` to its spec before you apply it"
+            "Service {service} gets a new address instead of {address}, which may have been chosen on purpose. To keep it, add `clusterIP: {address}` to its spec before you apply it"
         ));
     }
 }
@@ -77,7 +77,7 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
         // The output is that state already.
         _ if clean => String::new(),
         (Some(revision), _) => format!(
-            ", with revision {revision}; the state before is --rev {}",
+            ", with revision {revision}; to see the data before that, pass --rev {}",
             revision.saturating_sub(1)
         ),
         (None, Some(index)) => format!(", with entry {index} of the WAL"),
@@ -86,12 +86,12 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
     context.warn(&format!("note: namespace {namespace} began to terminate at {began}{place}"));
     if !one.earlier_left_out.is_empty() {
         let names = objects::some(&one.earlier_left_out, NAMES);
-        context.warn(&format!("note: left out, because they were deleted before that: {names}; naming their TYPE prints them"));
+        context.warn(&format!("note: these objects are left out, because they were deleted before that: {names}; pass their TYPE to print them"));
     }
     if !one.maybe_earlier.is_empty() {
         let names = objects::some(&one.maybe_earlier, NAMES);
         context.warn(&format!(
-            "warning: these may have been deleted on purpose before that, so check them: {names}"
+            "warning: these objects may have been deleted on purpose before that, so check them: {names}"
         ));
     }
     if one.revision.is_none() && one.raft_index.is_none() {
@@ -99,11 +99,11 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
     }
     if one.partial {
         context.warn(&format!(
-            "warning: objects of namespace {namespace} may be missing: give an earlier --since"
+            "warning: objects of namespace {namespace} may be missing: pass an earlier --since"
         ));
     }
     if one.unfinished {
-        context.warn(&format!("warning: namespace {namespace} is still terminating, and what it still has is not listed: run this again when it is gone"));
+        context.warn(&format!("warning: namespace {namespace} is still terminating, and its remaining objects are not listed: run this command again when the namespace is gone"));
     }
 }
 
@@ -122,10 +122,10 @@ pub fn say_claims(context: &Context, claims: &[Claim]) {
                 "note: claim {name} needs volume {volume}, which a cluster deletes with its claim. If it is gone, remove spec.volumeName from the claim to get a new, empty volume"
             ),
             Some(_) => format!(
-                "note: claim {name} needs volume {volume}. If the cluster lacks it, `kube get PATH pv/{volume} --clean` prints it. If it is Released, {release}"
+                "note: claim {name} needs volume {volume}. If the volume does not exist, `kube get PATH pv/{volume} --clean` prints it. If it is Released, {release}"
             ),
             None => format!(
-                "note: claim {name} needs volume {volume}. If the cluster lacks it, create it, or remove spec.volumeName from the claim to get a new, empty volume. If it is Released, {release}"
+                "note: claim {name} needs volume {volume}. If the volume does not exist, create it, or remove spec.volumeName from the claim to get a new, empty volume. If it is Released, {release}"
             ),
         });
     }

@@ -1,19 +1,16 @@
 //! `kube top`: which resources, namespaces and objects use the space.
 
 use anyhow::Result;
-use etcdsnap_engine::{
-    finding::counted,
-    jobs::{
-        compacted,
-        kube_top::{Object, Options, Others, Top, Writer, top},
-        top::Sums,
-    },
+use etcdsnap_engine::jobs::{
+    compacted,
+    kube_top::{Object, Options, Others, Top, Writer, top},
+    top::Sums,
 };
 
 use super::{Context, objects};
 use crate::{
     args::{Format, kube},
-    commands::top::{predictions, say_salvaged_sizes, shares},
+    commands::top::{say_salvaged_sizes, usage},
     exit::Answer,
     output::{self, bytes, escape, shown_key},
 };
@@ -26,7 +23,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     let answered = objects::told(context, top(&args.survey.input.path, &options, &context.ui)?);
     say_salvaged_sizes(context, &answered.state);
     if answered.answer.lacks_namespaces {
-        context.warn("note: there are too many namespaces: some objects are counted under none");
+        context.warn("note: there are too many namespaces, so some objects are counted without their namespace");
     }
     Ok(Answer::sound(match objects::format(context, args.survey.form) {
         Format::Json => output::json(&answered)?,
@@ -37,18 +34,9 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
 fn text(top: &Top) -> String {
     let (size, revision) = (bytes(top.bytes.total), top.revision);
     let total = format!("{size} at revision {revision}, {}", compacted(top.compact_revision));
-    let mut text = output::wrapped("", &total);
-    for (what, size, records) in shares(&top.bytes, &top.records) {
-        if size > 0 {
-            let records = records.map(|count| format!(" {}", counted(count, "record", "records")));
-            text += &format!("{:>10}  {what}{}\n", bytes(size), records.unwrap_or_default());
-        }
-    }
-    for line in predictions(&top.prediction) {
-        text += &output::wrapped("", &line);
-    }
+    let mut text = output::wrapped("", &total) + &usage(&top.bytes, &top.records, &top.prediction);
     let resources = top.resources.iter().map(|one| (escape(&one.resource), &one.sums));
-    text += "\nby resource: bytes, of them history, objects\n";
+    text += "\nSpace by resource:\n     TOTAL    HISTORY   OBJECTS  RESOURCE\n";
     text += &sums(resources, &top.other_resources, "more resources");
     if top.other_keys.bytes > 0 {
         text += &line("(other keys)", &top.other_keys);
@@ -57,11 +45,12 @@ fn text(top: &Top) -> String {
         "" => ("(no namespace)".to_owned(), &one.sums),
         namespace => (escape(namespace), &one.sums),
     });
-    text += "\nby namespace: bytes, of them history, objects\n";
+    text += "\nSpace by namespace:\n     TOTAL    HISTORY   OBJECTS  NAMESPACE\n";
     text += &sums(namespaces, &top.other_namespaces, "more namespaces");
-    text += "\nlargest objects: bytes, versions, newest version, of it managedFields\n";
+    text += "\nLargest objects (MANAGED is the size of managedFields in the newest version):\n";
+    text += "     TOTAL  VERSIONS     NEWEST    MANAGED  OBJECT\n";
     top.objects.iter().for_each(|one| text += &object(one));
-    text += "\nby client, since the compaction: bytes written, writes\n";
+    text += "\nWrites by client since the last compaction:\n   WRITTEN    WRITES  CLIENT\n";
     for Writer { manager, writes, bytes: written, resource, .. } in top.writers.iter().flatten() {
         let (manager, resource) = (escape(manager), escape(resource));
         text += &format!("{:>10} {writes:>9}  {manager}, most often {resource}\n", bytes(*written));

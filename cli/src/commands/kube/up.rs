@@ -79,7 +79,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         // The API server never gets ready if it cannot read one of its resources.
         if server.log.cannot_decrypt {
             bail!(
-                "the API server cannot decrypt the objects in the file: give its configuration with --encryption-config"
+                "the API server cannot decrypt the objects in the file: pass its encryption configuration with --encryption-config"
             );
         }
         if let Some((since, line)) = &server.log.refused
@@ -90,7 +90,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         if started.elapsed() > PATIENCE {
             let said = server.log.last_words();
             bail!(
-                "the API server is not ready after {PATIENCE:?}; `etcdsnap kube check` finds objects that it cannot read. It says: {said}"
+                "the API server is not ready after {PATIENCE:?}; run `etcdsnap kube check` to find objects that it cannot read. The API server's log says: {said}"
             );
         }
         sleep(PAUSE);
@@ -115,9 +115,9 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
     out.flush()?;
     drop(out);
     server.is_ready = true;
-    context.warn("the API server is ready; Ctrl-C ends it");
+    context.warn("the API server is ready; press Ctrl-C to stop it");
     let mut unconverted = Some(
-        "note: a conversion webhook was not called, so its custom resources cannot be listed in another version than they are stored in; \
+        "note: a conversion webhook was not called, so its custom resources can only be listed in the version in which they are stored; \
          ask for TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
     );
     while !context.ui.interrupted() {
@@ -132,9 +132,11 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
 
 fn say_calls(context: &Context, args: &Up) {
     if args.allow_calls {
-        return context.warn("warning: the API server calls the addresses that the file names");
+        return context.warn(
+            "warning: the API server will connect to the addresses that are stored in the file",
+        );
     }
-    context.warn("note: the API server calls no webhook, aggregated API, node or Pod that the file names; --allow-calls lets it");
+    context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow that");
     if args.clients.scratch {
         context.warn("note: writes succeed without the admission webhooks, which could refuse or change them in the cluster");
     }
@@ -144,7 +146,7 @@ fn say_calls(context: &Context, args: &Up) {
 fn must_write(line: &str) -> anyhow::Error {
     anyhow!(
         "the API server must write built-in objects before it starts, because the file is from another version, or from an API server with other flags. \
-         Add --scratch, which keeps writes in memory, or give the kube-apiserver of that version with --apiserver. It said: {line}"
+         Add --scratch, which keeps writes in memory, or pass the kube-apiserver of that version with --apiserver. The API server's log says: {line}"
     )
 }
 
@@ -169,7 +171,7 @@ fn prefix(args: &Up, etcd: &Running) -> Result<Option<String>> {
     let is_chosen = |prefix: &String| prefix.trim_matches('/') == chosen.trim_matches('/');
     ensure!(
         found.is_empty() || found.iter().any(is_chosen),
-        "the file has no cluster below {chosen}, but below {shown}: correct --etcd-prefix"
+        "the file has no cluster below {chosen}, only below {shown}: correct --etcd-prefix"
     );
     Ok(Some(chosen.clone()))
 }
@@ -222,7 +224,8 @@ fn start(
 /// Finds kube-apiserver. Its path is absolute, because it runs in another directory.
 fn program(args: &Up) -> Result<PathBuf> {
     let program = args.apiserver.clone().or_else(|| on_path("kube-apiserver"));
-    let program = program.context("kube-apiserver is not on PATH: give it with --apiserver")?;
+    let program =
+        program.context("kube-apiserver is not on PATH: pass its path with --apiserver")?;
     program.canonicalize().with_context(|| program.display().to_string())
 }
 
@@ -241,11 +244,14 @@ impl ApiServer {
             (None, _) => Ok(()),
             (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
             (Some(_), _) if self.log.last_words().contains("egress") => bail!(
-                "this API server cannot be kept from calling the addresses that the file names: use release 1.20 or later, or add --allow-calls. It said: {}",
+                "this API server cannot be kept from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. Its log says: {}",
                 self.log.last_words()
             ),
             (Some(status), _) => {
-                bail!("the API server ended with {status}; it said: {}", self.log.last_words())
+                bail!(
+                    "the API server exited with {status}; its log says: {}",
+                    self.log.last_words()
+                )
             }
         }
     }
