@@ -154,6 +154,12 @@ pub fn say_whole(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
+/// Prints the command to run next on standard error.
+pub fn say_next(command: &str) {
+    let line = output::error_next_line(&for_terminal(command.as_bytes()));
+    let _ = io::stderr().write_all(line.as_bytes());
+}
+
 /// The kind of `error`, if it comes from the engine.
 pub fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
     of_engine(error).map(Error::kind)

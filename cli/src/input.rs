@@ -61,7 +61,7 @@ fn announce(directory: &Path) -> bool {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         say_escaped(&format!(
-            "warning: the content of an encrypted backup goes to a temporary file in {} in clear; TMPDIR chooses another directory, and --no-plaintext-temp refuses instead",
+            "warning: the decrypted backup is written to a temporary file in {} in clear text. Set TMPDIR to use another directory, or pass --no-plaintext-temp to forbid this",
             directory.display()
         ));
     });
@@ -157,7 +157,7 @@ pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
     let Sides { before, after, from, to, .. } = sides;
     ensure!(
         after.is_some() || from.is_some() || to.is_some(),
-        "give a second input, or two revisions with --from and --to"
+        "pass a second input, or two revisions with --from and --to"
     );
     let mut both = jobs::diff::Options::default();
     both.reading = options(context, &sides.reading.reading())?;
@@ -196,7 +196,7 @@ fn describe(found: &Found, (word, fate): (&str, &str), time: Time) -> Vec<String
         vec![format!("{word} {time}: revision {revision}, written {}", interval(&written))];
     lines.push(match next {
         Some((next, written)) => format!("next revision: {next}, written {}", interval(&written)),
-        None => "it is the latest revision".to_owned(),
+        None => "this is the latest revision".to_owned(),
     });
     let after = |certain: i64| match possible - certain {
         1 => format!("revision {possible}"),

@@ -218,7 +218,7 @@ impl Progress for Ui {
     fn remains(&self, path: &Path) {
         let remove = ["rm".as_ref(), "-r".as_ref(), "--".as_ref(), path.as_os_str()];
         self.note(&format!(
-            "warning: a run that was killed left {}; remove it with: {}",
+            "warning: an earlier run was killed and left {} behind; remove it with: {}",
             path.display(),
             shell::line(remove)
         ));

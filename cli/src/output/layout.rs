@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{
-    terminal::{Tone, coloured, columns},
+    terminal::{Tone, coloured, columns, error_columns},
     wrap::{width, wrapped},
 };
 
@@ -37,6 +37,11 @@ pub fn fact_lines(facts: &[(&str, String)]) -> String {
 /// Formats the command that the user should run next.
 pub fn next_line(command: &str) -> String {
     command_line("next: ", command)
+}
+
+/// Like [`next_line`], for standard error.
+pub fn error_next_line(command: &str) -> String {
+    command_within("next: ", command, error_columns())
 }
 
 /// Formats a shell command after `first`. On a terminal, a long command continues on further lines, with a backslash, so that it can

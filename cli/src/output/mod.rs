@@ -16,7 +16,9 @@ pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{cause, coded, explanation, finding, findings, unnamed};
 pub use guarded::Guarded;
-pub use layout::{command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line};
+pub use layout::{
+    command_line, error_next_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
+};
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};

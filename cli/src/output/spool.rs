@@ -42,7 +42,7 @@ impl Spool {
             self.move_to_file().map_err(|error| match error.downcast() {
                 Ok(archive::Error::Spool { directory, source }) => {
                     let place = directory.display();
-                    let what = format!("write a long answer to {place} (set TMPDIR to use another directory): {source}");
+                    let what = format!("write the output to a temporary file in {place} (set TMPDIR to use another directory): {source}");
                     io::Error::new(source.kind(), what)
                 }
                 Ok(error) => error.into(),

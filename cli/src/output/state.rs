@@ -6,14 +6,15 @@ use etcdsnap_engine::{
     member::{Base, Commit, Lacking, LogEnd},
 };
 
-use super::escape;
+use super::{escape, is_verbose};
 
 /// Returns messages for stderr that `--quiet` suppresses. There are none if the db already contained all entries.
 pub fn replayed(state: &StateRead) -> Vec<String> {
     let mut lines = Vec::new();
     let Some(report) = &state.report else { return lines };
     let target = &report.target;
-    if report.applied > 0 && (state.rebuilt.is_none() || report.base != Base::Empty) {
+    if is_verbose() && report.applied > 0 && (state.rebuilt.is_none() || report.base != Base::Empty)
+    {
         let refused = match report.refused {
             0 => String::new(),
             1 => "; 1 of them changed nothing, because the server rejected it too".to_owned(),
@@ -28,18 +29,18 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
             Base::Db | Base::Received(_) => "the db",
         };
         lines.push(format!(
-            "note: applied {} of the WAL ({indexes}) to {to}, by the rules of etcd {}{refused}",
-            counted(report.applied, "entry", "entries"),
+            "note: applied {} ({indexes}) to {to} in memory, as etcd {} would{refused}",
+            counted(report.applied, "WAL entry", "WAL entries"),
             report.line
         ));
     }
     if report.target.commit == Commit::Known && report.left_out() > 0 && target.to.is_none() {
         lines.push(match target.known.saturating_add(1) {
             first if first == target.last => {
-                format!("note: left out entry {first}, which is not known to be committed")
+                format!("note: left out entry {first}, which is possibly uncommitted")
             }
             first => format!(
-                "note: left out entries {first} to {}, which are not known to be committed",
+                "note: left out entries {first} to {}, which are possibly uncommitted",
                 target.last
             ),
         });
@@ -59,7 +60,7 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
         && report.unsynced == 0
     {
         let what = if state.may_be_cut {
-            "is incomplete; the file is shorter than etcd makes it, so later writes may be missing"
+            "is incomplete. The file is shorter than etcd creates it, so later writes may be missing"
         } else {
             "was torn by the crash; it was never acknowledged"
         };
@@ -77,12 +78,12 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
         let cost = match report.password_cost {
             cost if cost == servers => String::new(),
             cost => format!(
-                " (there are {}, so they are hashed at bcrypt cost {cost}; servers use {servers}: set new ones)",
+                " (there are {} users, so their passwords are hashed at bcrypt cost {cost} instead of etcd's {servers}: set new passwords)",
                 report.resalted.len()
             ),
         };
         lines.push(format!(
-            "note: the WAL has the passwords of these users in clear text; they work, but their hashes differ from the member's{cost}: {}",
+            "note: the WAL has the passwords of these users in clear text. The passwords still work, but their hashes differ from the member's{cost}: {}",
             names.join(", ")
         ));
     }
@@ -106,7 +107,7 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
         let dependent = match count {
             0 => String::new(),
             _ => format!(
-                ", and may lack the results of {}, which `etcdsnap wal` lists",
+                ". It may also be missing the results of {}, which `etcdsnap wal` lists",
                 counted(
                     count,
                     "conditional update or deletion",
@@ -115,15 +116,15 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
             ),
         };
         lines.push(format!(
-            "warning: a restore created this log, so the state lacks everything from before that restore{dependent}"
+            "warning: a restore created this WAL, so everything from before that restore is missing from the data{dependent}"
         ));
     }
     lines.extend(report.notable.iter().map(|notable| format!("warning: {notable}")));
     if report.unsynced > 0 {
         let them = if report.unsynced == 1 { "it" } else { "them" };
         lines.push(format!(
-            "warning: {} left out, because the WAL has a sector of zeros before {them}; after a power cut, the member never \
-             acknowledged {them}, but the log does not prove it",
+            "warning: {} left out, because the WAL has a sector of zeros before {them}. If a power cut caused this, the member \
+             never acknowledged {them}, but the WAL does not prove that",
             counted(report.unsynced, "entry is", "entries are")
         ));
     }

@@ -29,6 +29,7 @@ fn parts(line: &str) -> (&str, Tone, &str) {
         ("damage: ", Tone::Bad),
         ("warning: ", Tone::Uneasy),
         ("note: ", Tone::Plain),
+        ("rebuilt: ", Tone::Plain),
         ("  ", Tone::Plain),
     ];
     let found = leads.into_iter().find(|(lead, _)| line.starts_with(lead));
