@@ -42,7 +42,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let (paths, reading) = (&args.input.paths, &args.input.reading);
     if paths.len() > 1 && (reading.wal_dir.is_some() || reading.until.to.is_some()) {
         return Err(anyhow!(
-            "--wal-dir and --to apply to a single member, but {} were given",
+            "--wal-dir and --to apply to a single member, but {} paths were passed",
             paths.len()
         ));
     }
@@ -171,9 +171,9 @@ fn fields(made: &Made<'_>, path: &str) -> Vec<(&'static str, String)> {
 fn simple(part: &Part<Section>, out: &str) -> String {
     let verdict = match &part.read {
         Err(_) => "NOT READ".to_owned(),
-        Ok(read) if read.sound => "sound".to_owned(),
+        Ok(read) if read.sound => "OK".to_owned(),
         Ok(read) if read.damage == 0 => read.verdict.replace('-', " ").to_uppercase(),
-        Ok(read) => format!("DAMAGED, {}", counted(read.damage, "finding", "findings")),
+        Ok(read) => format!("DAMAGED: {}", counted(read.damage, "problem", "problems")),
     };
     let input = output::escape(&part.path.display().to_string());
     format!("{input}: {verdict}; see {}\n", output::escape(out))

@@ -103,8 +103,8 @@ impl Judged {
             Format::Json => String::new(),
             Format::Fields => output::fields(&[(word, escape(&text))]),
             _ => {
-                let word = output::coloured(word, if is_good { Tone::Good } else { Tone::Bad });
-                output::wrapped(&format!("{word}: "), &escape(&text))
+                let tone = if is_good { Tone::Good } else { Tone::Bad };
+                output::verdict_line(for_people(word), tone, &escape(&text))
             }
         };
         let age =
@@ -114,21 +114,25 @@ impl Judged {
 
     fn age(&self) -> String {
         let (name, newest) = (self.job.name.display(), self.job.newest.display());
-        let by = if self.job.time_from == Some("file") { ", by the time of its file" } else { "" };
+        let by =
+            if self.job.time_from == Some("file") { " (the file's modification time)" } else { "" };
         match (self.job.time.map(|time| time.whole()), self.job.age_seconds) {
             _ if !self.job.has_sound => format!("{name}: no intact backup was found"),
             (None, _) => match Suspect::of(&self.job.newest) {
                 Some(suspect) => {
-                    format!("{newest} is {}, and its job has no better backup", suspect.as_str())
+                    format!(
+                        "{newest} is {}, and its backup series has no better backup",
+                        suspect.as_str()
+                    )
                 }
-                None => format!("{newest}: nothing shows when it was taken"),
+                None => format!("{newest}: the time of this backup is unknown"),
             },
             (Some(time), None) => {
                 format!("{newest} is dated in the future, {time}{by}: check the clocks")
             }
             (Some(time), Some(age)) => {
                 format!(
-                    "{newest} is the newest of its job, from {time}{by}: {} h {} min ago",
+                    "{newest} is the newest of its backup series, taken at {time}{by}, {} h {} min ago",
                     age / 3600,
                     age / 60 % 60
                 )
@@ -152,6 +156,16 @@ impl Judged {
             }
             (None, _) => ("NOT REHEARSED", false, about),
         })
+    }
+}
+
+/// The verdict for the released name of a field.
+fn for_people(field: &str) -> &str {
+    match field {
+        "rehearsed" => "test restore passed",
+        "REHEARSAL FAILED" => "TEST RESTORE FAILED",
+        "NOT REHEARSED" => "TEST RESTORE NOT RUN",
+        field => field,
     }
 }
 

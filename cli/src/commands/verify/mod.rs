@@ -1,20 +1,20 @@
 //! `verify`: verifies inputs, and with `jobs` whether the newest ones are recent and boot.
 
 mod jobs;
+mod text;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     Error, ErrorKind,
-    finding::{Severity, causes, counted},
     jobs::{
         Answered,
         metrics::Counts,
         verify::Verified,
         verify_many::{Options, verify_jobs},
     },
-    snapshot::{Check, CheckStatus},
+    snapshot::CheckStatus,
 };
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit, fail_code, say_error, sentence},
     input,
-    output::{self, Table, Tone, escape},
+    output::{self, Table, escape},
 };
 
 /// The result for one input.
@@ -64,7 +64,7 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
         ["etcdsnap_save_", "etcdsnap_archive_"].iter().any(|name| before.contains(name));
     ensure!(
         !is_foreign,
-        "the file of --metrics has the gauges of another command: give each its own file"
+        "the --metrics file contains the metrics of another command: use a separate file for each command"
     );
     let mut counts = None;
     let answer = verify(context, args, &mut counts);
@@ -104,7 +104,7 @@ fn verify(context: &Context, args: &args::Verify, counts: &mut Option<Counts>) -
                 }
             }
             if reports.is_empty() {
-                context.warn("note: this shard has no backup");
+                context.warn("note: this shard contains no backup");
             }
             *counts = Some(count(&reports, args));
         }
@@ -117,6 +117,9 @@ fn verify(context: &Context, args: &args::Verify, counts: &mut Option<Counts>) -
     let mut text =
         reports.iter().map(|report| render(format, report)).collect::<Result<String>>()?;
     text.extend(reports.iter().filter_map(|report| Some(report.job.as_ref()?.render(format))));
+    if format == Format::Simple {
+        text.extend(reports.iter().find_map(|report| text::next_step(&report.verified.answer)));
+    }
     Ok(Answer::new(text, reports.iter().map(|report| report.exit).fold(worst, Exit::max)))
 }
 
@@ -165,61 +168,28 @@ fn count(reports: &[Report], args: &args::Verify) -> Counts {
 /// Formats the report of one input.
 fn render(format: Format, report: &Report) -> Result<String> {
     let verified = &report.verified.answer;
-    let Verified { path, sound, checks, findings, .. } = verified;
+    let Verified { path, sound, checks, .. } = verified;
     let shown = escape(&path.display().to_string());
-    let lines = |indent: &str| -> String {
-        let lines = output::findings(findings);
-        lines.iter().map(|line| output::finding_line(indent, line)).collect()
-    };
     Ok(match format {
         Format::Json => output::json(report)?,
         _ if report.unread.is_some() => String::new(),
         Format::Table => {
-            let mut table = Table::new(&["CHECK", "SOUND", "DETAIL"]).left();
+            let mut table = Table::new(&["CHECK", "PASSED", "DETAIL"]).left();
             for check in checks {
-                let name = check.name.to_owned();
+                let name = text::name(verified, check).to_owned();
                 let sound = match verified.status(check) {
                     CheckStatus::Skipped => "-".to_owned(),
                     _ => check.sound.to_string(),
                 };
                 table.row(vec![name, sound, escape(&check.detail)]);
             }
-            format!("{shown}\n{}{}", table.render(), lines(""))
+            format!("{shown}\n{}{}", table.render(), text::findings(verified, ""))
         }
         Format::Fields => {
             let mut pairs = vec![("Path", shown), ("Sound", sound.to_string())];
             pairs.extend(checks.iter().map(|check| (check.name, check.sound.to_string())));
             output::fields(&pairs)
         }
-        Format::Simple => {
-            let causes = causes(findings);
-            let damage = causes.iter().filter(|one| one.finding.severity == Severity::Damage);
-            let is_warning = |check: &&Check| verified.status(check) == CheckStatus::Warning;
-            let warned = Vec::from_iter(checks.iter().filter(is_warning).map(|check| check.name));
-            let verdict = if *sound && !warned.is_empty() {
-                let sound = output::coloured("sound", Tone::Uneasy);
-                format!("{sound}, except for warnings about {}", warned.join(", "))
-            } else if *sound {
-                output::coloured("sound", Tone::Good)
-            } else {
-                let found = counted(damage.count() as u64, "finding", "findings");
-                let failed = Vec::from_iter(checks.iter().filter(|it| !it.sound).map(|it| it.name));
-                let place = if failed == ["wal"] { " in the WAL, none in the db" } else { "" };
-                format!("{}, {found}{place}", output::coloured("DAMAGED", Tone::Bad))
-            };
-            let mut text = format!("{shown}: {verdict}\n");
-            let width = checks.iter().map(|check| check.name.len()).fold(9, usize::max);
-            for check in checks {
-                let mark = match verified.status(check) {
-                    CheckStatus::Passed => output::coloured("ok  ", Tone::Good),
-                    CheckStatus::Warning => output::coloured("WARN", Tone::Uneasy),
-                    CheckStatus::Failed => output::coloured("BAD ", Tone::Bad),
-                    _ => "skip".to_owned(),
-                };
-                let first = format!("  {:<width$} {mark} ", check.name);
-                text += &output::wrapped(&first, &escape(&check.detail));
-            }
-            text + &lines("  ")
-        }
+        Format::Simple => text::simple(&report.verified),
     })
 }
