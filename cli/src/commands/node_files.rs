@@ -8,9 +8,11 @@ use crate::output::escape;
 /// Fails the run if the snapshot has not got its node files.
 pub(super) fn require(saved: &Saved) -> Result<()> {
     match saved.node_files.as_ref().and_then(|kept| kept.problem.as_ref()) {
-        Some(problem) if saved.output.dry_run => bail!("the node files cannot be saved: {problem}"),
+        Some(problem) if saved.output.dry_run => {
+            bail!("the certificates and configuration cannot be saved: {problem}")
+        }
         Some(problem) => bail!(
-            "{} was saved without its node files, and nothing was pruned: {problem}",
+            "{} was saved without the certificates and configuration, and nothing was pruned: {problem}",
             saved.output.path.display()
         ),
         None => Ok(()),
@@ -22,8 +24,11 @@ pub(super) fn lines(saved: &Saved) -> String {
     let Some(kept) = saved.node_files.as_ref().filter(|kept| kept.problem.is_none()) else {
         return String::new();
     };
-    let mut text = format!("node files: {}\n", escape(&kept.path.display().to_string()));
+    let mut text = format!(
+        "certificate and configuration bundle: {}\n",
+        escape(&kept.path.display().to_string())
+    );
     text.extend(kept.files.iter().map(|path| format!("  {}\n", escape(path))));
-    text.extend(kept.sha256.map(|digest| format!("node files sha256: {digest}\n")));
+    text.extend(kept.sha256.map(|digest| format!("bundle checksum: {digest}\n")));
     text
 }

@@ -13,7 +13,7 @@ use etcdsnap_engine::{
         restore::Restored,
         save::Options,
     },
-    member::Moment,
+    member::{Committed, Moment},
     time::Time,
 };
 use serde::Serialize;
@@ -23,12 +23,13 @@ use super::{
     doctor::{self, Told},
     restore::{self, nodes},
     save,
+    written::{Fact, Summary, applied},
 };
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit, say},
     input,
-    output::{self, escape, finding_line, wrapped},
+    output::{self, Tone, escape, finding_line, wrapped},
     suggest,
 };
 
@@ -72,20 +73,16 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
             chosen.findings(time).into_iter().filter(|_| context.global.format == Format::Json),
         );
     }
-    let recovering = Recovering { context, args, found: &found, recovery, warnings };
+    let revision = cluster.contents.revision.filter(|it| *it > 0).unwrap_or(recovery.revision);
+    let recovering = Recovering { context, args, found: &found, recovery, revision, warnings };
     let mut answer = match &args.output {
         Some(out) => recovering.snapshot(out, cluster.contents.revision)?,
         None if manifests.is_empty() => recovering.data_dirs(&cluster)?,
         None => recovering.nodes(&cluster, &manifests)?,
     };
-    let report = recovering.report(cluster.contents.revision);
-    let is_stream = args.output.as_deref() == Some(Path::new("-"));
-    if context.global.format == Format::Simple && !is_stream {
-        answer.text.splice(0..0, report.into_bytes());
-    } else {
-        report.lines().skip(usize::from(recovery.is_whole())).for_each(|line| context.warn(line));
+    if context.global.format != Format::Simple || args.output.as_deref() == Some(Path::new("-")) {
+        recovering.report_on_stderr();
     }
-
     answer.exit = if recovery.is_whole() { Exit::Sound } else { Exit::Damage };
     Ok(answer)
 }
@@ -123,34 +120,39 @@ pub(super) fn origin(recovery: &Recovery) -> String {
     let base = if recovery.is_joined() { "the intact parts of the inputs" } else { &recovery.base };
     match recovery.logs.as_slice() {
         [] => base.to_owned(),
-        logs => format!("{base} with the log of {}", logs.join(" and ")),
+        logs => format!("{base} with the WAL of {}", logs.join(" and ")),
     }
 }
 
 /// Says what a joined state took from where, and what no input had.
-fn joined(recovery: &Recovery) -> String {
-    let mut text = String::new();
+fn joined(recovery: &Recovery) -> Vec<String> {
+    let mut lines = Vec::new();
     for taken in &recovery.taken {
-        let counts = [(taken.records, "record", "records"), (taken.entries, "entry", "entries")];
+        let counts =
+            [(taken.records, "record", "records"), (taken.entries, "WAL entry", "WAL entries")];
         let counts = counts
             .into_iter()
             .filter(|(count, ..)| *count > 0)
             .map(|(count, one, several)| counted(count, one, several));
         let parts =
             Vec::from_iter(counts.chain(taken.others.iter().map(|name| format!("the {name}"))));
-        text += &wrapped("taken: ", &escape(&format!("from {}: {}", taken.path, parts.join(", "))));
+        lines.push(escape(&format!("taken: from {}: {}", taken.path, parts.join(", "))));
     }
     if recovery.records_from_logs > 0 {
         let records = counted(recovery.records_from_logs, "record", "records");
-        text += &wrapped("taken: ", &format!("from the logs: {records} that no db has intact"));
+        lines.push(format!("taken: from the WALs: {records} with no intact copy in any db"));
     }
-    text.extend(
-        recovery
-            .holes
-            .iter()
-            .map(|hole| wrapped("hole: ", &output::coded(&hole.message, hole.code))),
-    );
-    text
+    let holes = recovery.holes.iter();
+    lines.extend(holes.map(|hole| format!("hole: {}", output::coded(&hole.message, hole.code))));
+    lines
+}
+
+/// Formats a line that begins with a label or a severity for standard output.
+fn labelled(line: &str) -> String {
+    match line.split_once(": ") {
+        None | Some(("damage" | "warning" | "note", _)) => finding_line("", line),
+        Some((label, text)) => wrapped(&format!("{label}: "), text),
+    }
 }
 
 fn cluster(args: &args::Recover) -> Result<Cluster> {
@@ -174,6 +176,8 @@ struct Recovering<'r> {
     args: &'r args::Recover,
     found: &'r Found,
     recovery: &'r Recovery,
+    /// The revision that is written, before any bump.
+    revision: i64,
     warnings: Vec<Finding>,
 }
 
@@ -186,14 +190,11 @@ impl Recovering<'_> {
     fn data_dirs(&self, cluster: &Cluster) -> Result<Answer> {
         let restored =
             self.found.data_dirs(cluster, &self.context.ui).inspect_err(restore::list_orphans)?;
-        let end = format!(
-            "{}{}{}{}",
-            restore::unraised(restored.is_unraised_kubernetes),
-            self.quota(&restored),
-            self.others(&restored),
-            restore::start(&restored.restored)
-        );
-        restore::answer(self.context, &restored, &self.json(&restored), &end)
+        let next = restore::unraised(restored.is_unraised_kubernetes)
+            + &self.others(&restored)
+            + &restore::start(&restored.restored);
+        let summary = self.summary_of_data_dirs(&restored, next);
+        restore::answer(self.context, &restored, &self.json(&restored), summary)
     }
 
     fn nodes(&self, cluster: &Cluster, manifests: &[PathBuf]) -> Result<Answer> {
@@ -206,22 +207,26 @@ impl Recovering<'_> {
                 ("--initial-cluster", &planned.initial_cluster),
             ];
             let command = suggest::on_node(&flags);
+            let steps = nodes::planned(&planned, ("Recover from the same inputs", &command), "");
             return Ok(Answer::sound(match context.global.format {
                 Format::Json => {
                     output::json(&self.json(nodes::Planned { nodes: &planned, command: &command }))?
                 }
-                _ => nodes::planned(&planned, ("Recover from the same inputs", &command), ""),
+                Format::Simple => {
+                    let facts = self.facts(self.revision, Committed::default());
+                    self.verdict_line("the data")
+                        + &output::fact_lines(&facts)
+                        + &self.details()
+                        + &steps
+                }
+                _ => steps,
             }));
         }
         let done =
             found.nodes(cluster, manifests, &context.ui).inspect_err(restore::list_orphans)?;
-        let end = format!(
-            "{}{}{}",
-            self.quota(&done.restored),
-            self.others(&done.restored),
-            nodes::left_to_do(&done.nodes, "")
-        );
-        restore::answer(context, &done.restored, &self.json(&done), &end)
+        let next = self.others(&done.restored) + &nodes::left_to_do(&done.nodes, "");
+        let summary = self.summary_of_data_dirs(&done.restored, next);
+        restore::answer(context, &done.restored, &self.json(&done), summary)
     }
 
     fn snapshot(&self, out: &Path, revision: Option<i64>) -> Result<Answer> {
@@ -240,23 +245,54 @@ impl Recovering<'_> {
             (true, _) => wrapped(
                 "",
                 &format!(
-                    "restore it with --bump-revision {} --mark-compacted",
+                    "Restore this snapshot with --bump-revision {} --mark-compacted",
                     recovery.bump_revision
                 ),
             ),
         };
-        save::answer(context, &saved, output::json(&self.json(&saved))?, &next)
+        let mut summary = self.summary((saved.keys, saved.revision), saved.committed, next);
+        summary.facts.push(("snapshot", escape(&out.display().to_string())));
+        save::answer(context, &saved, output::json(&self.json(&saved))?, summary)
     }
 
-    fn quota(&self, restored: &Restored) -> String {
-        let (size, quota) =
-            (output::bytes(restored.db_bytes), output::bytes(self.recovery.quota_bytes));
-        let assumed = if self.recovery.quota_assumed {
-            ", assuming etcd's default of 2 GiB (--quota-backend-bytes)"
-        } else {
-            ""
+    /// Describes the recovered data, which was written with these `keys` and this `revision`.
+    fn summary(
+        &self,
+        (keys, revision): (u64, i64),
+        committed: Committed,
+        next: String,
+    ) -> Summary<'static> {
+        let verdict = self.verdict_line(&counted(keys, "key", "keys"));
+        Summary { verdict, facts: self.facts(revision, committed), details: self.details(), next }
+    }
+
+    fn summary_of_data_dirs(&self, restored: &Restored, next: String) -> Summary<'static> {
+        let mut summary =
+            self.summary((restored.keys, restored.revision), restored.committed, next);
+        summary.facts.extend(self.quota(restored));
+        summary
+    }
+
+    fn facts(&self, written_revision: i64, committed: Committed) -> Vec<Fact<'static>> {
+        let revision = match written_revision > self.revision {
+            true => format!("{}, bumped to {written_revision}", self.revision),
+            false => written_revision.to_string(),
         };
-        wrapped("quota: ", &format!("{size} of {quota}{assumed}"))
+        let mut facts = vec![("from", escape(&origin(self.recovery))), ("revision", revision)];
+        facts.extend(applied(Some(self.recovery.entries_applied), committed));
+        facts
+    }
+
+    /// Compares the db with its quota. Without `--verbose`, only if it takes more than half.
+    fn quota(&self, restored: &Restored) -> Option<Fact<'static>> {
+        let Recovery { quota_bytes, quota_assumed, .. } = *self.recovery;
+        let (size, quota) = (output::bytes(restored.db_bytes), output::bytes(quota_bytes));
+        let assumed = match quota_assumed {
+            true => ", assuming etcd's default of 2 GiB (--quota-backend-bytes)",
+            false => "",
+        };
+        (output::is_verbose() || restored.db_bytes > quota_bytes / 2)
+            .then(|| ("quota", format!("{size} of {quota} used{assumed}")))
     }
 
     /// Says how the other members get their data dirs, if they got none here.
@@ -264,7 +300,7 @@ impl Recovering<'_> {
         if !self.found.distribution_steps(Path::new("")).is_empty() {
             return finding_line(
                 "",
-                "warning: k3s and RKE2 only restore a snapshot: use --output, which prints their steps",
+                "warning: k3s and RKE2 can only restore a snapshot: use --output, which writes one and prints the steps to restore it",
             );
         }
         let is_here = |name: &str| restored.restored.iter().any(|one| one.name == name);
@@ -279,88 +315,100 @@ impl Recovering<'_> {
         }
         let flag = if self.args.manifest.is_some() { "--manifest" } else { "--name" };
         let line = format!(
-            "the cluster needs a majority: run this for {} too, with the same inputs and with {flag} for each",
+            "the cluster needs a quorum: run this command for {} too, with the same inputs and with each member's own {flag}",
             escape(&others.join(", "))
         );
         finding_line("", &format!("note: {line}"))
     }
 
-    /// Describes the state: first in one line, and then each repair, loss and warning.
-    fn report(&self, chosen: Option<i64>) -> String {
-        let Recovery { revision, entries_applied, .. } = self.recovery;
-        let revision = chosen.filter(|it| *it > 0).unwrap_or(*revision);
+    /// The verdict, and the words that follow the number of keys.
+    fn verdict(&self) -> (String, &'static str) {
         let has = |code: Code| self.warnings.iter().any(|it| it.code == code);
-        let origin = origin(self.recovery);
-        let is_past = self.args.parts.at.moment().is_some() || self.args.parts.rev > Some(0);
         let parts = &self.args.parts;
+        let is_past = parts.at.moment().is_some() || parts.rev > Some(0);
         let is_part = !parts.keep_prefix.is_empty() || !parts.drop_prefix.is_empty();
         let (word, what) = match self.recovery.is_whole() {
-            true if is_past => ("RECOVERED", "later writes are left out, as asked"),
-            true if is_part => ("RECOVERED", "some keys are left out, as asked"),
+            true if is_past => ("RECOVERED", "without the later writes, as requested"),
+            true if is_part => ("RECOVERED", "without the keys that you excluded"),
             true if has(Code::Unaccounted) => {
-                ("RECOVERED", "it has all that the inputs hold, apart from what the notes name")
+                ("RECOVERED", "with every write found in these files, except as noted below")
             }
             true if self.found.answer.typed_verdict == Verdict::RecoverableWithLoss
                 || has(Code::NoMajority) =>
             {
-                ("RECOVERED", "it has all that the inputs hold, but later writes may be missing")
+                (
+                    "RECOVERED",
+                    "with every write found in these files, but later writes may be missing",
+                )
             }
             true if has(Code::RestoreUnknown)
                 || has(Code::WriteNotInDb)
                 || has(Code::StrayData) =>
             {
-                ("RECOVERED", "no write is known to be left out, but see below")
+                ("RECOVERED", "with no write known to be left out, but read the findings below")
             }
-            true => ("RECOVERED", "nothing that an input holds is left out"),
-            false if !self.recovery.holes.is_empty() => ("RECOVERED WITH HOLES", "see below"),
-            false if self.recovery.left_out.is_empty() => ("RECOVERED WITH DOUBT", "see below"),
-            false => ("RECOVERED WITH LOSS", "see below"),
+            true => ("RECOVERED", "with every write found in these files"),
+            false if !self.recovery.holes.is_empty() => {
+                ("RECOVERED WITH HOLES", "but some data has no intact copy in these files")
+            }
+            false if self.recovery.left_out.is_empty() => {
+                ("RECOVERED WITH POSSIBLE DATA LOSS", "but some data is unverified")
+            }
+            false => ("RECOVERED WITH LOSS", "but some data in these files is left out"),
         };
         let is_plan = !self.args.plan_from.is_empty() && self.args.all_members.is_none();
-        let word =
-            if self.args.dry_run || is_plan { format!("WOULD BE {word}") } else { word.to_owned() };
-        let applied = counted(*entries_applied, "entry", "entries");
-        let mut text = wrapped(
-            &format!("{word}: "),
-            &escape(&format!("revision {revision} from {origin}, {applied} applied; {what}")),
-        );
+        let would = if self.args.dry_run || is_plan { "WOULD BE " } else { "" };
+        (format!("{would}{word}"), what)
+    }
+
+    fn verdict_line(&self, subject: &str) -> String {
+        let (word, what) = self.verdict();
+        let tone = if self.recovery.is_whole() { Tone::Good } else { Tone::Bad };
+        output::verdict_line(&word, tone, &format!("{subject}, {what}"))
+    }
+
+    /// Lists each repair, loss and warning.
+    fn findings(&self) -> Vec<String> {
+        let Self { found, recovery, .. } = *self;
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
-        if let Some(rebuilt) = self.found.rebuilt() {
-            text += &wrapped("rebuilt: ", &escape(&rebuilt.to_string()));
+        let mut lines = Vec::from_iter(found.rebuilt().map(|it| escape(&format!("rebuilt: {it}"))));
+        lines.extend(joined(recovery));
+        for repair in &recovery.repairs {
+            lines.push(format!("repaired: {}", escape(&output::cause(repair).message)));
         }
-        text += &joined(self.recovery);
-        for repair in &self.recovery.repairs {
-            text += &wrapped("repaired: ", &escape(&output::cause(repair).message));
-        }
-        for finding in &self.recovery.unsettled {
-            text += &wrapped("not settled: ", &coded(finding));
-        }
-        for loss in self.found.losses() {
-            let (lead, words) =
-                loss.message.split_at(loss.message.find(": ").map_or(0, |at| at + 2));
-            text += &wrapped(lead, &escape(words));
-        }
-        if !self.recovery.is_whole() {
-            text += &doctor::settle(&self.found.answer);
-        }
-        if let Some(Recovery { revision, keys: Some(keys), .. }) = &self.found.answer.salvage {
+        lines.extend(recovery.unsettled.iter().map(|it| format!("unresolved: {}", coded(it))));
+        lines.extend(found.losses().map(|loss| escape(&loss.message)));
+        if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
-            text += &wrapped(
-                "note: ",
-                &format!(
-                    "--salvage writes revision {revision} with {keys} instead, which has holes; doctor names them"
-                ),
-            );
+            lines.push(format!(
+                "note: --salvage writes revision {revision} with {keys} instead, but that data has holes, which `etcdsnap doctor` lists"
+            ));
         }
-        for line in
-            self.recovery.ledger.iter().filter(|it| crate::output::is_verbose() && !it.is_open())
-        {
-            text += &wrapped("accounted for: ", &escape(&line.in_words()));
+        for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {
+            lines.push(format!("per-file summary: {}", escape(&line.in_words())));
         }
         for finding in &self.warnings {
-            let cause = output::cause(finding);
-            text += &finding_line("", &format!("{}: {}", finding.severity, coded(&cause)));
+            lines.push(format!("{}: {}", finding.severity, coded(&output::cause(finding))));
         }
-        text
+        lines
+    }
+
+    /// The steps that resolve a possible data loss.
+    fn resolution(&self) -> String {
+        if self.recovery.is_whole() { String::new() } else { doctor::settle(&self.found.answer) }
+    }
+
+    fn details(&self) -> String {
+        String::from_iter(self.findings().iter().map(|line| labelled(line))) + &self.resolution()
+    }
+
+    /// Reports what people must know if standard output is for a program.
+    fn report_on_stderr(&self) {
+        if !self.recovery.is_whole() {
+            let ((word, what), origin) = (self.verdict(), origin(self.recovery));
+            self.context.warn(&format!("{word}: revision {} from {origin}, {what}", self.revision));
+        }
+        self.findings().iter().for_each(|line| self.context.warn(line));
+        self.resolution().lines().for_each(|line| self.context.warn(line));
     }
 }

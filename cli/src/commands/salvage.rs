@@ -12,14 +12,14 @@ use etcdsnap_engine::{
 
 use super::{
     Context,
-    restore::{UNRAISED, unraised},
-    written::DRY_RUN,
+    restore::{UNRAISED, is_shown, start, unraised},
+    written::{DRY_RUN, Fact},
 };
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
     input,
-    output::{self, Table, escape, for_terminal},
+    output::{self, Table, Tone, escape, finding_line, for_terminal, wrapped},
 };
 
 /// Maximum number of items of each kind to print. JSON has all of them.
@@ -55,7 +55,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     let (path, owner) = (args.output.clone(), args.owner);
     if has_packed_extension(&path) && !path.is_dir() {
         return Err(anyhow!(
-            "salvage does not pack its output, so {} would become a data dir: give a name that ends in .db, and pack that with `etcdsnap save`",
+            "salvage does not compress or encrypt its output, so {} would become a data dir: pass a name that ends in .db, then run `etcdsnap save` on that file",
             path.display()
         ));
     }
@@ -122,91 +122,117 @@ fn rows(answer: &Salvaged) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn simple(answer: &Salvaged) -> String {
-    let Salvaged { output, keys, report, .. } = answer;
-    let verb = if output.dry_run { "would save" } else { "saved" };
-    let state = match (answer.whole, answer.is_all_there()) {
-        (true, _) => "nothing is lost",
-        (false, true) => "AS DAMAGED AS ITS SOURCE",
-        _ if answer.wal.replaces_db => "THE DB IS DAMAGED, but its WAL has every entry",
+fn verdict(answer: &Salvaged) -> String {
+    let (word, tone, what) = match (answer.whole, answer.is_all_there()) {
+        (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
+        (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "as damaged as in the source"),
+        _ if answer.wal.replaces_db => {
+            ("SALVAGED", Tone::Uneasy, "from a damaged db whose WAL has every entry")
+        }
         _ if answer.wal.records_supplied > 0
             && answer.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
         {
-            "THE DB IS DAMAGED, but its WAL has the lost values"
+            ("SALVAGED", Tone::Uneasy, "from a damaged db whose WAL has the lost values")
         }
-        (false, false) => "DATA IS LOST OR DOUBTFUL",
+        (false, false) => ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified"),
     };
-    let path = escape(&output.path.display().to_string());
-    let mut text = format!(
-        "{verb} {} keys ({} of them doubtful) at revision {} to {path}: {state}\n",
-        keys.live, keys.doubtful, answer.revision
-    );
-    text += &sources(answer);
+    let would = if answer.output.dry_run { "WOULD BE " } else { "" };
+    let keys = counted(answer.keys.live, "key", "keys");
+    output::verdict_line(&format!("{would}{word}"), tone, &format!("{keys}, {what}"))
+}
+
+fn simple(answer: &Salvaged) -> String {
+    let Salvaged { keys, report, .. } = answer;
+    let mut facts = vec![
+        ("output", escape(&answer.output.path.display().to_string())),
+        ("revision", answer.revision.to_string()),
+    ];
+    if keys.doubtful > 0 || output::is_verbose() {
+        facts.push(("unverified", counted(keys.doubtful, "key", "keys")));
+    }
+    facts.extend(answer.cluster_id.map(|id| ("cluster", format!("{id}, with new member IDs"))));
+    facts.extend(sources(answer));
+    let mut text = verdict(answer) + &output::fact_lines(&facts);
+    if !report.source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
+        text += &finding_line(
+            "",
+            "warning: the last changes to authentication, leases and members may be missing too",
+        );
+    }
     text += &losses(answer);
     let damaged = answer.damaged_records.iter().map(|one| output::coded(&one.message, one.code));
     text += &list(
-        "damaged in the source and copied unchanged; `etcdsnap verify` reports this for the output too:",
+        "damaged records that were copied unchanged, so `etcdsnap verify` reports them for the output too:",
         damaged,
         answer.damaged_records.len() as u64,
     );
     if answer.freed_may_help {
-        text += "free pages may still have the missing records; --include-freed uses them\n";
+        text += &finding_line(
+            "",
+            "note: free pages may still contain the missing records; pass --include-freed to use them",
+        );
     }
     if report.compaction != report.compact_revision && report.compaction > 0 {
-        text += &format!(
-            "the history may have holes, so it is marked as compacted to {}\n",
-            report.compaction
+        let revision = report.compaction;
+        text += &finding_line(
+            "",
+            &format!(
+                "note: the history may have holes, so it is marked as compacted to revision {revision}"
+            ),
         );
     }
     let doubtful = answer
         .doubtful
         .iter()
         .map(|one| format!("{}  {} ({})", for_terminal(&one.key.0), one.revision, one.doubt));
-    text += &list("doubtful keys:", doubtful, keys.doubtful);
+    text += &list("unverified keys:", doubtful, keys.doubtful);
     for line in output::findings(&other_findings(answer)) {
-        text += &output::finding_line("", &line);
+        text += &finding_line("", &line);
     }
     text + &next(answer)
 }
 
 /// Describes where the data was found.
-fn sources(answer: &Salvaged) -> String {
-    let report = &answer.report;
+fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
+    let Salvaged { report, wal, .. } = answer;
     let (source, records) = (&report.source, report.records);
-    let mut text = format!("read from:\n  {}\n", source.tree);
-    if !source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
-        text += "  the last changes to authentication, leases and members may be missing too\n";
+    let mut facts = Vec::new();
+    if !source.tree.is_newest() || output::is_verbose() {
+        facts.push(("read from", source.tree.to_string()));
     }
-    if let Some(older) = source.older_tree {
-        text += &format!("  gaps filled from {older}\n");
+    facts.extend(source.older_tree.map(|older| ("gaps", format!("filled from {older}"))));
+    if records.found > 0 || records.superseded > 0 || output::is_verbose() {
+        let counts = format!(
+            "{} from the page tree, {} from pages recognised by their content, {} left out as outdated",
+            records.tree, records.found, records.superseded
+        );
+        facts.push(("records", counts));
     }
-    text += &format!(
-        "  key space: {} records from the tree, {} from pages recognised by content, {} superseded ones left out\n",
-        records.tree, records.found, records.superseded
-    );
     if source.sizing != Sizing::Meta {
-        text += &format!("  page size {}: {}\n", source.page_size, source.sizing.as_str());
+        facts.push(("page size", format!("{} ({})", source.page_size, source.sizing.as_str())));
     }
     for bucket in report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree) {
         let (name, from) = (for_terminal(bucket.name.as_bytes()), bucket.from.as_str());
-        text += &format!("  bucket {name}: {} records, {from}\n", bucket.records);
+        let records = counted(bucket.records, "record", "records");
+        facts.push(("bucket", format!("{name} has {records} ({from})")));
     }
-    if answer.wal.records_supplied > 0 {
-        text += &format!(
-            "  WAL: {} that the db had lost\n",
-            counted(answer.wal.records_supplied, "record", "records")
-        );
+    if wal.records_supplied > 0 {
+        let records = counted(wal.records_supplied, "record", "records");
+        facts.push(("WAL", format!("supplied {records} that the db had lost")));
     }
-    match (&answer.wal.not_applied, answer.wal.after_index) {
-        (Some(why), _) => text += &format!("  WAL: NOT APPLIED: {}\n", escape(why)),
-        _ if answer.wal.replaces_db => text += "  WAL: replaces the db, with all that it lost\n",
-        (None, Some(after)) if answer.wal.entries_replayed > 0 => {
-            let entries = counted(answer.wal.entries_replayed, "entry", "entries");
-            text += &format!("  WAL: {entries} applied, after entry {after}\n");
+    let applied = match (&wal.not_applied, wal.after_index) {
+        (Some(why), _) => Some(format!("NOT APPLIED: {}", escape(why))),
+        _ if wal.replaces_db => {
+            Some("used instead of the db, so it supplies what the db lost".to_owned())
         }
-        _ => {}
-    }
-    text
+        (None, Some(after)) if wal.entries_replayed > 0 => {
+            let entries = counted(wal.entries_replayed, "entry", "entries");
+            Some(format!("{entries} applied, after entry {after}"))
+        }
+        _ => None,
+    };
+    facts.extend(applied.map(|text| ("WAL", text)));
+    facts
 }
 
 /// Describes which parts of the source could not be read.
@@ -225,14 +251,15 @@ fn losses(answer: &Salvaged) -> String {
     });
     text += &list("", misnamed, pages.misnamed.len() as u64);
     if report.source.metas < 2 {
-        text += &format!("  {} of 2 metas are valid\n", report.source.metas);
+        text += &format!("  only {} of the 2 meta pages can be used\n", report.source.metas);
     }
     if pages.unknown > 0 && !report.keys_are_whole() {
-        text += &format!("  {} pages with unknown contents\n", pages.unknown);
+        text += &format!("  {} with unknown contents\n", counted(pages.unknown, "page", "pages"));
     }
     text += &list("", keys.lost_records.iter().map(lost_record), report.records.lost);
     text += &list("", keys.holes.iter().map(ToString::to_string), keys.hole_count);
-    if text.is_empty() { text } else { format!("lost:\n{text}") }
+    let title = if answer.wal.replaces_db { "lost in the db" } else { "lost" };
+    if text.is_empty() { text } else { format!("{title}:\n{text}") }
 }
 
 fn lost_pages(lost: &LostPages) -> String {
@@ -260,7 +287,7 @@ fn lost_record(lost: &LostRecord) -> String {
 /// Formats the first lines below `title`, and how many more there are. Returns an empty text if there are none.
 fn list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String {
     let lines: String = lines.take(SHOWN).map(|line| format!("  {line}\n")).collect();
-    let title = if title.is_empty() || count == 0 { String::new() } else { format!("{title}\n") };
+    let title = if title.is_empty() || count == 0 { String::new() } else { wrapped("", title) };
     let more = match count.saturating_sub(SHOWN as u64) {
         0 => String::new(),
         more => format!("  … and {more} more; -w json lists them\n"),
@@ -273,7 +300,12 @@ fn other_findings(answer: &Salvaged) -> Vec<Finding> {
     let is_told = |finding: &&Finding| {
         finding.severity == Severity::Damage && matches!(finding.place, Place::Revision { .. })
     };
-    answer.findings.iter().filter(|finding| !is_told(finding)).cloned().collect()
+    answer
+        .findings
+        .iter()
+        .filter(|finding| !is_told(finding) && is_shown(finding))
+        .cloned()
+        .collect()
 }
 
 /// Describes what was created, and the commands to run next.
@@ -287,17 +319,14 @@ fn next(answer: &Salvaged) -> String {
             "--initial-cluster-token",
             "NEW-TOKEN",
         ]);
-        text +=
-            &format!("to keep the members, salvage with:\n  {}\n", for_terminal(flags.as_bytes()));
+        text += "To keep the old members, salvage with:\n";
+        text += &output::command_line("  ", &for_terminal(flags.as_bytes()));
     }
     if answer.output.dry_run {
         text += &output::planned(&answer.planned);
     }
-    if let Some(cluster) = answer.cluster_id {
-        text += &format!("member ids are new, of cluster {cluster}; start with:\n");
-    }
-    for member in &answer.restored {
-        text += &format!("  {}\n", shell::line(&member.start));
+    if !answer.restored.is_empty() {
+        text += &start(&answer.restored);
     }
     if answer.output.dry_run {
         text += DRY_RUN;

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::{
     Context, measured, node_files,
     shelf::say_falls,
-    written::{DRY_RUN, applied, left_out},
+    written::{DRY_RUN, Fact, Summary, applied, left_out},
 };
 use crate::{
     args::{self, Connection, Format, Reading},
@@ -69,40 +69,39 @@ fn write(
     if *args.keep != args::Keep::default() {
         ensure!(
             is_shelf(args.out()),
-            "the --keep flags prune a folder: end the output with a slash, as in /backups/"
+            "the --keep flags prune a directory: end the output path with a slash, as in /backups/"
         );
-        ensure!(!args.keep.policy().is_empty(), "no rule keeps a backup: give a number above 0");
+        ensure!(
+            !args.keep.policy().is_empty(),
+            "no retention rule keeps a backup: pass a --keep flag with a number above 0"
+        );
     }
     options.packing = packing(&args.packing)?;
     options.node_files.clone_from(&args.node_files);
     ensure!(
         args.node_files.is_none() || options.packing.recipients.is_some(),
-        "--node-files keeps the keys to the cluster: add --encrypt or --passphrase"
+        "--node-files saves the private keys of the cluster, so the backup must be encrypted: add --encrypt or --passphrase"
     );
     match (args.source()?, connection) {
         (Some(path), _) => {
             input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
             let saved = &save(path, args.out(), &options, &context.ui)?;
-            finish(
-                context,
-                (args, &options),
-                saved,
-                saved,
-                &applied(&saved.state, saved.committed),
-                kept,
-            )
+            let source = applied(saved.state.entries_applied(), saved.committed);
+            finish(context, (args, &options), saved, saved, Vec::from_iter(source), kept)
         }
         (None, Some(_)) if args.when.moment().is_some() => bail!(
-            "a running member sends only its newest state: save that, then give the file to `save` with --rev, --at or --before"
+            "a running member sends only its latest data: save a snapshot first, then run `save` on that file with --rev, --at or --before"
         ),
         #[cfg(feature = "live")]
         (None, Some(connection)) => {
             crate::live::save(context, args, connection, &options, |received, source| {
+                let source = source.lines().filter_map(|line| line.split_once(": "));
+                let source = source.map(|(label, value)| (label, value.to_owned())).collect();
                 finish(context, (args, &options), &received.saved, received, source, kept)
             })
         }
         _ => bail!(
-            "give an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
+            "pass an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
         ),
     }
 }
@@ -113,7 +112,7 @@ fn finish(
     (args, saving): (&args::Save, &Options),
     saved: &Saved,
     json: impl Serialize,
-    source: &str,
+    source: Vec<Fact<'_>>,
     kept: &mut Kept,
 ) -> Result<Answer> {
     #[derive(Serialize)]
@@ -123,10 +122,12 @@ fn finish(
         pruned: &'j Pruned,
     }
     kept.saved = Some(saved.clone());
+    let mut summary = summary(saved);
+    summary.facts.extend(source);
     if let Some(suspect) = saved.suspect {
-        let answer = answer(context, saved, output::json(&json)?, source)?;
+        let answer = answer(context, saved, output::json(&json)?, summary)?;
         say(&escape(&format!(
-            "error: {} is {}, so it counts as no backup and nothing was pruned: save from a healthy member, and run `etcdsnap doctor` on this one",
+            "error: {} is {}, so it does not count as a backup and nothing was pruned. Save from a healthy member, and run `etcdsnap doctor` on this one",
             saved.output.path.display(),
             suspect.as_str()
         )));
@@ -147,14 +148,17 @@ fn finish(
             say_falls(&falls);
             kept.falls = Some(falls.len());
         }
-        return answer(context, saved, output::json(&json)?, source);
+        return answer(context, saved, output::json(&json)?, summary);
     }
     let pruned = prune::prune_beside(saved, &options, &context.ui).with_context(|| {
-        format!("{} was saved, but its backup folder was not pruned", saved.output.path.display())
+        format!(
+            "{} was saved, but its backup directory was not pruned",
+            saved.output.path.display()
+        )
     })?;
     (kept.falls, kept.uncounted) = (Some(pruned.falls.len()), Some(pruned.uncounted().count()));
-    let text = source.to_owned() + &report(context, saved, &pruned);
-    answer(context, saved, output::json(&Json { json, pruned: &pruned })?, &text)
+    summary.details = report(context, saved, &pruned);
+    answer(context, saved, output::json(&Json { json, pruned: &pruned })?, summary)
 }
 
 /// Warns of the backups that stay beyond the rules, and returns the lines about those that went.
@@ -162,10 +166,12 @@ fn report(context: &Context, saved: &Saved, pruned: &Pruned) -> String {
     say_falls(&pruned.falls);
     for one in pruned.uncounted() {
         let (path, why) = (one.backup.path.display(), one.reasons.join(", "));
-        say(&escape(&format!("warning: {path} stays and counts for no rule: {why}")));
+        say(&escape(&format!(
+            "warning: {path} is kept, but does not count towards any --keep flag: {why}"
+        )));
     }
     if pruned.backups.iter().all(|one| one.backup.path != saved.output.path) {
-        context.warn("note: the backup of another run has already taken the place of this one");
+        context.warn("note: a backup from another run has already replaced this backup");
     }
     let (gone, kept): (Vec<_>, Vec<_>) = pruned.backups.iter().partition(|one| one.removed);
     let verb = if pruned.dry_run { "would remove" } else { "removed" };
@@ -180,7 +186,7 @@ pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
     options.reading = input::options(context, &Reading::default())?;
     (options.packing, options.dry_run) = (packing(&args.packing)?, args.dry_run);
     let saved = convert::convert(&args.path, &args.out, &options, &context.ui)?;
-    answer(context, &saved, output::json(&saved)?, "")
+    answer(context, &saved, output::json(&saved)?, summary(&saved))
 }
 
 pub(super) fn packing(args: &args::Packing) -> Result<Packing> {
@@ -195,12 +201,12 @@ pub(super) fn packing(args: &args::Packing) -> Result<Packing> {
     Ok(packing)
 }
 
-/// Formats the answer, with a line about its `source`. If the snapshot went to standard output, nothing else goes there.
+/// Formats the answer, which for people has this `summary`. If the snapshot went to standard output, nothing else goes there.
 pub(super) fn answer(
     context: &Context,
     saved: &Saved,
     json: String,
-    source: &str,
+    summary: Summary<'_>,
 ) -> Result<Answer> {
     context.say_source(&saved.findings, &saved.state);
     let is_alone = saved.output.to_standard_output;
@@ -214,7 +220,7 @@ pub(super) fn answer(
     let path = escape(&saved.output.path.display().to_string());
     let sha256 = saved.digest.map(|digest| digest.to_string()).unwrap_or_default();
     Ok(Answer::sound(match context.global.format {
-        Format::Simple => simple(saved, &path, source),
+        Format::Simple => simple(saved, summary),
         Format::Table => {
             let mut table = Table::new(&["PATH", "SIZE", "SHA256"]);
             table.row(vec![path, output::bytes(saved.bytes), sha256]);
@@ -228,28 +234,34 @@ pub(super) fn answer(
     }))
 }
 
-/// Formats the answer for people. The first line equals etcdctl's.
-fn simple(saved: &Saved, path: &str, source: &str) -> String {
-    let Saved { output, bytes, revision, keys, .. } = saved;
-    let mut text = if output.dry_run {
-        output::planned(&saved.planned)
-    } else {
-        format!("Snapshot saved at {path}\n")
-    };
-    let size = output::bytes(*bytes);
-    text += &format!("revision: {revision}\nkeys: {keys}\nsize: {size} ({bytes} bytes)\n");
+/// The verdict and the first facts of `save` and `convert`. The verdict equals etcdctl's line.
+fn summary(saved: &Saved) -> Summary<'static> {
+    let path = escape(&saved.output.path.display().to_string());
+    let verb = if saved.output.dry_run { "would be saved" } else { "saved" };
+    Summary {
+        verdict: format!("Snapshot {verb} at {path}\n"),
+        facts: vec![("revision", saved.revision.to_string()), ("keys", saved.keys.to_string())],
+        ..Summary::default()
+    }
+}
+
+/// Formats the answer for people.
+fn simple(saved: &Saved, summary: Summary<'_>) -> String {
+    let Summary { verdict, mut facts, details, next } = summary;
+    facts.push(("size", format!("{} ({} bytes)", output::bytes(saved.bytes), saved.bytes)));
     if let Some(packed) = saved.packed {
         let (kind, plain) = (packed.kind.as_str(), output::bytes(packed.snapshot_bytes));
-        text += &format!("{kind}: zstd level {}, from {plain}\n", packed.level);
+        facts.push(("format", format!("{kind}, zstd level {}, from {plain}", packed.level)));
     }
-    if let Some(digest) = &saved.digest {
-        text += &format!("trailer sha256: {digest}\n");
+    // The checksum inside the snapshot is easily mistaken for that of the whole file, which `sha256sum` prints.
+    if output::is_verbose() || saved.file_digest.is_none() {
+        facts.extend(saved.digest.map(|digest| ("checksum", digest.to_string())));
     }
-    if let Some(digest) = &saved.file_digest {
-        text += &format!("file sha256: {digest}\n");
+    facts.extend(saved.file_digest.map(|digest| ("sha256sum", digest.to_string())));
+    let mut text = verdict + &output::fact_lines(&facts);
+    text.extend([node_files::lines(saved), details, left_out(&saved.v2)]);
+    if saved.output.dry_run {
+        return text + &output::planned(&saved.planned) + &next + DRY_RUN;
     }
-    text += &node_files::lines(saved);
-    text += source;
-    text += &left_out(&saved.v2);
-    text + if output.dry_run { DRY_RUN } else { "" }
+    text + &next
 }

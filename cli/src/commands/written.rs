@@ -1,10 +1,10 @@
 //! Output that all writing commands share.
 
 use etcdsnap_engine::{
-    finding::Finding,
+    finding::{Finding, counted},
     jobs::{Output, StateRead},
     member::Committed,
-    v2store::Summary,
+    v2store,
 };
 
 use super::Context;
@@ -30,24 +30,42 @@ impl Context {
         self.warn(&if *file == output.path {
             format!("{what}: {given}")
         } else {
-            format!("{what}: {given}, which leads to {}", file.display())
+            format!("{what}: {given}, which is a link to {}", file.display())
         });
     }
 }
 
-/// Formats a line about the applied WAL entries.
-pub fn applied(state: &StateRead, committed: Committed) -> String {
-    match state.entries_applied() {
-        None => "WAL entries applied: none, no WAL was read\n".to_owned(),
-        Some(entries) => format!(
-            "WAL entries applied: {entries}; not known to be committed: {}\n",
-            committed.entries_uncommitted
-        ),
-    }
+/// A label and its value, for [`output::fact_lines`].
+pub type Fact<'l> = (&'l str, String);
+
+/// The parts of the text about a written file or data dir that depend on the command.
+#[derive(Default)]
+pub struct Summary<'l> {
+    /// The first line.
+    pub verdict: String,
+    /// The facts that precede those about the written files.
+    pub facts: Vec<Fact<'l>>,
+    /// The lines that follow the facts.
+    pub details: String,
+    /// The last lines, which say what to do next.
+    pub next: String,
+}
+
+/// Counts the WAL entries that were applied. `entries` is `None` if no WAL was read. Without `--verbose`, zeros are left out.
+pub fn applied(entries: Option<u64>, committed: Committed) -> Option<Fact<'static>> {
+    let uncommitted = committed.entries_uncommitted;
+    let count = counted(entries.unwrap_or_default(), "entry", "entries");
+    let text = match entries {
+        _ if uncommitted > 0 => format!("{count} applied, {uncommitted} possibly uncommitted"),
+        None | Some(0) if !output::is_verbose() => return None,
+        None => "not read".to_owned(),
+        Some(_) => format!("{count} applied"),
+    };
+    Some(("WAL", text))
 }
 
 /// Formats a line about keys of the v2 API that are not in the output. Returns an empty text if there are none.
-pub fn left_out(v2: &Summary) -> String {
+pub fn left_out(v2: &v2store::Summary) -> String {
     let content = v2.content();
     let line =
         |content| format!("left out: {content} of the v2 API; etcdsnap export-v2 lists them\n");

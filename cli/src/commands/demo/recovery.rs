@@ -27,14 +27,16 @@ pub fn run(context: &Context) -> Result<String> {
     let mut text = wrapped(&format!(
         "A real etcd acknowledged {writes} writes and was killed. Its db is damaged, and its backup is old."
     ));
-    text += &step(context, "doctor damaged old.db", &["RECOVERABLE: ", "damaged: ", "DAMAGE"])?;
+    text += &step(context, "doctor damaged old.db", &["cause"])?;
     text += &step(
         context,
         "recover damaged old.db --data-dir recovered",
-        &["RECOVERED", "rebuilt: ", "verified: "],
+        &["from", "WAL", "verified"],
     )?;
-    text +=
-        &format!("\nThe clients' own record, clients.txt, ends with {} keys:\n", expected.len());
+    text += &format!(
+        "\nAccording to the clients' own record (clients.txt), there must be {} keys:\n",
+        expected.len()
+    );
     let (backup, recovered) = (stored("old.db")?, stored("recovered")?);
     text += &format!("  old.db     {}\n", comparison(&expected, &backup));
     text += &format!("  recovered  {}\n", comparison(&expected, &recovered));
@@ -46,8 +48,8 @@ pub fn run(context: &Context) -> Result<String> {
     Ok(text + "No acknowledged write is lost.\n")
 }
 
-/// Runs a command line. Returns it with the lines of its output that have one of the `words`.
-fn step(context: &Context, line: &str, words: &[&str]) -> Result<String> {
+/// Runs a command line. Returns it with its verdict, and the lines of its output that have these `labels`.
+fn step(context: &Context, line: &str, labels: &[&str]) -> Result<String> {
     let line = format!("etcdsnap {line}");
     let answer = match Arguments::try_parse_from(line.split(' '))?.command {
         Command::Doctor(args) => doctor::run(context, &args)?,
@@ -56,13 +58,13 @@ fn step(context: &Context, line: &str, words: &[&str]) -> Result<String> {
     };
     let printed = String::from_utf8_lossy(&answer.text);
     Ok(match context.global.format {
-        Format::Simple => format!("\n$ {line}\n{}", excerpt(&printed, words)),
+        Format::Simple => format!("\n$ {line}\n{}", excerpt(&printed, labels)),
         _ => format!("\n$ {line}\n{printed}"),
     })
 }
 
-/// Keeps the lines that have one of the `words`, and marks that there were more.
-fn excerpt(printed: &str, words: &[&str]) -> String {
+/// Keeps the verdict and the first line with each of the `labels`, and marks that there were more.
+fn excerpt(printed: &str, labels: &[&str]) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in printed.lines() {
         match lines.last_mut() {
@@ -71,13 +73,19 @@ fn excerpt(printed: &str, words: &[&str]) -> String {
             _ => lines.push(line.to_owned()),
         }
     }
-    lines.retain(|line| words.iter().any(|word| line.contains(word)));
-    String::from_iter(lines.iter().map(|line| wrapped(line))) + "...\n"
+    // A label may be coloured.
+    let has =
+        |line: &str, label: &str| line.split_once(": ").is_some_and(|(own, _)| own.contains(label));
+    let details = labels.iter().filter_map(|label| lines.iter().find(|line| has(line, label)));
+    String::from_iter(lines.first().into_iter().chain(details).map(|line| wrapped(line))) + "...\n"
 }
 
 fn wrapped(line: &str) -> String {
-    let (indent, text) = line.split_at(line.len() - line.trim_start().len());
-    output::within(indent, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
+    // The value of an indented fact continues in its own column.
+    let fact = line.split_once(": ").filter(|_| line.starts_with(' '));
+    let text = fact.map_or(line, |(_, value)| value).trim_start();
+    let first = line.strip_suffix(text).unwrap_or_default();
+    output::within(first, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
 }
 
 /// The keys that the writes of the record leave. It uses nothing of the engine.

@@ -16,7 +16,7 @@ pub fn run(context: &Context, keep: Option<&Path>) -> Result<Answer> {
         let name = escape(&dir.display().to_string());
         let created = fs::DirBuilder::new().mode(0o700).create(dir);
         created.with_context(|| format!("{name}: create a new directory"))?;
-        (dir, format!("The files stay in {name}."))
+        (dir, format!("The files are kept in {name}."))
     } else {
         let made = tempfile::Builder::new().prefix("etcdsnap-demo-").tempdir();
         temporary = made.context("make a temporary directory")?;

@@ -27,7 +27,8 @@ pub const FILES: &[u8] = include_bytes!("tour.tar.zst");
 pub fn run(context: &Context, work: &Path) -> Result<String> {
     let data_dir = work.join("data");
     let (snapshot, restored) = (work.join("backup.db"), work.join("restored"));
-    let mut text = "A member whose etcd 3.6 was killed under load.\n".to_owned();
+    let mut text =
+        "This is the data dir of an etcd 3.6 member that was killed under load.\n".to_owned();
     let (data, backup) = (data_dir.display(), snapshot.display());
     let now = Reading::default;
     let input = || InputAt {
@@ -53,7 +54,7 @@ pub fn run(context: &Context, work: &Path) -> Result<String> {
         &format!("etcdsnap restore {backup} --data-dir {}", restored.display()),
         &restore::run(context, &Restore::to(snapshot.clone(), restored.clone()))?,
     );
-    text += "\n$ what etcd finds when it boots\n";
+    text += "\nThe restored data dir contains:\n";
     tree(&mut text, work, &restored)?;
     Ok(text)
 }
@@ -73,7 +74,7 @@ fn undo(context: &Context, text: &mut String, snapshot: &Path) -> Result<()> {
         ..PutRequest::default()
     })?;
     *text += &format!(
-        "\nA store in memory stands in for a server. Somebody deletes the {deleted} keys below\n{prefix}, and a client writes {again} again.\n"
+        "\nA store in memory stands in for a server. Somebody deletes the {deleted} keys with the prefix\n{prefix}, and a client writes {again} again.\n"
     );
     let args = PutBack { path: snapshot.into(), prefix: prefix.into(), ..PutBack::default() };
     let command =

@@ -7,9 +7,8 @@ use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf};
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Cause, Error,
-    finding::Finding,
-    finding::counted,
-    jobs::restore::{DataDir, Options, Restored, restore},
+    finding::{Code, Finding, Severity, counted},
+    jobs::restore::{DataDir, InputCheck, Options, Restored, restore},
     mvcc::{LeaseOrphans, Orphan, Prefixes},
     restore::{self as plan, Contents, Target},
     shell,
@@ -19,17 +18,20 @@ use serde::Serialize;
 
 use super::{
     Context,
-    written::{DRY_RUN, applied, left_out},
+    written::{DRY_RUN, Fact, Summary, applied, left_out},
 };
 use crate::{
     args::{self, Format, OrphanLeases},
     exit::{Answer, say, say_whole},
     input,
-    output::{self, Table, escape, finding_line, wrapped},
+    output::{self, Table, Tone, command_line, escape, finding_line, wrapped},
 };
 
-pub(super) const UNRAISED: &str = "warning: the revision is not raised, so kubelets and controllers that watched the old cluster can miss changes: \
-restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
+pub(super) const UNRAISED: &str = "warning: the revision is not bumped, so kubelets and controllers that watched the old cluster can miss changes. \
+Restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
+
+const NOT_APPLIED: &str =
+    "note: a running etcd is unchanged. To replace its data, run restore with --apply on its node";
 
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
@@ -38,8 +40,40 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
         return nodes::run(context, args, options);
     }
     let restored = restore(&args.path, &options, &context.ui).inspect_err(list_orphans)?;
-    let warning = unraised(restored.is_unraised_kubernetes);
-    answer(context, &restored, &restored, &(warning + &start(&restored.restored)))
+    warn_of_missing_checksum(context, args, &restored);
+    let mut next = unraised(restored.is_unraised_kubernetes);
+    if !restored.dry_run {
+        next += &finding_line("", NOT_APPLIED);
+    }
+    next += &start(&restored.restored);
+    answer(context, &restored, &restored, summary(&restored, next))
+}
+
+/// A snapshot that was cut off before its checksum looks like a db file. A script that used etcdutl relies on its refusal.
+fn warn_of_missing_checksum(context: &Context, args: &args::Restore, restored: &Restored) {
+    let state = &restored.state;
+    let is_file = !args.path.is_dir() && !state.db_alone && state.report.is_none();
+    if is_file && !args.skip_hash_check && restored.checked == [InputCheck::Structure] {
+        context.warn(&format!(
+            "warning: {} has no SHA-256 checksum, so it is a copy of a db file or a truncated snapshot. etcdutl refuses such a file \
+             without --skip-hash-check",
+            args.path.display()
+        ));
+    }
+}
+
+/// The verdict and the first facts of `restore`.
+fn summary(restored: &Restored, next: String) -> Summary<'static> {
+    let word = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
+    let place = match restored.restored.len() {
+        1 => "a new data dir".to_owned(),
+        count => format!("{count} new data dirs"),
+    };
+    let keys = counted(restored.keys, "key", "keys");
+    let mut facts = vec![("revision", restored.revision.to_string())];
+    facts.extend(applied(restored.state.entries_applied(), restored.committed));
+    let verdict = output::verdict_line(word, Tone::Good, &format!("{keys} into {place}"));
+    Summary { verdict, facts, next, ..Summary::default() }
 }
 
 /// Warns if the revision is not raised. Kubelets and controllers keep watching across a restore, and ignore objects
@@ -70,12 +104,12 @@ pub(super) fn options(
     Ok(options)
 }
 
-/// Prints what was restored: `json` as it is, or else as text that closes with `end`.
+/// Prints what was restored: `json` as it is, or else as text with this `summary`.
 pub(super) fn answer(
     context: &Context,
     restored: &Restored,
     json: &impl Serialize,
-    end: &str,
+    summary: Summary<'_>,
 ) -> Result<Answer> {
     context.say_source(&[], &restored.state);
     if context.global.format != Format::Simple {
@@ -91,7 +125,7 @@ pub(super) fn answer(
         Format::Json => output::json(json)?,
         Format::Fields => fields.map(|fields| output::fields(&fields)).collect(),
         Format::Table => Table::of_fields(fields.flatten()).render(),
-        Format::Simple => simple(restored, end),
+        Format::Simple => simple(restored, summary),
     }))
 }
 
@@ -169,32 +203,17 @@ pub(super) fn list_orphans(error: &Error) {
     }
 }
 
-fn simple(restored: &Restored, end: &str) -> String {
-    let Restored { cluster_id, revision, keys, db_bytes, dry_run, .. } = restored;
-    let mut text = String::new();
-    let verb = if *dry_run { "would restore" } else { "restored" };
-    for DataDir { name, member_id, data_dir, .. } in &restored.restored {
-        let (name, data_dir) = (escape(name), escape(&data_dir.display().to_string()));
-        text += &wrapped(
-            "",
-            &format!(
-                "{verb} member {name} ({member_id}) of cluster {cluster_id} to {data_dir} at revision {revision}"
-            ),
-        );
-    }
-    text += &wrapped("verified: ", &restored.verified);
-    let size = output::bytes(*db_bytes);
-    text += &format!("revision: {revision}\nkeys: {keys}\nsize: {size} ({db_bytes} bytes)\n");
-    text += &format!("owner: {}\n", owner(restored));
-    text += &applied(&restored.state, restored.committed);
-    let removed = &restored.removed;
-    let records = if removed.keys == 0 { " of the history" } else { ", history included" };
-    // Old revisions and alarms are no loss of data.
+fn simple(restored: &Restored, summary: Summary<'_>) -> String {
+    let Restored { removed, dry_run, .. } = restored;
+    let facts = [summary.facts, facts(restored)].concat();
+    let mut text = summary.verdict + &output::fact_lines(&facts) + &summary.details;
+    // Alarms are no loss of data.
     let lead = if removed.keys == 0 { "removed" } else { "left out" };
+    let records = if removed.keys == 0 { 0 } else { removed.records };
     for (count, one, several, more) in [
-        (removed.records, "record", "records", records),
+        (records, "record", "records", ", history included"),
         (removed.keys, "key", "keys", ""),
-        (removed.leases, "lease", "leases", ", of which no key is left"),
+        (removed.leases, "lease", "leases", ", with no keys left"),
         (removed.alarms, "alarm", "alarms", ""),
     ] {
         if count > 0 {
@@ -202,7 +221,7 @@ fn simple(restored: &Restored, end: &str) -> String {
         }
     }
     text += &left_out(&restored.v2);
-    for finding in untold(restored) {
+    for finding in untold(restored).filter(|finding| is_shown(finding)) {
         let message = output::coded(&finding.message, finding.code);
         text += &finding_line("", &format!("{}: {message}", finding.severity));
     }
@@ -210,8 +229,30 @@ fn simple(restored: &Restored, end: &str) -> String {
     if *dry_run {
         text += &output::planned(&restored.planned);
     }
-    text += end;
-    text + if *dry_run { DRY_RUN } else { "" }
+    text + &summary.next + if *dry_run { DRY_RUN } else { "" }
+}
+
+/// Describes the new data dirs.
+fn facts(restored: &Restored) -> Vec<Fact<'static>> {
+    let mut facts = vec![("verified", restored.verified.clone())];
+    if restored.removed.keys == 0 && restored.removed.records > 0 {
+        let records = counted(restored.removed.records, "record", "records");
+        facts.push(("history", format!("{records} removed")));
+    }
+    facts.extend(restored.restored.iter().map(|DataDir { name, member_id, data_dir, .. }| {
+        ("data dir", escape(&format!("{} (member {name}, ID {member_id})", data_dir.display())))
+    }));
+    facts.extend([
+        ("cluster", restored.cluster_id.to_string()),
+        ("db size", output::bytes(restored.db_bytes)),
+        ("owner", owner(restored)),
+    ]);
+    facts
+}
+
+/// Every restore renews the leases, and there is nothing to do about it, so that note needs `--verbose`.
+pub(super) fn is_shown(finding: &Finding) -> bool {
+    output::is_verbose() || finding.code != Code::Leases || finding.severity != Severity::Note
 }
 
 /// The owner of the files, in numbers: a lookup of the names can ask a directory server.
@@ -231,23 +272,23 @@ fn old_members(restored: &Restored) -> String {
         "--initial-cluster-token",
         "NEW-TOKEN",
     ]);
-    let one = "for one member, use --data-dir, --name and --initial-advertise-peer-urls instead of --all-members";
+    let one = "To restore only one of them, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
     format!(
-        "to keep the members, restore with:\n  {}\n{}",
-        output::for_terminal(flags.as_bytes()),
-        wrapped("  ", one)
+        "To keep the old members, restore with:\n{}{}",
+        command_line("  ", &output::for_terminal(flags.as_bytes())),
+        wrapped("", one)
     )
 }
 
 /// Formats the commands that start the members.
 pub(super) fn start(members: &[DataDir]) -> String {
-    let them = if members.len() == 1 { "it" } else { "each" };
-    let mut text = format!("start {them} with:\n");
+    let them = if members.len() == 1 { "it" } else { "each member" };
+    let mut text = format!("Start {them} with:\n");
     for member in members {
-        text += &format!("  {}\n", shell::line(&member.start));
+        text += &command_line("  ", &shell::line(&member.start));
     }
     if members.iter().flat_map(|one| &one.start).any(|word| word.starts_with("/path/to/")) {
-        text += "replace /path/to/... with the paths of the member's certificates\n";
+        text += &wrapped("", "Replace /path/to/... with the paths of the member's certificates.");
     }
     text
 }

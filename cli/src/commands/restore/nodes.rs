@@ -11,7 +11,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, answer, list_orphans, unraised};
+use super::{Context, answer, list_orphans, summary, unraised, warn_of_missing_checksum};
 use crate::{
     args::{self, Format},
     exit::Answer,
@@ -48,12 +48,9 @@ pub fn run(context: &Context, args: &args::Restore, restore: restore::Options) -
     options.restore.plan.owner = args.owner.or_else(|| owner(context, &nodes));
     let done =
         restore_nodes::restore(&args.path, &options, &context.ui).inspect_err(list_orphans)?;
-    answer(
-        context,
-        &done.restored,
-        &done,
-        &left_to_do(&done.nodes, &unraised(args.bump_revision == 0)),
-    )
+    warn_of_missing_checksum(context, args, &done.restored);
+    let next = left_to_do(&done.nodes, &unraised(args.bump_revision == 0));
+    answer(context, &done.restored, &done, summary(&done.restored, next))
 }
 
 /// The user that all units name, if this user may give files to it.
@@ -61,12 +58,12 @@ pub fn owner(context: &Context, nodes: &Nodes) -> Option<Owner> {
     let user = nodes.nodes.first()?.user.as_ref().filter(|_| nix::unistd::geteuid().is_root())?;
     let found = match nodes.nodes.iter().all(|node| node.user.as_ref() == Some(user)) {
         true => args::owner(user),
-        false => Err("the units name different users".to_owned()),
+        false => Err("the units run as different users".to_owned()),
     };
     found
         .inspect_err(|why| {
             context.warn(&format!(
-                "warning: {why}, so the files get another owner than the unit's (--owner)"
+                "warning: {why}, so the files will not belong to the unit's user; set their owner with --owner"
             ))
         })
         .ok()
@@ -88,12 +85,12 @@ pub fn left_to_do(nodes: &Nodes, warning: &str) -> String {
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
     let copy = output::finding_line(
         "",
-        "warning: a new manifest only works until `kubeadm upgrade` or your configuration management writes the old path again, or a \
-         drop-in overrides it: etcd then serves the old data. Follow the steps instead",
+        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your \
+         configuration management writes the old path again, or a drop-in overrides it. etcd then serves the old data",
     );
-    let back = if nodes.back.is_empty() { "" } else { "only to go back:\n" };
+    let back = if nodes.back.is_empty() { "" } else { "Only if you need to undo the restore:\n" };
     format!(
-        "{notes}{copy}{warning}what is left to do:\n{}{back}{}",
+        "{notes}{copy}{warning}What is left to do:\n{}{back}{}",
         steps(&nodes.next),
         steps(&nodes.back)
     )
@@ -151,7 +148,7 @@ pub fn planned(nodes: &Nodes, (what, command): (&str, &str), warning: &str) -> S
     next.push(step);
     let cluster = wrapped("new cluster: ", &escape(&nodes.initial_cluster));
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
-    format!("{cluster}{notes}{warning}what to do:\n{}", steps(&next))
+    format!("{cluster}{notes}{warning}What to do:\n{}", steps(&next))
 }
 
 /// Describes the changes in a node's manifest, and warns about possible problems.
@@ -165,7 +162,7 @@ fn notes(node: &Node) -> String {
     for Change { what, before, after } in &node.overruled {
         let before = before.as_deref().unwrap_or_default();
         let line = format!(
-            "{what} is {after} as you ask; the manifest has {before}, and so has the new one: check its addresses and certificates"
+            "{what} is {after} as requested, but both the old and the new manifest have {before}. Check the addresses and certificates in the manifest"
         );
         text += &output::finding_line("", &format!("warning: {}", escape(&line)));
     }
@@ -175,7 +172,7 @@ fn notes(node: &Node) -> String {
     if node.leaves_mount {
         let old = escape(&node.old_data_dir.display().to_string());
         let line = format!(
-            "{old} is on a disk of its own and the new data dir is not: the steps copy it there, which needs room beside the old data"
+            "{old} is on a separate disk, but the new data dir is not. The steps copy the new data dir to that disk, which needs free space beside the old data"
         );
         text += &output::finding_line("", &format!("warning: {line}"));
     }
@@ -186,7 +183,7 @@ fn steps(steps: &[Step]) -> String {
     let mut text = String::new();
     for (number, Step { why, commands, .. }) in (1..).zip(steps) {
         text += &wrapped(&format!("  {number}. "), &escape(why));
-        commands.iter().for_each(|command| text += &format!("       {command}\n"));
+        commands.iter().for_each(|command| text += &output::command_line("       ", command));
     }
     text
 }
