@@ -39,7 +39,7 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     let member = Session::new(context, connection)?;
     ensure!(
         member.has_one_endpoint(),
-        "there are several endpoints: name only that of the member with this data dir"
+        "there are several endpoints: pass only the endpoint of the member that has this data dir"
     );
     let listening = args.listen_metrics.map(|address| {
         listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
@@ -53,15 +53,15 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
         Event::Note(text) => context.warn(text),
         Event::Alert(text) => say(&escape(&format!("warning: {text}"))),
         Event::Trouble(work, error) => say(&escape(&format!(
-            "warning: {work} fails, and is tried again: {}",
+            "warning: {work} failed and will be retried: {}",
             engine_sentence(error)
         ))),
-        Event::Incident(Incident::OtherCluster { cluster, .. }) => {
-            say(&format!("if it replaces the archived cluster, add --accept-cluster {cluster}"))
-        }
-        Event::Incident(Incident::HistoryKept { history, .. }) => {
-            say(&format!("when nobody needs it any more, add --release-history {history}"))
-        }
+        Event::Incident(Incident::OtherCluster { cluster, .. }) => say(&format!(
+            "if this cluster replaces the archived cluster, add --accept-cluster {cluster}"
+        )),
+        Event::Incident(Incident::HistoryKept { history, .. }) => say(&format!(
+            "when nobody needs that timeline any more, add --release-history {history}"
+        )),
         _ => {}
     };
     std::thread::scope(|scope| {

@@ -46,7 +46,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     };
     let reading = Reading { no_wal: true, ..Reading::default() };
     let options = Options {
-        program: std::env::current_exe().context("find this program")?,
+        program: std::env::current_exe().context("find the etcdsnap executable")?,
         installations: args.etcd.clone(),
         cold: args.cold,
         scaling: args.scaling,
@@ -59,12 +59,12 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         Input::open(path, &options.reading, &context.ui)?;
         ensure!(
             !options.reading.unpacking.has_plaintext(),
-            "bench writes the content of an encrypted backup to --dir in clear: choose a --dir that may hold it, and leave out --no-plaintext-temp"
+            "bench writes the decrypted backup to --dir in clear text: choose a --dir that is safe for that, and leave out --no-plaintext-temp"
         );
     }
     if cfg!(debug_assertions) {
         context.warn(
-            "warning: this build is not optimised, so its times are far too long: measure the program that `cargo install --locked --path cli` builds",
+            "warning: this build is not optimised, so its times are far too long: measure the etcdsnap that `cargo install --locked --path cli` builds",
         );
     }
     let report = Report::measure(&subject, &options, &context.ui, &|note| context.warn(note))?;

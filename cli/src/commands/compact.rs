@@ -52,7 +52,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     Ok(Answer::sound(match context.global.format {
         Format::Simple => {
             let text = format!(
-                "{} {} of {} before, {} left out, to {path}\n",
+                "{} {path}: {} instead of {}, with {} removed\n",
                 if args.dry_run { "would write" } else { "wrote" },
                 output::bytes(*bytes),
                 output::bytes(*source_bytes),

@@ -64,7 +64,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     if taken.is_empty() {
         lost.after_nothing(&answered.state);
         bail!(
-            "{}: this state has no such key: check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
+            "{}: no such key was found: check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
             args.path.display()
         );
     }
@@ -73,14 +73,18 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     }
     if taken.revision.is_none() {
         say(
-            "warning: the WAL lacks its beginning: keys that were last written before it are missing, and a put that the server refused counts as written",
+            "warning: the beginning of the WAL is missing: keys that were last written before it are missing, and a put that the server refused counts as written",
         );
     }
     let (mut keys, mut quota_warning) = (Vec::new(), None);
     let warn = &mut |doubt: QuotaDoubt| {
         let next = match doubt {
-            QuotaDoubt::SizeUnknown => "with authentication, that may need the role root",
-            _ => "give it with --quota-backend-bytes, because beyond it no client can write",
+            QuotaDoubt::SizeUnknown => {
+                "if authentication is enabled, the user may need the root role"
+            }
+            _ => {
+                "pass the quota with --quota-backend-bytes, because no client can write once it is exceeded"
+            }
         };
         say(&format!("warning: {doubt}; {next}"));
         quota_warning = Some(doubt.to_string());
@@ -90,7 +94,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
     if ended.is_ok() && keys.iter().all(|done| done.outcome == Outcome::Equal) {
-        context.warn("note: the server has all keys of this state; --before, --rev or --to chooses an earlier one");
+        context.warn("note: the server already has all of these keys; choose an earlier point in time with --before, --rev or --to");
     }
     let exit = match ended {
         Ok(()) if skipped > 0 => Exit::Damage,
@@ -99,7 +103,9 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         Err(error) => {
             say_error(
                 &error
-                    .while_doing("not all keys are back, and it is safe to run this again")
+                    .while_doing(
+                        "not all keys were put back, and it is safe to run this command again",
+                    )
                     .into(),
             );
             Exit::CouldNot
@@ -162,12 +168,13 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::Equal => ("kept", "equal"),
         Outcome::Kept => ("kept", "the server has another version; --overwrite replaces it"),
         Outcome::LeaseEnded => {
-            ("skipped", "its lease has ended; --detach-leases writes it without one")
+            ("skipped", "its lease no longer exists; --detach-leases writes it without one")
         }
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
-        _ => {
-            ("skipped", "its last write had a condition; give a backup with --wal-dir to decide it")
-        }
+        _ => (
+            "skipped",
+            "its last write was conditional and its outcome is unknown; pass a backup with --wal-dir to resolve this",
+        ),
     }
 }
 

@@ -66,13 +66,15 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
             });
         let more = if redacted.blanked.len() > SHOWN { ", …" } else { "" };
         context.warn(&format!(
-            "note: {} not understood and blanked: {}{more}",
+            "note: blanked {} that could not be parsed: {}{more}",
             counted(redacted.blanked_pages, "page", "pages"),
             ranges.collect::<Vec<_>>().join(", ")
         ));
     }
-    let differences =
-        [(&redacted.lost, "lacks a finding"), (&redacted.gained, "has an additional finding")];
+    let differences = [
+        (&redacted.lost, "is missing a finding of the original"),
+        (&redacted.gained, "has an additional finding"),
+    ];
     for (findings, how) in differences {
         for finding in findings.iter().take(SHOWN) {
             context.warn(&format!("warning: the copy {how}: {}", output::finding(finding)));
@@ -88,18 +90,18 @@ fn simple(redacted: &Redacted) -> String {
         return output::planned(&redacted.planned) + DRY_RUN;
     }
     let findings = match (redacted.findings.len(), redacted.same_findings) {
-        (0, Some(true)) => "intact like the original".to_owned(),
+        (0, Some(true)) => "The copy is intact like the original".to_owned(),
         (count, Some(true)) => {
             let count = counted(count as u64, "finding", "findings");
-            format!("with the same {count} as the original")
+            format!("The copy has the same {count} as the original")
         }
-        _ => "whose findings differ from the original's".to_owned(),
+        _ => "The findings of the copy differ from the original's".to_owned(),
     };
     format!(
-        "wrote {} without values, keys {}, {findings}, to {}\n",
+        "wrote {} ({}) without values, and with the keys {}\n{findings}.\n",
+        escape(&redacted.output.path.display().to_string()),
         output::bytes(redacted.bytes),
-        redacted.keys,
-        escape(&redacted.output.path.display().to_string())
+        redacted.keys
     )
 }
 

@@ -32,7 +32,7 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
             .collect(),
         Format::Simple => {
             let changes: String = changes
-                .map(|(id, change)| format!("member {id}: {}\n", sentence(*change)))
+                .map(|(id, change)| format!("member {id} {}\n", sentence(*change)))
                 .collect();
             changes + &ending(&repaired)
         }
@@ -41,9 +41,9 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
 
 fn sentence(change: Change) -> &'static str {
     match change {
-        Change::Votes(_) => "it was a learner in the db, but raft has it as a voter",
-        Change::Learns(_) => "it was a voter in the db, but raft has it as a learner",
-        Change::Removed(_) => "it was in the db but not in raft, and was removed",
+        Change::Votes(_) => "was a learner in the db, but is a voting member in raft",
+        Change::Learns(_) => "was a voting member in the db, but is a learner in raft",
+        Change::Removed(_) => "was in the db but not in raft, and was removed",
     }
 }
 
@@ -53,6 +53,6 @@ fn ending(repaired: &Repaired) -> String {
     } else if repaired.dry_run {
         DRY_RUN.to_owned()
     } else {
-        format!("repaired data dir at {}\n", escape(&repaired.path.display().to_string()))
+        format!("wrote the repaired data dir to {}\n", escape(&repaired.path.display().to_string()))
     }
 }

@@ -72,7 +72,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     for path in &pruned.unverified {
         let path = escape(&path.display().to_string());
         say(&format!(
-            "warning: no backup in the series of {path} could be verified without its key, so the ones that stay may be damaged"
+            "warning: no backup in the series of {path} could be verified without its key, so the backups that are kept may be damaged"
         ));
     }
     // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read. But a bucket may
@@ -89,7 +89,7 @@ pub fn say_falls(falls: &[prune::Fall]) {
     for prune::Fall { before, from, after, to, .. } in falls {
         let (before, after) = (before.display(), after.display());
         say(&escape(&format!(
-            "warning: the revision fell from {from} to {to} in {after}: the cluster was emptied or restored, a member lags, or a clock is wrong; {before} stays until you remove it"
+            "warning: the revision went backwards from {from} to {to} in {after}: the cluster was emptied or restored, a member lags, or a clock is wrong. {before} is kept until you remove it"
         )));
     }
 }
@@ -98,7 +98,7 @@ pub fn say_falls(falls: &[prune::Fall]) {
 fn say_if_none(context: &Context, dir: &Path, backups: usize) {
     if backups == 0 && is_url(dir) {
         context.warn(&format!(
-            "warning: there is no backup below {}: check the prefix",
+            "warning: there is no backup under {}: check the prefix",
             dir.display()
         ));
     }
@@ -114,11 +114,12 @@ pub fn say_skipped(context: &Context, companions: &[Companion]) {
         companions.iter().take(NAMED).map(|one| format!("{} ({})", one.path.display(), one.reason));
     let named: Vec<String> = named
         .chain(
-            (companions.len() > NAMED).then(|| "… (`etcdsnap list -w json` names all)".to_owned()),
+            (companions.len() > NAMED)
+                .then(|| "… (`etcdsnap list -w json` lists all of them)".to_owned()),
         )
         .collect();
     let count =
-        counted(companions.len() as u64, "file that is no backup", "files that are no backups");
+        counted(companions.len() as u64, "file that is not a backup", "files that are not backups");
     context.warn(&format!("note: skipped {count}: {}", escape(&named.join(", "))));
 }
 
@@ -131,7 +132,7 @@ fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
     [
         escape(&name)
             + &deltas.unwrap_or_default()
-            + if backup.node_files { " + node files" } else { "" },
+            + if backup.node_files { " + certificates" } else { "" },
         backup.time.whole().to_string(),
         or_dash(backup.cluster_id),
     ]

@@ -36,7 +36,7 @@ pub fn remove(context: &Context, db: &LockedDb) -> Result<()> {
         let removed = fs::remove_file(&path).and_then(|()| old_db.iter().try_for_each(invalidate));
         removed.with_context(|| format!("{}: remove", path.display()))?;
         let path = escape(&path.display().to_string());
-        context.warn(&format!("note: removed {path}, which an interrupted run had left"));
+        context.warn(&format!("note: removed {path}, which an interrupted run had left behind"));
     }
     Ok(())
 }
@@ -72,7 +72,7 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     let db_index = consistent_index(context, db.path()).with_context(unknown)?;
     ensure!(
         old_index <= db_index,
-        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, and that of the db is {db_index}. Make it the db again while etcd is stopped: mv {} {}",
+        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, and that of the db is {db_index}. Move that file back while etcd is stopped: mv {} {}",
         quote(path.as_os_str()),
         quote(db.path().as_os_str())
     );
