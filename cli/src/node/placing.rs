@@ -4,11 +4,10 @@ use anyhow::Result;
 use etcdsnap_engine::jobs::node_files::{Change, Placement};
 use serde_json::json;
 
-use super::{Console, host, systemd};
+use super::{Console, host, run, systemd};
 use crate::exit::Answer;
 
-pub(super) const INTENT: &str =
-    "write the node files, set aside those that it replaces, and enable kubelet.service";
+pub(super) const INTENT: &str = "install the certificates and configuration (this keeps the replaced files, and enables kubelet.service)";
 
 pub(super) fn show(console: Console<'_>, placement: &Placement<'_>) {
     for step in placement.steps() {
@@ -22,12 +21,11 @@ pub(super) fn show(console: Console<'_>, placement: &Placement<'_>) {
     }
 }
 
-pub(super) fn place(console: Console<'_>, placement: &Placement<'_>) -> Result<String> {
+pub(super) fn place(console: Console<'_>, placement: &Placement<'_>) -> Result<()> {
     for path in placement.execute()? {
-        console.say("set aside: ", &path.to_string_lossy());
+        console.say("kept the old file as: ", &path.to_string_lossy());
     }
-    systemd::enable("kubelet")?;
-    Ok("wrote the node files".to_owned())
+    systemd::enable("kubelet")
 }
 
 /// Writes the files, and holds the kubelet, which would found an empty cluster with them.
@@ -35,7 +33,9 @@ pub fn place_only(console: Console<'_>, placement: &Placement<'_>) -> Result<Ans
     let _lock = host::enter(!console.is_dry_run)?;
     systemd::require("kubelet")?;
     show(console, placement);
-    console.say("plan: ", &format!("stop kubelet.service, also for the next boot; {INTENT}"));
+    console.say("plan:", "");
+    console.say("  1. ", &run::hold_intent("kubelet"));
+    console.say("  2. ", INTENT);
     let text = if console.is_dry_run {
         "dry run: nothing was changed\n"
     } else {
@@ -43,7 +43,7 @@ pub fn place_only(console: Console<'_>, placement: &Placement<'_>) -> Result<Ans
         systemd::hold("kubelet")?;
         systemd::stop("kubelet")?;
         place(console, placement)?;
-        "WRITTEN: the kubelet stays stopped until `etcdsnap restore BACKUP --apply`\n"
+        "WRITTEN: the kubelet stays stopped until you run `etcdsnap restore BACKUP --apply`\n"
     };
     console
         .answer(text, &json!({ "dryRun": console.is_dry_run, "nodeFiles": placement.steps() }))?;

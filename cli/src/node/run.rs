@@ -17,6 +17,9 @@ use crate::{
     suggest::Next,
 };
 
+/// What a step reports if there is nothing to add to its line in the plan.
+const DONE: &str = "done";
+
 /// One command's work on a node.
 pub struct Run<'h> {
     pub(super) host: &'h Host<'h>,
@@ -29,6 +32,8 @@ pub struct Run<'h> {
     /// For the JSON of the answer.
     pub newer_writes: Option<NewerWrites>,
     pub going_back: Option<GoingBack>,
+    /// The actions as the user has read them in the plan.
+    shown: Vec<Action>,
     /// How many actions are done.
     done: usize,
     /// The containers from before the start, whose ends say nothing about it.
@@ -50,6 +55,7 @@ impl<'h> Run<'h> {
             placement: None,
             newer_writes: None,
             going_back: None,
+            shown: Vec::new(),
             done: 0,
             old_containers: Vec::new(),
             served: None,
@@ -58,7 +64,7 @@ impl<'h> Run<'h> {
     }
 
     /// Shows the plan, and asks.
-    pub fn ask(&self) -> Result<()> {
+    pub fn ask(&mut self) -> Result<()> {
         self.plan.notes.iter().for_each(|(lead, note)| self.console.say(lead, note));
         self.plan.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
         self.placement.inspect(|it| placing::show(self.console, it));
@@ -66,6 +72,7 @@ impl<'h> Run<'h> {
         for (number, action) in (1..).zip(&self.plan.actions) {
             self.console.say(&format!("{number:3}. "), &self.intent(action)?);
         }
+        self.shown.clone_from(&self.plan.actions);
         if self.console.is_dry_run { Ok(()) } else { self.console.ask() }
     }
 
@@ -73,22 +80,24 @@ impl<'h> Run<'h> {
     fn intent(&self, action: &Action) -> Result<String> {
         let member = self.host.node.member_dir();
         Ok(match action {
-            Action::Hold(unit) => format!("stop {unit}.service, also for the next boot"),
+            Action::Hold(unit) => hold_intent(unit),
             Action::StopContainers => {
-                "stop the containers of the control plane; workloads keep running".to_owned()
+                "stop the containers of the control plane (workloads keep running)".to_owned()
             }
-            Action::Confirm => "read this node's data again, and confirm the plan".to_owned(),
+            Action::Confirm => "check the plan again, now that etcd has stopped".to_owned(),
             Action::PlaceFiles => placing::INTENT.to_owned(),
-            Action::RemoveMember => self.removals("remove"),
+            Action::RemoveMember => self.removals(),
             Action::AddLearner => "add this node as a learner".to_owned(),
             Action::SetAside => format!(
                 "move the old data to {}",
                 self.plan.journal.as_ref().map_or(&member, |it| &it.aside).display()
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
-            Action::WithholdPods => "hold back the manifests of etcd's clients".to_owned(),
+            Action::WithholdPods => {
+                "move the manifests of etcd's clients away temporarily".to_owned()
+            }
             Action::Start(unit) => format!("start {unit}.service"),
-            Action::Promote => "wait until the learner has the data, and promote it".to_owned(),
+            Action::Promote => "promote the learner once it has received the data".to_owned(),
             Action::CheckEtcd => {
                 "check the cluster id and the revision that etcd serves".to_owned()
             }
@@ -97,24 +106,26 @@ impl<'h> Run<'h> {
                     .to_owned()
             }
             Action::StartDependents => "start the units that stopped with etcd".to_owned(),
-            Action::StartApiServer => "start the API server, and wait until it is ready".to_owned(),
+            Action::StartApiServer => {
+                "start the API server (this waits until it is ready)".to_owned()
+            }
             Action::StartControllers => "start the controller manager and the scheduler".to_owned(),
             Action::RestartClients => {
-                "restart the kubelet and etcd's clients; etcd keeps running".to_owned()
+                "restart the kubelet and etcd's clients (etcd keeps running)".to_owned()
             }
-            Action::CheckControlPlane => "check that the whole control plane runs".to_owned(),
-            other => return Err(anyhow!("this program cannot do {other:?}")),
+            Action::CheckControlPlane => "check that the whole control plane is running".to_owned(),
+            other => return Err(anyhow!("etcdsnap cannot do {other:?}")),
         })
     }
 
-    fn removals(&self, verb: &str) -> String {
+    fn removals(&self) -> String {
         let all = Vec::from_iter(
             self.plan.removals.iter().map(|(id, name)| format!("member {id} ({name})")),
         );
         listed(
-            verb,
+            "remove",
             all.iter().map(String::as_str),
-            &format!("{verb} no member, because the cluster lists none of this node"),
+            "remove no member (the cluster has none for this node)",
         )
     }
 
@@ -162,9 +173,19 @@ impl<'h> Run<'h> {
         Ok(Answer::new("", if journal.losses.is_empty() { Exit::Sound } else { Exit::Damage }))
     }
 
-    fn report(&mut self, line: &str) {
+    /// The line of the plan for the action that is under way.
+    fn current_intent(&self) -> Option<String> {
+        self.intent(self.plan.actions.get(self.done)?).ok()
+    }
+
+    /// Reports the `outcome` of the current action. Its number identifies the action, unless the user has not seen this plan.
+    fn report(&mut self, outcome: &str) {
+        let line = match self.current_intent() {
+            Some(intent) if self.shown != self.plan.actions => format!("{intent}: {outcome}"),
+            _ => outcome.to_owned(),
+        };
         self.done += 1;
-        self.console.say(&format!("[{}/{}] ", self.done, self.plan.actions.len()), line);
+        self.console.say(&format!("[{}/{}] ", self.done, self.plan.actions.len()), &line);
     }
 
     fn execute(&mut self) -> Result<()> {
@@ -180,7 +201,7 @@ impl<'h> Run<'h> {
             files::require_unused(&self.host.node)?;
         }
         self.failed_hold.take().map_or(Ok(()), |it| {
-            Err(it.context("everything is stopped, but may start at the next boot"))
+            Err(it.context("everything is stopped, but may start again after a reboot"))
         })
     }
 
@@ -193,6 +214,7 @@ impl<'h> Run<'h> {
         Ok(())
     }
 
+    /// Returns the outcome, which does not repeat the plan.
     fn perform(&mut self, action: &Action) -> Result<String> {
         let (host, node) = (self.host, &self.host.node);
         Ok(match (action, &mut self.plan.journal, &node.kubelet) {
@@ -203,27 +225,33 @@ impl<'h> Run<'h> {
                 }
                 self.insist(systemd::hold(unit))?;
                 systemd::stop(unit)?;
-                format!("stopped {unit}.service")
+                DONE.to_owned()
             }
-            (Action::StopContainers, ..) => {
-                listed("stopped", host.pods()?.stop(true)?, "no container of the control plane ran")
-            }
+            (Action::StopContainers, ..) => listed(
+                "stopped",
+                host.pods()?.stop(true)?,
+                "no container of the control plane was running",
+            ),
             (Action::RestartClients, ..) => {
                 systemd::stop("kubelet")?;
                 let stopped = host.pods().and_then(|pods| pods.stop(false));
                 self.start("kubelet")?;
-                listed("restarted the kubelet,", stopped?, "restarted the kubelet")
+                listed("restarted", stopped?, DONE)
             }
-            (Action::PlaceFiles, ..) => placing::place(
-                self.console,
-                self.placement.context("this command has no node files")?,
-            )?,
+            (Action::PlaceFiles, ..) => {
+                placing::place(
+                    self.console,
+                    self.placement
+                        .context("this command has no certificates and configuration to install")?,
+                )?;
+                DONE.to_owned()
+            }
             (Action::RemoveMember, Some(journal), _) => {
                 host.remove_members(
                     journal,
                     &Vec::from_iter(self.plan.removals.iter().map(|(id, _)| *id)),
                 )?;
-                self.removals("removed")
+                DONE.to_owned()
             }
             (Action::AddLearner, Some(journal), _) => {
                 host.add_learner(journal, self.plan.obstacle.as_deref())?
@@ -233,21 +261,16 @@ impl<'h> Run<'h> {
                 journal.enter(node, Phase::SettingAside)?;
                 files::set_aside(node, &journal.aside)?;
                 journal.enter(node, Phase::MovingIn)?;
-                self.aside().map_or("this node had no data".to_owned(), |it| {
-                    format!("moved the old data to {}", it.display())
-                })
+                self.aside().map_or("this node had no data", |_| DONE).to_owned()
             }
             (Action::MoveIn, Some(journal), _) => {
                 files::move_in(node, &journal.source, journal.source_wal.as_deref())?;
                 journal.enter(node, Phase::Exchanged)?;
-                format!("moved the new data to {}", node.member_dir().display())
+                DONE.to_owned()
             }
             (Action::WithholdPods, _, Some(kubelet)) => {
                 pods::withhold_clients(kubelet)?;
-                format!(
-                    "held back {}",
-                    counted(kubelet.clients.len() as u64, "manifest", "manifests")
-                )
+                DONE.to_owned()
             }
             (Action::Start(unit), journal, _) => {
                 let found = host.data()?.cluster;
@@ -259,7 +282,7 @@ impl<'h> Run<'h> {
                     node.log_dir().display()
                 );
                 self.start(unit)?;
-                format!("started {unit}.service")
+                DONE.to_owned()
             }
             (Action::Promote, Some(journal), _) => {
                 host.reach_voters(journal)?;
@@ -290,16 +313,12 @@ impl<'h> Run<'h> {
                 )
             }
             (Action::CheckControlPlane, ..) if self.served.is_none() => {
-                "the control plane waits for etcd".to_owned()
+                "the control plane is waiting for etcd".to_owned()
             }
             (Action::CheckControlPlane, ..) => {
                 let unchecked = host.await_control_plane(&self.old_containers)?.unchecked;
                 self.plan.warnings.extend(unchecked.iter().cloned());
-                if unchecked.is_empty() {
-                    "the control plane runs, and the API server follows etcd".to_owned()
-                } else {
-                    unchecked.join("; ")
-                }
+                if unchecked.is_empty() { DONE.to_owned() } else { unchecked.join("; ") }
             }
             _ => return Err(anyhow!("this command cannot {}", self.intent(action)?)),
         })
@@ -332,12 +351,14 @@ impl<'h> Run<'h> {
         };
         let reply = super::retry(ask, |_| true).unwrap_or_else(|learner| Ok(Some(learner)))?;
         let Some(own) = reply.as_ref().and_then(|it| it.status()) else {
-            return Ok("etcd runs, and cannot be checked until a majority does".to_owned());
+            return Ok(
+                "etcd is running, but cannot be checked until the cluster has quorum".to_owned()
+            );
         };
         let found = format!("etcd serves cluster {} at revision {}", own.cluster, own.revision);
         ensure!(
             Some(own.cluster) == cluster && own.revision >= revision,
-            "NOT RESTORED: {found}, which is not the data in {}. Another etcd may have its port, or other settings",
+            "NOT RESTORED: {found}, which is not the data in {}. Another etcd may be using the port, or etcd may have other settings",
             self.host.node.data_dir.display()
         );
         self.served = Some((own.cluster, own.revision));
@@ -362,7 +383,7 @@ impl<'h> Run<'h> {
             files().next().zip(kubelet.api_server.as_ref()).context("no API server")?;
         files().try_for_each(|pod| pods::release(kubelet, pod))?;
         Ok(match self.served {
-            None => "started the API server, which waits for etcd",
+            None => "the API server is waiting for etcd",
             Some(_) if self.host.await_api_server(pod, server, &self.old_containers)? => {
                 "the API server is ready"
             }
@@ -394,6 +415,11 @@ impl<'h> Run<'h> {
     /// Leaves the node as well as it can after `error`, and says how to go on.
     fn failure(&mut self, mut error: anyhow::Error) -> anyhow::Error {
         let (host, is_interrupted) = (self.host, self.host.context.ui.interrupted());
+        if let Some(intent) = self.current_intent() {
+            let what = if is_interrupted { "interrupted" } else { "failed" };
+            let (number, count) = (self.done + 1, self.plan.actions.len());
+            self.console.say(&format!("{what} at step {number} of {count}: "), &intent);
+        }
         match self.plan.actions.get(self.done).filter(|_| !is_interrupted) {
             Some(Action::Confirm | Action::RemoveMember) => error = self.give_up(error),
             Some(
@@ -421,7 +447,7 @@ impl<'h> Run<'h> {
             }
             if kubelet.waiting.exists() {
                 message += &format!(
-                    ". Manifests of the control plane wait in {}",
+                    ". Some manifests of the control plane are still in {}",
                     kubelet.waiting.display()
                 );
             }
@@ -434,7 +460,7 @@ impl<'h> Run<'h> {
             }
             .into();
         };
-        message += ". Nothing is deleted, and the same command goes on from here";
+        message += ". Nothing was deleted, and running the same command again resumes from here";
         let back = match journal.phase {
             _ if journal.goal == Goal::Rejoin
                 || journal.is_half_moved()
@@ -445,7 +471,7 @@ impl<'h> Run<'h> {
             Phase::Planned => Some(host.request.sibling("node start")),
             _ => self.back(),
         };
-        message.extend(back.map(|back| format!("; `{back}` goes back")));
+        message.extend(back.map(|back| format!(". To go back, run `{back}`")));
         // After any other failure, something must change first.
         Next {
             message,
@@ -457,6 +483,11 @@ impl<'h> Run<'h> {
         }
         .into()
     }
+}
+
+/// The line of the plan for [`Action::Hold`].
+pub(super) fn hold_intent(unit: &str) -> String {
+    format!("stop {unit}.service (a reboot will not start it)")
 }
 
 fn listed<'n>(verb: &str, names: impl IntoIterator<Item = &'n str>, none: &str) -> String {
